@@ -1,16 +1,16 @@
-# The cluster of `cargo xtask up`: one control plane and three workers, each in a zone of its own.
-# The NodePorts of examples/flincluster.yaml are reachable on this machine, and only from it.
+# The cluster that `cargo xtask up` creates: one control plane and three workers, each worker in its
+# own zone. The NodePorts in examples/flincluster.yaml are only reachable from this host.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: flin
 featureGates:
-  # Copies the zone of a machine to its pods. Kubernetes 1.35 and later do this by default.
+  # Copies a Kubernetes node's zone to its pods. Kubernetes 1.35 and later do this by default.
   PodTopologyLabelsAdmission: true
 networking:
   apiServerAddress: 127.0.0.1
 nodes:
   - role: control-plane
-    # As on OpenShift: only those may change the owner of an object who may delete it.
+    # As on OpenShift, changing an object's owner requires permission to delete the object.
     kubeadmConfigPatches:
       - |
         kind: ClusterConfiguration

@@ -1,4 +1,5 @@
-# Nightly backups of the cluster in flincluster.yaml, and an archive of its log: see docs/operate/backups-on-kubernetes.md.
+# Nightly backups and a log archive for the cluster in flincluster.yaml. See
+# docs/operate/backups-on-kubernetes.md.
 apiVersion: flin.io/v1alpha1
 kind: FlinBackupSchedule
 metadata:

@@ -1,5 +1,5 @@
-# A Flin cluster of three nodes. `kubectl apply -f examples/flincluster.yaml`, then
-# `kubectl get flin -n flin` until it is Running.
+# A three-node Flin cluster. Run `kubectl apply -f examples/flincluster.yaml`, then check `kubectl
+# get flin -n flin` until the cluster is Running.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -15,11 +15,11 @@ metadata:
   namespace: flin
 spec:
   replicas: 3
-  # Each key has three replicas. An acknowledged write is on the disks of at least two.
+  # Each key has three replicas. A write is on at least two disks before it is acknowledged.
   replicationFactor: 3
   partitions: 64
   tls:
-    # The operator issues the certificates. Clients find its CA in the Secret demo-ca.
+    # The operator issues the certificates. Clients find the CA certificate in the demo-ca Secret.
     mode: Required
   storage:
     size: 2Gi

@@ -1,7 +1,9 @@
-# An autoscaler for the FlinCluster of examples/flincluster.yaml, by CPU and data. `kubectl apply -f examples/hpa.yaml`.
+# Autoscales the FlinCluster in examples/flincluster.yaml based on CPU usage and data size. Run
+# `kubectl apply -f examples/hpa.yaml`.
 #
-# It needs metrics-server for the CPU, and an adapter such as prometheus-adapter for flin_data_bytes. The kind cluster of
-# `cargo xtask up` has neither: nothing is scaled there, and `kubectl describe hpa demo -n flin` says why.
+# The autoscaler needs metrics-server for CPU usage, and an adapter such as prometheus-adapter for
+# flin_data_bytes. The kind cluster that `cargo xtask up` creates has neither, so it does not scale,
+# and `kubectl describe hpa demo -n flin` reports why.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
@@ -12,19 +14,19 @@ spec:
     apiVersion: flin.io/v1alpha1
     kind: FlinCluster
     name: demo
-  # At least spec.replicationFactor.
+  # Must be at least spec.replicationFactor.
   minReplicas: 3
   maxReplicas: 9
   metrics:
-    # From metrics-server, relative to spec.resources.requests.cpu.
+    # CPU usage from metrics-server, relative to spec.resources.requests.cpu.
     - type: Resource
       resource:
         name: cpu
         target:
           type: Utilization
           averageUtilization: 70
-    # The live data of each node, from the adapter; without it only the CPU counts. Well below spec.storage.size,
-    # because the disk also has the log and data that is not compacted yet.
+    # The live data per node, from the adapter. Without an adapter, only CPU usage counts. Keep the
+    # target well below spec.storage.size, because the disk also holds the log and uncompacted data.
     - type: Pods
       pods:
         metric:
@@ -33,8 +35,9 @@ spec:
           type: AverageValue
           averageValue: 1Gi
   behavior:
-    # Each step moves data. The delays let the cluster balance before the next step, and keep nodes during short pauses.
-    # In three zones, only 6 and 9 nodes relieve all of them, so a step may have three.
+    # Each scaling step moves data. The delays let the cluster rebalance before the next step, and
+    # avoid removing nodes during short lulls. With three zones, only growing to 6 or 9 nodes
+    # reduces the load in every zone, so a step may add or remove up to three nodes.
     scaleUp:
       stabilizationWindowSeconds: 120
       policies:

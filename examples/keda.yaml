@@ -1,5 +1,5 @@
-# Scales workers by the work that waits for them, for the cluster in flincluster.yaml. It needs KEDA, and the three
-# Deployments that are named here. See docs/build/keda.md.
+# Scales workers based on their backlog in the cluster from flincluster.yaml. This requires KEDA and
+# the three Deployments named below. See docs/build/keda.md.
 apiVersion: flin.io/v1alpha1
 kind: FlinUser
 metadata:
@@ -8,7 +8,7 @@ metadata:
 spec:
   cluster: demo
   access: read
-  # For BullMQ only: KEDA's scaler for Redis counts with a script.
+  # Only needed for BullMQ, because KEDA's Redis scaler counts the jobs with a script.
   rules: [+eval]
 ---
 apiVersion: keda.sh/v1alpha1
@@ -50,7 +50,7 @@ spec:
   scaleTargetRef:
     name: billing
   pollingInterval: 5
-  # The number of shards of the topic. More members would have nothing to do.
+  # The topic's number of shards. Any additional members would be idle.
   maxReplicaCount: 8
   triggers:
     - type: metrics-api
@@ -71,7 +71,7 @@ spec:
   scaleTargetRef:
     name: bullmq-worker
   pollingInterval: 5
-  # Only a worker makes delayed jobs of BullMQ ready.
+  # Keep one worker running, because only a worker can make BullMQ's delayed jobs ready.
   minReplicaCount: 1
   triggers:
     - type: redis

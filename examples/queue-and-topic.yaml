@@ -1,5 +1,5 @@
-# A queue and a topic of the FlinCluster of examples/flincluster.yaml. `kubectl apply -f examples/queue-and-topic.yaml`, then
-# `kubectl get flinqueue,flintopic -n flin`.
+# A queue and a topic for the FlinCluster in examples/flincluster.yaml. Run `kubectl apply -f
+# examples/queue-and-topic.yaml`, then `kubectl get flinqueue,flintopic -n flin`.
 apiVersion: flin.io/v1alpha1
 kind: FlinQueue
 metadata:
@@ -7,7 +7,7 @@ metadata:
   namespace: flin
 spec:
   cluster: demo
-  # A message is leased for a minute, and is dead after five deliveries.
+  # A message is leased for one minute, and becomes a dead letter after five deliveries.
   visibilitySeconds: 60
   maxDeliveries: 5
 ---
@@ -18,7 +18,7 @@ metadata:
   namespace: flin
 spec:
   cluster: demo
-  # The highest number of group members that read at the same time. It cannot be changed.
+  # The maximum number of consumer group members that can read concurrently. It cannot be changed.
   shards: 8
   # One week.
   retentionSeconds: 604800

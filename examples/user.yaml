@@ -1,4 +1,4 @@
-# A user of the cluster in flincluster.yaml. The operator creates the Secret `shop` with
+# A user for the cluster in flincluster.yaml. The operator creates the Secret `shop` with the keys
 # host, port, username, password, url and ca.crt. See docs/operate/security.md.
 apiVersion: flin.io/v1alpha1
 kind: FlinUser

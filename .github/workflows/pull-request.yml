@@ -14,7 +14,8 @@ permissions:
 
 defaults:
   run:
-    # As root, `cargo xtask` installs missing packages, and tests can make networks and disks.
+    # Run as root, so that `cargo xtask` can install missing packages and tests can create networks
+    # and disks.
     shell: sudo --preserve-env --preserve-env=PATH,HOME bash -e {0}
 
 jobs:
@@ -24,7 +25,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # Upgrades are tested with releases, which are built from their commits.
+          # The upgrade tests build earlier releases from their commits, so they need the full
+          # history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare

@@ -9,7 +9,8 @@ permissions:
 
 defaults:
   run:
-    # As root, `cargo xtask` installs missing packages, and tests can make networks and disks.
+    # Run as root, so that `cargo xtask` can install missing packages and tests can create networks
+    # and disks.
     shell: sudo --preserve-env --preserve-env=PATH,HOME bash -e {0}
 
 jobs:
@@ -30,7 +31,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - run: cargo xtask package
-      # The images, which a maintainer copies to a registry (docs/internals/development.md).
+      # Upload the images, which a maintainer copies to a registry (docs/internals/releasing.md).
       - uses: actions/upload-artifact@v4
         with:
           name: dist

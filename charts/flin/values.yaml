@@ -1,30 +1,32 @@
-# The image of the operator. The default tag is the chart's appVersion.
+# The operator image. The tag defaults to the chart's appVersion.
 image:
   repository: flin-operator
   tag: ""
   pullPolicy: IfNotPresent
-  # The names of Secrets to pull it with.
+  # The names of the image pull Secrets.
   pullSecrets: []
 
-# The image of nodes if their FlinCluster names none.
+# The default node image, for FlinClusters that do not specify one.
 nodeImage:
   repository: flin-node
   tag: ""
 
-# The number of operators. One is active, the others wait.
+# The number of operator pods. One pod is active, and the rest wait to take over.
 replicas: 1
 
-# Watch only these namespaces, which must exist, with rights in no other one. All namespaces if both are empty.
+# Watch only these namespaces, which must exist. The operator then has no permissions in other
+# namespaces. If both values are empty, it watches all namespaces.
 watchNamespace: ""
 watchNamespaces: []
 
-# Manage the resources with this value of the label flin.io/operator-class, instead of those without the label.
+# Manage the resources whose flin.io/operator-class label has this value, instead of the resources
+# without that label.
 operatorClass: ""
 
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 
-# The number of resources of a kind that are reconciled at the same time.
+# The number of resources of each kind that are reconciled concurrently.
 concurrency: 4
 
 log:
@@ -36,16 +38,18 @@ log:
 crds:
   # Install and upgrade the CustomResourceDefinitions and their admission policies with the chart.
   install: true
-  # Keep them when the release is uninstalled. Otherwise `helm uninstall` deletes every FlinCluster.
+  # Keep the definitions when the release is uninstalled. Otherwise, `helm uninstall` deletes every
+  # FlinCluster.
   keep: true
 
 rbac:
-  # Add Flin's resources to the roles view, edit and admin. Needs crds.install.
+  # Add Flin's resources to the built-in view, edit and admin roles. Requires crds.install.
   aggregate: true
-  # Let an operator that watches only some namespaces read Nodes, StorageClasses and Flin's admission policies.
+  # Allow an operator that watches only some namespaces to read Nodes, StorageClasses and Flin's
+  # admission policies.
   clusterReads: false
 
-# Needs the Prometheus Operator. See docs/operate/monitoring.md.
+# Requires the Prometheus Operator. See docs/operate/monitoring.md.
 monitoring:
   enabled: false
   labels: {}
@@ -60,7 +64,8 @@ monitoring:
     namespace: ""
     labels: {grafana_dashboard: "1"}
 
-# Limit who may connect to nodes and operator. `clients` and `monitoring` are lists of NetworkPolicy peers.
+# Restrict who may connect to the nodes and the operator. `clients` and `monitoring` are lists of
+# NetworkPolicy peers.
 networkPolicy:
   enabled: false
   namespaces: []
@@ -71,7 +76,7 @@ networkPolicy:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
 
 serviceAccount:
-  # Annotations of the operator's ServiceAccount.
+  # Annotations for the operator's ServiceAccount.
   annotations: {}
 
 resources:
@@ -81,7 +86,7 @@ resources:
   limits:
     memory: 128Mi
 
-# Metadata and scheduling of the operator's pod.
+# Metadata and scheduling options for the operator's pod.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

@@ -1,4 +1,5 @@
-// Package flin has producers, workers and topic consumers for Flin. For everything else, use go-redis itself.
+// Package flin provides producers, workers and topic consumers for Flin. For everything else, use
+// go-redis directly.
 package flin
 
 import (
@@ -17,17 +18,19 @@ import (
 )
 
 const (
-	// For how long a command is repeated, and the pause between two attempts.
+	// How long to keep retrying a command, and the pause between attempts.
 	patience   = 30 * time.Second
 	retryPause = 200 * time.Millisecond
-	// How long one command waits for work. Whoever is stopped waits for its reply, and leaves no lease behind.
+	// How long one blocking command waits for work. A stopping worker waits for the command's
+	// reply, so that it does not leave a leased message behind.
 	wait = time.Second
 )
 
-// Client has the queues and topics behind a client of go-redis. Goroutines may share it.
+// Client provides queues and topics on top of a go-redis client. It is safe for concurrent use.
 type Client struct {
-	// Redis is that client. Its ReadTimeout must be longer than a second. Each worker and each shard that is
-	// consumed keeps a connection of its pool, so PoolSize has to be greater than their number.
+	// Redis is the underlying client. Its ReadTimeout must be longer than one second. Each worker
+	// and each shard being consumed holds a pooled connection, so PoolSize must exceed their total
+	// number.
 	Redis redis.UniversalClient
 }
 
@@ -40,31 +43,33 @@ func Connect(url string) (*Client, error) {
 	if options.ReadTimeout == 0 {
 		options.ReadTimeout = 15 * time.Second
 	}
-	// Connections are opened when they are needed.
+	// A large pool is cheap, because connections are only opened on demand.
 	if options.PoolSize == 0 {
 		options.PoolSize = 1024
 	}
 	return &Client{Redis: redis.NewClient(options)}, nil
 }
 
-// Queue returns the queue of this name. Its first message creates it.
+// Queue returns the queue with the given name. Pushing the first message creates the queue.
 func (c *Client) Queue(name string) *Queue {
 	return &Queue{client: c, name: name}
 }
 
-// Topic returns the topic of this name. Keep it, because it numbers its publications.
+// Topic returns the topic with the given name. Reuse the result, because it tracks the sequence
+// numbers that deduplicate retries.
 func (c *Client) Topic(name string) *Topic {
 	return &Topic{client: c, name: name}
 }
 
-// send sends a command that is safe to repeat, and gives up after a while.
+// send sends a command that is safe to retry, and retries it until patience has elapsed.
 func (c *Client) send(ctx context.Context, words ...any) *redis.Cmd {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return c.insist(ctx, words...)
 }
 
-// insist repeats a command until it has a result or ctx ends. It always waits for the reply of an attempt.
+// insist retries a command until it has a result or ctx is done. It always waits for the reply to
+// the current attempt.
 func (c *Client) insist(ctx context.Context, words ...any) *redis.Cmd {
 	for level := slog.LevelWarn; ; level = slog.LevelDebug {
 		cmd := c.Redis.Do(context.WithoutCancel(ctx), words...)
@@ -75,7 +80,7 @@ func (c *Client) insist(ctx context.Context, words ...any) *redis.Cmd {
 	}
 }
 
-// isTransient says whether the same command may succeed later.
+// isTransient reports whether retrying the command may succeed.
 func isTransient(err error) bool {
 	var reply redis.Error
 	if !errors.As(err, &reply) {
@@ -85,7 +90,7 @@ func isTransient(err error) bool {
 	return slices.Contains([]string{"TRYAGAIN", "CLUSTERDOWN", "LOADING", "UNKNOWNOUTCOME"}, code)
 }
 
-// lasting returns err if waiting cannot mend it.
+// lasting returns err if it is permanent, and nil otherwise.
 func lasting(err error) error {
 	if isTransient(err) || errors.Is(err, redis.Nil) {
 		return nil
@@ -93,7 +98,7 @@ func lasting(err error) error {
 	return err
 }
 
-// pause waits for so long. It returns false if ctx ends first.
+// pause sleeps for the given duration. It returns false if ctx is done first.
 func pause(ctx context.Context, duration time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -103,12 +108,12 @@ func pause(ctx context.Context, duration time.Duration) bool {
 	}
 }
 
-// untilSignal returns a context that also ends on SIGTERM or SIGINT.
+// untilSignal returns a context that is also canceled on SIGTERM or SIGINT.
 func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 }
 
-// guarded calls handle, and turns a panic into an error.
+// guarded calls handle and converts a panic into an error.
 func guarded[T any](ctx context.Context, handle func(context.Context, T) error, item T) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -118,12 +123,12 @@ func guarded[T any](ctx context.Context, handle func(context.Context, T) error, 
 	return handle(ctx, item)
 }
 
-// milliseconds rounds up, so that a short time does not become zero.
+// milliseconds rounds up, so that a short duration does not become zero.
 func milliseconds(duration time.Duration) int64 {
 	return (duration + time.Millisecond - 1).Milliseconds()
 }
 
-// toMap takes a map of RESP3, or names and values in turn. Numbers become text.
+// toMap converts a RESP3 map, or a list of alternating names and values, to a map of strings.
 func toMap(reply any) map[string]string {
 	found := map[string]string{}
 	switch reply := reply.(type) {

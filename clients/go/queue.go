@@ -11,24 +11,24 @@ import (
 	"time"
 )
 
-// Queue is a queue. [Client.Queue] returns one.
+// Queue is a handle to a queue, returned by [Client.Queue].
 type Queue struct {
 	client *Client
 	name   string
 }
 
-// Message is what [Queue.Push] adds.
+// Message is a message for [Queue.Push].
 type Message struct {
 	Payload []byte
 	Headers map[string]string
-	// A message whose ID the queue has seen lately is not added.
+	// ID deduplicates messages. The message is not added if the queue has recently seen this ID.
 	ID string
-	// The messages of one Group run one at a time, in order.
+	// Group is the FIFO group. Messages in the same group run one at a time, in order.
 	Group string
-	// Priority is from 0 to 9. The highest runs first.
+	// Priority ranges from 0 to 9. Messages with a higher priority run first.
 	Priority int
 	Delay    time.Duration
-	// Without a TTL the settings of the queue decide.
+	// TTL is the message's time to live. If it is zero, the queue's setting applies.
 	TTL time.Duration
 }
 
@@ -37,24 +37,27 @@ type Job struct {
 	ID      int64
 	Payload []byte
 	Headers map[string]string
-	// Deliveries says how often it has been delivered, this time included.
+	// Deliveries is the number of times the message has been delivered, including this time.
 	Deliveries int64
-	// Receipt is for Q.ACK in a transaction or script of your own.
+	// Receipt lets you call Q.ACK in your own transaction or script.
 	Receipt string
 }
 
-// WorkOptions are the options of [Queue.Work].
+// WorkOptions configures [Queue.Work].
 type WorkOptions struct {
-	// Concurrency is the most jobs at once; 1 by default.
+	// Concurrency is the maximum number of concurrent jobs. The default is 1.
 	Concurrency int
-	// Lease is how long the jobs of a worker wait after it has died; 30 seconds by default. Jobs may take longer.
+	// Lease is how long a crashed worker's jobs wait before they are redelivered. The default is 30
+	// seconds. Leases are renewed, so jobs may run for longer.
 	Lease time.Duration
 }
 
-// ErrLeaseLost is the cause of a job's context if its lease has ended. Another worker may have the message.
+// ErrLeaseLost is the cancellation cause of a job's context when the job's lease has expired.
+// Another worker may have received the message.
 var ErrLeaseLost = errors.New("flin: the lease of the job has ended")
 
-// Push adds a message once, also if a failover makes it send the message again, and returns its number.
+// Push adds a message and returns its number. The message is only added once, even if a failover
+// forces a retry.
 func (q *Queue) Push(ctx context.Context, message Message) (int64, error) {
 	words := []any{"Q.PUSH", q.name, "ID", cmp.Or(message.ID, rand.Text()), "PRIORITY", message.Priority}
 	words = append(words, "DELAY", milliseconds(message.Delay))
@@ -75,16 +78,18 @@ func (q *Queue) Push(ctx context.Context, message Message) (int64, error) {
 	return numbers[0], nil
 }
 
-// Remove removes a message that is ready, delayed or dead. After a failover, false may mean that it has.
+// Remove removes a ready, delayed or dead message. After a failover, it may return false even
+// though it removed the message.
 func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
 	return q.client.send(ctx, "Q.REMOVE", q.name, number).Bool()
 }
 
-// Work calls handle for each message, and outlives failovers. The message is acknowledged if handle returns nil.
-// After an error or a panic it is given back, and waits for the retry delay of the queue.
+// Work calls handle for each message, and keeps running through failovers. If handle returns nil,
+// the message is acknowledged. After an error or a panic, the message returns to the queue and is
+// redelivered after the queue's retry delay.
 //
-// It ends with ctx, or on SIGTERM or SIGINT, once the jobs that it has begun are done. The context of a job
-// ends only with [ErrLeaseLost].
+// When ctx is done, or on SIGTERM or SIGINT, Work finishes the running jobs and returns. A job's
+// context is only canceled early with [ErrLeaseLost].
 func (q *Queue) Work(ctx context.Context, options WorkOptions, handle func(context.Context, Job) error) error {
 	concurrency, lease := cmp.Or(options.Concurrency, 1), cmp.Or(options.Lease, 30*time.Second)
 	if concurrency < 1 || lease < time.Second {
@@ -136,7 +141,7 @@ func (q *Queue) take(ctx context.Context, count int, lease time.Duration) ([]Job
 	return jobs, lasting(err)
 }
 
-// run does a job, and tells the queue how it has ended.
+// run executes a job and reports the outcome to the queue.
 func (q *Queue) run(ctx context.Context, job Job, lease time.Duration, handle func(context.Context, Job) error) {
 	leased, end := context.WithCancelCause(ctx)
 	defer end(nil)

@@ -11,17 +11,18 @@ import (
 
 const (
 	entriesAtATime = 100
-	// The time between two heartbeats, between two commits of a busy shard, and between two tries of an entry.
+	// The interval between heartbeats, between commits on a busy shard, and between retries of an
+	// entry.
 	heartbeat = time.Second
 )
 
-// Topic is a topic. [Client.Topic] returns one.
+// Topic is a handle to a topic, returned by [Client.Topic].
 type Topic struct {
 	client *Client
 	name   string
 
 	mutex sync.Mutex
-	// A producer sends one entry after the other, so each running publication borrows one.
+	// A producer sends one entry at a time, so each concurrent publish borrows its own producer.
 	idle []producer
 }
 
@@ -30,27 +31,28 @@ type producer struct {
 	sequence int64
 }
 
-// Limits say how much each shard keeps. Zero is no limit.
+// Limits specifies how much data each shard retains. Zero means no limit.
 type Limits struct {
 	MaxLength int64
 	Retention time.Duration
 }
 
-// Entry is an entry of a topic.
+// Entry is an entry in a topic.
 type Entry struct {
-	// Stream is the shard that has it.
+	// Stream is the shard that holds the entry.
 	Stream string
 	ID     string
 	Fields map[string]string
 }
 
-// Create creates the topic, unless it exists.
+// Create creates the topic if it does not exist.
 func (t *Topic) Create(ctx context.Context, shards int, limits Limits) error {
 	retention := milliseconds(limits.Retention)
 	return t.client.send(ctx, "T.CREATE", t.name, shards, "MAX-LENGTH", limits.MaxLength, "RETENTION-MS", retention).Err()
 }
 
-// Publish adds an entry once, also if a failover makes it send the entry again. A key keeps its order.
+// Publish adds an entry. The entry is only added once, even if a failover forces a retry. Entries
+// with the same key stay in order.
 func (t *Topic) Publish(ctx context.Context, key string, fields map[string]string) error {
 	own := t.borrow()
 	defer t.giveBack(own)
@@ -82,11 +84,11 @@ func (t *Topic) giveBack(own producer) {
 	t.idle = append(t.idle, producer{own.name, own.sequence + 1})
 }
 
-// Consume calls handle for each entry of the shards that group gives this member, and outlives failovers.
-// Each shard has a goroutine, and its entries come in order. After an error or a panic, handle gets the same
-// entry again a second later.
+// Consume joins group and calls handle for each entry in this member's shards. It keeps running
+// through failovers. Each shard has its own goroutine, which handles the shard's entries in order.
+// After an error or a panic, the same entry is retried one second later.
 //
-// It ends with ctx, or on SIGTERM or SIGINT, and hands its shards over.
+// When ctx is done, or on SIGTERM or SIGINT, Consume releases its shards and returns.
 func (t *Topic) Consume(ctx context.Context, group string, handle func(context.Context, Entry) error) error {
 	ctx, cancel := untilSignal(ctx)
 	defer cancel()
@@ -97,16 +99,16 @@ func (t *Topic) Consume(ctx context.Context, group string, handle func(context.C
 	return nil
 }
 
-// lease names a shard for as long as one member owns it.
+// lease identifies one period in which a member owns a shard.
 type lease struct{ shard, generation string }
 
 type share struct {
 	lease
 	stream string
-	// The last entry that is done.
+	// The id of the last processed entry.
 	position string
 	end      context.CancelFunc
-	// Closed once the reader has returned err.
+	// Closed once the reader has returned and err is set.
 	done chan struct{}
 	err  error
 }
@@ -124,7 +126,8 @@ type member struct {
 	*Topic
 	group, own string
 	handle     func(context.Context, Entry) error
-	// One that is done stays while the group lists it: a reply may be older than its release.
+	// A finished share is kept while the group still lists it, because a T.JOIN reply may predate
+	// the share's release.
 	shares map[lease]*share
 }
 
@@ -137,7 +140,7 @@ func (m *member) run(ctx context.Context) error {
 		s.end()
 	}
 
-	// The session has to last until the last entry is done.
+	// Keep the session alive until the last entry has been processed.
 	ctx = context.WithoutCancel(ctx)
 	for _, s := range m.shares {
 		for ; !s.isDone(); time.Sleep(heartbeat / 4) {
@@ -202,7 +205,8 @@ func (m *member) read(ctx context.Context, s *share) error {
 				return nil
 			}
 		} else if err == nil {
-			// The form of this reply differs between protocols, so it only tells when to read.
+			// The reply's format depends on the protocol, so XREAD is only used to wait for
+			// entries.
 			err = m.client.insist(ctx, "XREAD", "COUNT", 1, "BLOCK", milliseconds(wait), "STREAMS", s.stream, s.position).Err()
 		}
 		if lasting(err) != nil {
@@ -212,7 +216,7 @@ func (m *member) read(ctx context.Context, s *share) error {
 	return m.client.send(context.WithoutCancel(ctx), "T.RELEASE", m.name, m.group, s.shard, s.generation, s.position).Err()
 }
 
-// process handles the first entries, until it is time for a commit.
+// process handles entries in order until it is time to commit.
 func (m *member) process(ctx context.Context, s *share, entries []any) {
 	deadline := time.Now().Add(heartbeat)
 	for _, row := range entries {

@@ -1,10 +1,13 @@
-// Calls of the node's API (node/src/console), and what they return.
+// The client for the node's API (node/src/console), and the types of its replies.
 
-/** The beginning of a value. A byte that is not UTF-8 is the character U+F700 plus that byte. */
+/**
+ * A prefix of a value. Each byte that is not valid UTF-8 is encoded as the character U+F700 plus
+ * that byte.
+ */
 export type Excerpt = { text: string; bytes: number; isCut: boolean };
 /** A key, queue or topic. */
 export type Target = { database: number; name: string };
-/** Sentences about what could not be read. */
+/** Sentences that describe the data that could not be read. */
 export type Gaps = { gaps: string[] };
 export type Page<Row> = Gaps & { rows: Row[]; next: string | null };
 export type Listing<Row> = Gaps & { rows: Row[]; total: number };
@@ -15,7 +18,7 @@ export type MessageState = "ready" | "leased" | "delayed" | "dead";
 export type ConsumerGroup = { name: string; members: number; lag: number; lagMs: number };
 export type GroupBacklog = ConsumerGroup & { database: number; topic: string };
 
-/** `Member`, `Partition`, `RaftGroup`, `Handover` and `Cluster` are the messages of admin.proto. */
+/** `Member`, `Partition`, `RaftGroup`, `Handover` and `Cluster` mirror admin.proto. */
 export type Member = {
   nodeId: number;
   name: string;
@@ -77,13 +80,13 @@ export type History = {
   steps: Step[];
 };
 
-/** The event that is sent when the node asks for a login. */
+/** The event that is dispatched when the node requires a login. */
 export const LOGGED_OUT = "flin-logged-out";
 
-/** A node gives up on a write after 15 seconds. */
+/** Longer than the 15 seconds after which a node times out a write. */
 const TIMEOUT_MS = 30_000;
 
-/** A failed call. The status is 0 if the node has not responded. */
+/** A failed call. The status is 0 if the node did not respond. */
 export class ApiError extends Error {
   constructor(
     message: string,
@@ -112,13 +115,13 @@ async function post(name: string, request: object): Promise<Response> {
   throw new ApiError(body.error ?? `The request failed with status ${response.status}.`, response.status);
 }
 
-/** Makes a call once. It is never repeated, because it may be a write. */
+/** Makes an API call. The call is never retried, because it may be a write. */
 export async function call<Reply>(name: string, request: object = {}): Promise<Reply> {
   const response = await post(name, request);
   return response.status === 204 ? (null as Reply) : response.json();
 }
 
-/** Makes a call that returns bytes. */
+/** Makes an API call that returns raw bytes. */
 export async function download(name: string, request: object): Promise<Blob> {
   return (await post(name, request)).blob();
 }
@@ -126,12 +129,12 @@ export async function download(name: string, request: object): Promise<Blob> {
 /** A command without its key. */
 export type Words = [verb: string, ...rest: (string | number)[]];
 
-/** The request that runs a Redis command on the key `target`. */
+/** Builds a request that runs a Redis command on the key `target`. */
 export function command({ database, name }: Target, ...[verb, ...rest]: Words) {
   return { database, words: [verb, name, ...rest.map(String)] };
 }
 
-/** Runs a Redis command once. */
+/** Runs a Redis command, without retries. */
 export function run(target: Target, ...words: Words): Promise<unknown> {
   return call("key/command", command(target, ...words));
 }

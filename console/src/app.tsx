@@ -1,4 +1,4 @@
-// The frame of all pages: login, navigation, and the page that the URL names.
+// The application shell: login, navigation, and the page that the URL selects.
 
 import type { ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -23,7 +23,7 @@ import { UsersPage } from "./pages/users";
 import { Paused, usePolled } from "./polling";
 import { href, type Route, useRoute } from "./route";
 
-/** The entries of the navigation, each with its pages. The first is the one that it leads to. */
+/** The navigation entries and their pages. Each entry links to its first page. */
 const SECTIONS: [string, Record<string, ComponentType<{ route: Route }>>][] = [
   ["Overview", { "": OverviewPage }],
   ["Nodes", { nodes: NodesPage }],
@@ -66,7 +66,7 @@ function Frame({ session, onLogout }: { session: Session; onLogout: () => void }
     ([label, pages]): Tab => [label, href(Object.keys(pages)[0] ?? ""), label === current?.[0]],
   );
   const view = JSON.stringify([route.page, route.target]);
-  // As after a page load, the keyboard and screen readers go on at the new content.
+  // Move keyboard and screen reader focus to the new content, as a page load would.
   useEffect(() => {
     void view;
     main.current?.focus({ preventScroll: true });

@@ -1,4 +1,4 @@
-// Numbers, sizes and times as text.
+// Formats numbers, sizes and times.
 
 export const NONE = "–";
 
@@ -6,7 +6,7 @@ export function count(number: number): string {
   return number.toLocaleString("en-US");
 }
 
-/** `1 message`, `2 messages`. */
+/** Formats a count with its noun: `1 message`, `2 messages`. */
 export function counted(number: number, one: string, several = `${one}s`): string {
   return `${count(number)} ${number === 1 ? one : several}`;
 }
@@ -22,7 +22,7 @@ export function latency(us: number): string {
   return us < 1_000_000 ? `${(us / 1e3).toFixed(1)} ms` : `${(us / 1e6).toFixed(1)} s`;
 }
 
-/** A time in its two largest units. */
+/** Formats a duration using its two largest units. */
 export function duration(ms: number): string {
   const seconds = Math.round(ms / 1_000);
   const [days, hours, minutes] = [86_400, 3_600, 60].map((unit) => Math.floor(seconds / unit));
@@ -32,7 +32,10 @@ export function duration(ms: number): string {
   return minutes ? `${minutes} min${rest(seconds % 60, "s")}` : `${seconds} s`;
 }
 
-/** In the time zone of the browser, as `2026-03-02 09:14:07`. An id of a stream may be no date. */
+/**
+ * Formats a time as `2026-03-02 09:14:07` in the browser's time zone. The time may come from a
+ * stream id, which need not be a valid date.
+ */
 export function dateTime(ms: number): string {
   const date = new Date(ms);
   return Number.isNaN(date.getTime()) ? NONE : date.toLocaleString("sv-SE");
@@ -42,7 +45,7 @@ export function timeOfDay(ms: number): string {
   return dateTime(ms).slice(-8);
 }
 
-/** A message of the node as a sentence. */
+/** Formats a message from the node as a sentence. */
 export function sentence(words: string): string {
   return words.charAt(0).toUpperCase() + words.slice(1) + (/[.?]$/.test(words) ? "" : ".");
 }

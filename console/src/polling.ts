@@ -1,30 +1,37 @@
-// Keeps the reply to a call up to date. Each poll stands alone, so any node can serve the next one.
+// Polls API calls to keep their replies up to date. Polls are independent of each other, so any
+// node can serve the next one.
 
 import { createContext } from "preact";
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, call } from "./api";
 
-/** Whether the user has stopped live updates. */
+/** Whether the user has paused live updates. */
 export const Paused = createContext(false);
 
-/** The last reply, which stays when a later poll fails. */
+/** The state of a polled call. `data` keeps the last reply even if a later poll fails. */
 export type Polled<Reply> = { data?: Reply; error?: ApiError; reload: () => void };
 
 type Options = {
-  /** Without it the call is made once. */
+  /** The polling interval. If omitted, the call is made only once. */
   everyMs?: number;
-  /** The call is made again when this changes. */
+  /** The call is made again whenever this value changes. */
   version?: string;
 };
 
 const RETRY_MS = 2_000;
-/** A slow node is asked less often: a pause is at least so many times as long as the last reply took. */
+/**
+ * The pause between polls is at least this multiple of the last reply's latency, so that a slow
+ * node is polled less often.
+ */
 const BACKOFF = 4;
 const BACKOFF_MS_MAX = 10_000;
 
 const NO_RESPONSE = new ApiError("The node does not respond. Trying again.", 0);
 
-/** Makes a read-only call, and repeats it while the tab is visible. At most one is in progress. */
+/**
+ * Makes a read-only call, and repeats it while the tab is visible. At most one call is in flight at
+ * a time.
+ */
 export function usePolled<Reply>(name: string, request: object = {}, options: Options = {}): Polled<Reply> {
   const key = JSON.stringify([name, request]);
   const everyMs = useContext(Paused) ? undefined : options.everyMs;
@@ -60,7 +67,7 @@ export function usePolled<Reply>(name: string, request: object = {}, options: Op
   return { data: current?.data, error: current?.error, reload: () => loop.current?.hurry() };
 }
 
-/** Calls `poll`, and again after the pause that it returns or when it is hurried. */
+/** Calls `poll` repeatedly, waiting for the pause that it returns or until `hurry` is called. */
 class Loop {
   hasEnded = false;
   hurry = () => {};
@@ -83,7 +90,7 @@ class Loop {
       const began = performance.now();
       const pauseMs = await poll();
       const backoff = sleep(Math.min(BACKOFF * (performance.now() - began), BACKOFF_MS_MAX));
-      // The jitter keeps the tabs of a team from asking a restarted node at the same moment.
+      // The jitter keeps a team's open tabs from all polling a restarted node at the same moment.
       const due = pauseMs === undefined ? [] : [sleep(pauseMs * (0.9 + Math.random() / 5))];
       await Promise.all([backoff, Promise.race([hurried, ...due])]);
       while (document.hidden && !this.hasEnded) {

@@ -1,4 +1,5 @@
-// Every view has a URL: `#/page?parameter=value`. It is behind the hash, so that it works below any path of a proxy.
+// Every view has a URL of the form `#/page?parameter=value`. The route is in the fragment, so that
+// the console works under any proxy path.
 
 import { useEffect, useState } from "preact/hooks";
 import type { Target } from "./api";
@@ -23,12 +24,12 @@ export class Route {
     return Math.max(0, Number.parseInt(this.get(name) ?? "", 10) || 0);
   }
 
-  /** The key, queue or topic of the page. */
+  /** The key, queue or topic that the page shows. */
   get target(): Target {
     return { database: this.number("database"), name: this.get("name") ?? "" };
   }
 
-  /** The URL of this page with some parameters changed, or removed by `null`. */
+  /** Returns this page's URL with some parameters changed. A `null` value removes a parameter. */
   with(changes: Parameters): string {
     return href(this.page, { ...Object.fromEntries(this.parameters), ...changes });
   }
@@ -42,7 +43,7 @@ export function href(page: string, parameters: Parameters = {}): string {
   return `#/${page}${query && `?${query}`}`;
 }
 
-/** The URL of the page that shows a key of this type. */
+/** Returns the URL of the page that shows a key of this type. */
 export function hrefOf(type: string, { database, name }: Target, parameters: Parameters = {}): string {
   const page = { queue: "queue", topic: "topic", stream: "topic" }[type] ?? "key";
   return href(page, { database, name, ...parameters });

@@ -1,4 +1,5 @@
-//! Compiles `proto/*.proto` with a compiler written in Rust, so that nobody needs `protoc`.
+//! Compiles `proto/*.proto` with a compiler written in Rust, so that the build does not need
+//! `protoc`.
 
 use std::path::PathBuf;
 use std::{env, error, fs};
@@ -16,7 +17,7 @@ const FILES: [&str; 8] = [
     "peer.proto",
 ];
 
-/// The messages that the console or the program `flin` give out as JSON.
+/// The messages that the console or the `flin` CLI output as JSON.
 const JSON_MESSAGES: [&str; 17] = [
     ".flin.admin.v1.Cluster",
     ".flin.admin.v1.Member",
@@ -37,7 +38,7 @@ const JSON_MESSAGES: [&str; 17] = [
     ".flin.v1.TopicGroup.Member",
 ];
 
-/// Those among them whose fields are optional only for the sake of requests.
+/// The JSON messages whose fields are only optional so that requests can omit them.
 const SETTINGS: [&str; 2] = [".flin.v1.QueueSettings", ".flin.v1.StreamSettings"];
 
 fn main() -> Result<(), Box<dyn error::Error>> {
@@ -55,6 +56,7 @@ fn main() -> Result<(), Box<dyn error::Error>> {
         let attribute = "#[serde(serialize_with = \"crate::or_default\")]";
         builder = builder.field_attribute(message, attribute);
     }
+
     builder.compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The resource FlinCluster: the fields of its spec, and the rules between them.
+//! The FlinCluster resource: its spec fields and the validation rules that relate them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,46 +79,46 @@ use crate::tls::{MetricsEndpoint, Tls};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct FlinClusterSpec {
-    /// The number of nodes (pods), at least `replicationFactor`. It can be changed at any time,
-    /// also during another change: partitions move while clients are served. If the data does not
-    /// fit on fewer nodes, the condition Progressing says so and nothing changes.
+    /// The number of nodes (pods), at least `replicationFactor`. Can be changed at any time, even
+    /// during another change, and partitions move online. If the data would not fit on fewer nodes,
+    /// nothing changes and the Progressing condition explains why.
     #[serde(default = "number::<3>")]
     #[schemars(range(min = 1, max = 100))]
     pub replicas: i32,
 
-    /// The number of replicas of each partition, on different nodes: 1, 3 or 5. An acknowledged
-    /// write is on the disks of a majority of them. It can be changed at any time; replicas are
-    /// added or removed while clients are served.
+    /// The number of replicas of each partition, each on a different node: 1, 3 or 5. An
+    /// acknowledged write is on disk on a majority of the replicas. Can be changed at any time, and
+    /// replicas are added or removed online.
     #[serde(default = "number::<3>")]
     #[schemars(extend("enum" = [1, 3, 5]))]
     pub replication_factor: i32,
 
-    /// The number of partitions that share the 16384 hash slots. It cannot be changed.
+    /// The number of partitions that share the 16384 hash slots. Cannot be changed.
     #[serde(default = "number::<64>")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions is fixed when the cluster is created: keys cannot be redistributed"))]
     pub partitions: i32,
 
-    /// Prefixes of keys in which one `*` stands for a name, such as `bull:*:`. All keys with the
-    /// same prefix share a partition, so scripts on them stay fast on any number of nodes. Without
-    /// this field a new cluster gets `bull:*:`, a standby takes the families of its source, and an
-    /// existing cluster keeps what it has. They cannot be changed, and need version 0.5.0.
+    /// Key prefixes in which one `*` matches a name, such as `bull:*:`. Keys with the same prefix
+    /// share a partition, so scripts on them stay fast on any number of nodes. If unset, a new
+    /// cluster uses `bull:*:`, a standby inherits its source's families, and an existing cluster
+    /// keeps its own. Cannot be changed. Requires version 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), inner(length(max = 64)))]
     #[x_kube(validation = Rule::new("self.all(family, family.matches('^[^*{}, ]*[*][^*{}, ]+$'))").message("a key family must have exactly one '*' with text after it, as in 'bull:*:', and no braces, commas or spaces"))]
     pub key_families: Option<Vec<String>>,
 
-    /// The number of Raft groups that own the partitions, at most `partitions`. Without it, the
-    /// number follows the nodes. Transactions and scripts within one group are faster; more groups
-    /// spread data and writes over more nodes. It can be changed or removed at any time: groups are
-    /// split and merged while clients are served.
+    /// The number of Raft groups that own the partitions, at most `partitions`. If unset, it
+    /// follows the node count. Transactions and scripts are faster within one group, while more
+    /// groups spread data and writes over more nodes. Can be changed or removed at any time, and
+    /// groups are split and merged online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1024))]
     pub raft_groups: Option<i32>,
 
-    /// The image of the nodes. The default is the node image of the operator that created the
-    /// cluster. A change restarts one node at a time, each after the previous one is ready again. A
-    /// version that cannot read the data of the cluster is rejected in the condition Progressing.
+    /// The node image. Defaults to the node image of the operator that created the cluster. A
+    /// change restarts one node at a time, waiting for each to be ready again. A version that
+    /// cannot read the cluster's data is rejected, as reported in the Progressing condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -130,109 +130,108 @@ pub struct FlinClusterSpec {
     #[serde(default)]
     pub resources: Resources,
 
-    /// The Service for clients. It can be changed at any time.
+    /// The Service for clients. Can be changed at any time.
     #[serde(default)]
     pub service: Service,
 
-    /// The Secret with the passwords. By default the operator creates the Secret `<name>-auth` with
-    /// random passwords.
+    /// The Secret that holds the passwords. By default, the operator creates the Secret
+    /// `<name>-auth` with random passwords.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
 
-    /// TLS on all ports; off by default. It can be changed at any time, and no node is restarted.
+    /// TLS for all ports, off by default. Can be changed at any time without restarting nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
-    /// The metrics endpoint. Without this field, a new cluster asks for credentials if it has TLS,
-    /// and an existing one stays as it is. A change restarts one node at a time.
+    /// The metrics endpoint. If unset, a new cluster requires credentials if it uses TLS, and an
+    /// existing cluster is left unchanged. A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsEndpoint>,
 
-    /// Settings of the nodes. Settings without a value have the default of the node. A change
-    /// restarts one node at a time.
+    /// Node settings. Unset settings use the node's defaults. A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "NodeSettings::is_empty")]
     pub config: NodeSettings,
 
-    /// Constraints on where pods run. Pods are always spread over hosts and zones as far as
-    /// possible. A change restarts one node at a time.
+    /// Constraints on where pods run. Pods are always spread across hosts and zones where possible.
+    /// A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "Scheduling::is_empty")]
     pub scheduling: Scheduling,
 
-    /// A strategic merge patch of the pod template: labels, annotations, affinity, sidecars and so
-    /// on. The container of the node is named `node`. A change restarts one node at a time.
+    /// A strategic merge patch for the pod template, to add labels, annotations, affinity, sidecars
+    /// and so on. The node's container is named `node`. A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 
     /// Labels for the StatefulSet, Services, ConfigMaps, Secrets, volume claims and so on. They do
-    /// not replace those of the operator. Pods get theirs from `podTemplate`.
+    /// not override the operator's labels. Set pod labels in `podTemplate`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 
-    /// An address for each node, for Redis Cluster clients outside of Kubernetes. It can be changed
-    /// at any time.
+    /// Gives each node an address for Redis Cluster clients outside Kubernetes. Can be changed at
+    /// any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_access: Option<ExternalAccess>,
 
-    /// Any text, by convention the time. A change restarts one node at a time.
+    /// Any text, usually a timestamp. A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub restarted_at: Option<String>,
 
-    /// Whether the operator leaves the cluster as it is. It still updates the status, the
-    /// PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of
-    /// volumes.
+    /// Whether the operator stops changing the cluster. It still updates the status, the
+    /// PodDisruptionBudget, the leader Service, TLS, passwords and volume retention.
     #[serde(default)]
     pub paused: bool,
 
-    /// Whether all pods are stopped. The volumes keep the data.
+    /// Whether all pods are stopped. The data remains on the volumes.
     #[serde(default)]
     pub hibernated: bool,
 
-    /// Takes one node out of service, for work on its machine.
+    /// Takes one node out of service for maintenance on its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<Maintenance>,
 
-    /// Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
-    /// admission policies that come with the definitions; the condition DeletionProtected says
-    /// whether they exist.
+    /// Whether the API server denies deletion of the FlinCluster and its namespace. Requires the
+    /// admission policies shipped with the CRDs. The DeletionProtected condition shows whether they
+    /// exist.
     #[serde(default)]
     pub deletion_protection: bool,
 
-    /// How replicas are moved between nodes. It can be changed at any time.
+    /// How replicas are moved between nodes. Can be changed at any time.
     #[serde(default)]
     pub rebalance: Rebalance,
 
-    /// When an upgrade of the nodes is finalized. It can be changed at any time.
+    /// When a node upgrade is finalized. Can be changed at any time.
     #[serde(default)]
     pub upgrade: Upgrade,
 
-    /// Use the volumes of an earlier cluster with this name, with their data. Without it, such
-    /// volumes keep the cluster from forming (phase FoundExistingData).
+    /// Whether to reuse the volumes and data of an earlier cluster with this name. If false, such
+    /// volumes stop the cluster from forming (phase FoundExistingData).
     #[serde(default)]
     pub adopt: bool,
 
-    /// The first data of a new cluster.
+    /// The initial data of a new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
 
-    /// Follow the archive of another cluster with as many partitions, and refuse clients until a
-    /// promotion. It works in a new cluster, and in a `demoted` one whose standby has taken over.
+    /// Follows the archive of another cluster with the same partition count, and rejects clients
+    /// until promoted. Works in a new cluster, or a `demoted` one whose standby has taken over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbySpec>,
 
-    /// Whether the cluster refuses all clients, so that its standby can take over without losing a
-    /// write. It keeps its data, and its archive goes on.
+    /// Whether the cluster rejects all clients so that its standby can take over without losing
+    /// writes. It keeps its data and continues archiving.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub demoted: bool,
 }
 
 impl FlinCluster {
-    /// The backup that the cluster begins with.
+    /// Returns the backup that the cluster is initialized from.
     pub fn restore_from(&self) -> Option<&RestoreFrom> {
         self.spec.bootstrap.as_ref()?.restore_from.as_ref()
     }
 
-    /// Whether a restore may be incomplete, so that nobody else may use the cluster.
+    /// Returns whether a restore may still be incomplete, in which case nothing else may use the
+    /// cluster.
     pub fn is_restoring(&self) -> bool {
         match self.status.as_ref().and_then(|status| status.restore.as_ref()) {
             Some(restore) => {
@@ -242,14 +241,16 @@ impl FlinCluster {
         }
     }
 
-    /// Whether it has the data of another cluster, and is not promoted.
+    /// Returns whether the cluster holds another cluster's data and has not been promoted.
     pub fn is_standby(&self) -> bool {
         let standby = self.status.as_ref().and_then(|status| status.standby.as_ref());
-        standby
-            .is_some_and(|it| !matches!(it.phase, StandbyPhase::Pending | StandbyPhase::Promoted))
+        standby.is_some_and(|status| {
+            !matches!(status.phase, StandbyPhase::Pending | StandbyPhase::Promoted)
+        })
     }
 
-    /// The DNS names and IP addresses that the nodes advertise by `spec.externalAccess`.
+    /// Returns the DNS names and IP addresses that the nodes advertise through
+    /// `spec.externalAccess`.
     pub fn external_hosts(&self) -> BTreeSet<String> {
         let members = self.status.iter().flat_map(|status| &status.members);
         members

@@ -100,7 +100,7 @@ fn message(name: &str, type_: &str) -> Column {
     wide(condition(name, type_, "message", &format!("Message of the condition {type_}")))
 }
 
-/// A field of the condition of this type.
+/// Returns a column that shows one field of the condition with the given type.
 fn condition(name: &str, type_: &str, field: &str, description: &str) -> Column {
     string(name, &format!(".status.conditions[?(@.type==\"{type_}\")].{field}"), description)
 }

@@ -1,6 +1,6 @@
-//! The defaults of fields. Serde takes them only from functions.
+//! Default values for fields. Serde only accepts defaults from functions.
 
-/// The default of a number, as in `#[serde(default = "number::<3>")]`.
+/// Returns a numeric default, as in `#[serde(default = "number::<3>")]`.
 pub(crate) const fn number<const DEFAULT: i32>() -> i32 {
     DEFAULT
 }

@@ -1,4 +1,5 @@
-//! `spec.externalAccess`: an address for each node outside of Kubernetes.
+//! `spec.externalAccess`, which gives each node an address that is reachable from outside
+//! Kubernetes.
 
 use std::collections::BTreeMap;
 
@@ -30,37 +31,37 @@ pub struct ExternalAccess {
     #[serde(rename = "type")]
     pub type_: ServiceType,
 
-    /// The host that nodes advertise, in which `{node}` stands for the name of the pod. The default
-    /// is the address of the load balancer, or with `NodePort` that of the pod's machine.
+    /// The host that nodes advertise, with `{node}` replaced by the pod name. Defaults to the load
+    /// balancer's address, or with `NodePort` to the address of the pod's host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200), regex(pattern = r"^([-a-z0-9.]|\{node\})+$"))]
     pub host: Option<String>,
 
-    /// The port of the Services, which nodes advertise. The default is 6384.
+    /// The Service port that nodes advertise. Defaults to 6384.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
 
-    /// Annotations of the Services. In their values `{node}` stands for the name of the pod.
+    /// Annotations for the Services. `{node}` in a value is replaced by the pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 
-    /// The networks from which the load balancers accept clients; all by default.
+    /// The networks from which the load balancers accept clients. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_source_ranges: Option<Vec<String>>,
 
-    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let
-    /// it change while the type is `LoadBalancer`.
+    /// The load balancer controller, by default the cloud provider's. Kubernetes forbids changing
+    /// it while the type is `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
 
-    /// With `Local`, nodes and NetworkPolicies see the addresses of clients from outside.
+    /// With `Local`, nodes and NetworkPolicies see the real addresses of external clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 }
 
 impl ExternalAccess {
-    /// What stands for the name of the pod in the host and in annotations.
+    /// The placeholder for the pod name in the host and in annotations.
     pub const NODE_PLACEHOLDER: &str = "{node}";
 }

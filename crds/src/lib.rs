@@ -1,9 +1,9 @@
-//! The custom resources of `flin.io/v1alpha1`: [`FlinCluster`], [`FlinQueue`] and [`FlinTopic`],
+//! The custom resources of `flin.io/v1alpha1` ([`FlinCluster`], [`FlinQueue`] and [`FlinTopic`]),
 //! and the [`names`] of the objects that the operator creates for them.
 //!
-//! Rules for specs are in the schema, as bounds and CEL expressions, so that the API server checks
-//! them and no webhook is needed. `crds/flin.yaml` is generated from these types by the program
-//! `flin-crds`; a test checks that the committed file is current.
+//! The validation rules for specs are part of the schema, as bounds and CEL expressions, so the API
+//! server enforces them and no webhook is needed. The `flin-crds` binary generates `crds/flin.yaml`
+//! from these types, and a test checks that the committed file is up to date.
 
 mod backup;
 mod cluster;

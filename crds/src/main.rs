@@ -1,5 +1,5 @@
-//! Prints the CustomResourceDefinitions, or with `--write` updates the committed files:
-//! `crds/flin.yaml` and the template of the Helm chart.
+//! Prints the CustomResourceDefinitions. With `--write`, updates the committed files instead, which
+//! are `crds/flin.yaml` and the Helm chart's template.
 
 use std::{env, fs};
 

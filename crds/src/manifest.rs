@@ -1,5 +1,5 @@
-//! Generates the CustomResourceDefinitions and their admission policies, as a manifest and as a
-//! template of the Helm chart.
+//! Generates the CustomResourceDefinitions and their admission policies, both as a manifest and as
+//! a Helm chart template.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON,
@@ -12,7 +12,7 @@ use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, F
 const GENERATED: &str =
     "Generated from crds/src by `cargo run -p flin-crds -- --write`. Do not edit.";
 
-/// What the chart adds to the metadata of each object.
+/// The metadata that the chart adds to each object.
 const CHART_METADATA: &str = "  labels:
     {{- include \"flin.labels\" . | nindent 4 }}
   {{- if .Values.crds.keep }}
@@ -21,11 +21,11 @@ const CHART_METADATA: &str = "  labels:
   {{- end }}
 ";
 
-/// The admission policies of `spec.deletionProtection`. They are installed and kept with the
-/// definitions.
+/// The admission policies for `spec.deletionProtection`. They are installed and kept together with
+/// the definitions.
 const POLICIES: &str = include_str!("deletion-protection.yaml");
 
-/// The CustomResourceDefinition of each type.
+/// Returns the CustomResourceDefinition for each resource type.
 pub fn definitions() -> [CustomResourceDefinition; 6] {
     [
         (FlinCluster::crd(), columns::clusters()),
@@ -41,10 +41,10 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
     })
 }
 
-/// Gives a resource a status from the moment it exists. Without one, Helm and Flux take it for
-/// ready.
+/// Gives a resource a default status from the moment it is created. Without a status, Helm and Flux
+/// would consider the resource ready.
 fn with_first_status(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
-    let schemas = definition.spec.versions.iter_mut().filter_map(|it| it.schema.as_mut());
+    let schemas = definition.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
     let roots = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut());
     for status in roots.filter_map(|root| root.properties.as_mut()?.get_mut("status")) {
         status.default = Some(JSON(json!({"observedGeneration": -1})));
@@ -52,20 +52,21 @@ fn with_first_status(mut definition: CustomResourceDefinition) -> CustomResource
     definition
 }
 
-/// The content of `crds/flin.yaml`.
+/// Returns the contents of `crds/flin.yaml`.
 ///
 /// # Errors
-/// If a definition cannot be serialized, which a test rules out.
+/// Fails if a definition cannot be serialized, which a test rules out.
 pub fn manifest() -> Result<String, serde_yaml::Error> {
     Ok(format!("# {GENERATED}\n{}", documents("")?))
 }
 
-/// The content of `charts/flin/templates/crd.yaml`. It is a template, because Helm does not upgrade
-/// files in the chart's `crds/`. The definitions are kept by default when the release is
-/// uninstalled, because Kubernetes deletes all resources of a kind with its definition.
+/// Returns the contents of `charts/flin/templates/crd.yaml`. This is a template because Helm does
+/// not upgrade files in a chart's `crds/` directory. By default, the definitions are kept when the
+/// release is uninstalled, because deleting a definition makes Kubernetes delete all resources of
+/// that kind.
 ///
 /// # Errors
-/// As [`manifest`].
+/// Fails in the same cases as [`manifest`].
 pub fn chart_template() -> Result<String, serde_yaml::Error> {
     let documents = documents(CHART_METADATA)?;
     Ok(format!(
@@ -74,12 +75,12 @@ pub fn chart_template() -> Result<String, serde_yaml::Error> {
     ))
 }
 
-/// All definitions and policies as one YAML file, with additional metadata.
+/// Returns all definitions and policies as one YAML file, adding `more_metadata` to each object.
 fn documents(more_metadata: &str) -> Result<String, serde_yaml::Error> {
     let mut documents = Vec::new();
     for definition in definitions() {
         let metadata = format!("metadata:\n  name: {}\n", definition.name_any());
-        // Kubernetes reads YAML 1.1, in which a bare Off is a boolean.
+        // Kubernetes parses YAML 1.1, in which an unquoted `Off` is a boolean.
         let text = serde_yaml::to_string(&definition)?.replace("- Off\n", "- 'Off'\n");
         documents.push(text.replacen(&metadata, &format!("{metadata}{more_metadata}"), 1));
     }

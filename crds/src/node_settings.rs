@@ -1,6 +1,6 @@
-//! `spec.config`: the settings that a FlinCluster passes on to its nodes. Its fields, with their
-//! types, bounds and descriptions, are those of the table in `flin-settings` that are marked with
-//! `in_spec`.
+//! `spec.config`, which holds the settings that a FlinCluster passes to its nodes. Its fields,
+//! including their types, bounds and descriptions, come from the entries marked `in_spec` in the
+//! `flin-settings` table.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,8 +12,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-/// Settings of the nodes, by the key that the nodes know them by. One that is absent has the node's
-/// default.
+/// Node settings, keyed by the names that the nodes use. An absent setting uses the node's default.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeSettings(BTreeMap<&'static str, SettingValue>);
 
@@ -21,11 +20,11 @@ pub struct NodeSettings(BTreeMap<&'static str, SettingValue>);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum SettingValue {
-    /// A number, for instance of bytes.
+    /// A number, such as a size in bytes.
     Number(i64),
-    /// True or false.
+    /// A boolean.
     Flag(bool),
-    /// A text or word.
+    /// A string or keyword.
     Text(String),
 }
 
@@ -40,31 +39,32 @@ impl fmt::Display for SettingValue {
 }
 
 impl NodeSettings {
-    /// Whether every setting has the node's default.
+    /// Returns whether all settings use the node's defaults.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The value of a setting, if it is set.
+    /// Returns the value of a setting, if it is set.
     pub fn get(&self, key: &str) -> Option<&SettingValue> {
         self.0.get(key)
     }
 
-    /// The settings that are set, with their keys, in the order of the table.
+    /// Returns the keys and values of the settings that are set, in table order.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &SettingValue)> {
         in_spec().filter_map(|setting| Some((setting.key, self.0.get(setting.key)?)))
     }
 }
 
 impl Serialize for NodeSettings {
-    /// In the order of the table: the revision of a pod is a hash of this.
+    /// Serializes the settings in table order. The order must be stable because a pod's revision is
+    /// a hash of this output.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter().map(|(key, value)| (field_name(key), value)))
     }
 }
 
 impl<'de> Deserialize<'de> for NodeSettings {
-    /// Fields that a newer version added are ignored.
+    /// Deserializes the settings, ignoring fields that were added by a newer version.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut fields = Map::<String, Value>::deserialize(deserializer)?;
         let mut settings = BTreeMap::new();
@@ -95,6 +95,7 @@ fn field_schema(setting: &Setting) -> Value {
     if setting.kind.is_size() {
         description += " In bytes.";
     }
+
     let mut schema = match setting.kind {
         Kind::Number { max, .. } if i32::try_from(max).is_ok() => {
             json!({"type": "integer", "format": "int32"})
@@ -113,9 +114,10 @@ fn field_schema(setting: &Setting) -> Value {
         | Kind::Address
         | Kind::OptionalHostPort => json!({"type": "string"}),
     };
-    if let (Some(least), Some((_, most))) = (least_in_spec(setting), setting.kind.bounds()) {
-        schema["minimum"] = least.into();
-        schema["maximum"] = most.into();
+
+    if let (Some(min), Some((_, max))) = (least_in_spec(setting), setting.kind.bounds()) {
+        schema["minimum"] = min.into();
+        schema["maximum"] = max.into();
     }
     schema["description"] = description.into();
     schema["nullable"] = true.into();

@@ -1,4 +1,4 @@
-//! Quantities in the notation of Kubernetes.
+//! Quantities in Kubernetes notation.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,22 +7,24 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The number of decimal places that are used. Further ones are less than a thousandth of any unit.
+/// The number of decimal places that are parsed. Further digits contribute less than one thousandth
+/// of a unit, whatever the suffix.
 const PART_DIGITS_MAX: usize = 15;
 
-/// A quantity such as `100m` or `1Gi`. As everywhere in Kubernetes, it may be written as an
-/// integer; it is kept as a string.
+/// A quantity such as `100m` or `1Gi`. As elsewhere in Kubernetes, it may be written as an integer,
+/// but it is stored as a string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Quantity(String);
 
 impl Quantity {
-    /// The quantity as it was written.
+    /// Returns the quantity as it was written.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The quantity in thousandths, so that `1000m`, `1` and `0.001k` are equal. It is rounded
-    /// down, and at most [`u128::MAX`]. `None` if the text is not a quantity.
+    /// Returns the quantity in thousandths, so that `1000m`, `1` and `0.001k` are equal. The result
+    /// is rounded down and saturates at [`u128::MAX`]. Returns `None` if the text is not a valid
+    /// quantity.
     pub fn thousandths(&self) -> Option<u128> {
         let digits = |c: char| c.is_ascii_digit() || c == '.';
         let (number, unit) = self.0.split_at(self.0.find(|c| !digits(c)).unwrap_or(self.0.len()));
@@ -41,15 +43,17 @@ impl Quantity {
             "Pi" => 1000 << 50,
             _ => return None,
         };
-        let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-        let part = &part[..part.len().min(PART_DIGITS_MAX)];
-        let scale = 10_u128.pow(u32::try_from(part.len()).ok()?);
-        let part: u128 = if part.is_empty() { 0 } else { part.parse().ok()? };
+
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let fraction = &fraction[..fraction.len().min(PART_DIGITS_MAX)];
+        let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
+        let fraction: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
         let whole: u128 = whole.parse().ok()?;
-        Some(whole.saturating_mul(multiplier).saturating_add(part * multiplier / scale))
+        Some(whole.saturating_mul(multiplier).saturating_add(fraction * multiplier / scale))
     }
 
-    /// The quantity in whole units, for instance bytes. `None` if the text is not a quantity.
+    /// Returns the quantity in whole units, such as bytes. Returns `None` if the text is not a
+    /// valid quantity.
     pub fn units(&self) -> Option<u64> {
         let units = self.thousandths()? / 1000;
         Some(u64::try_from(units).unwrap_or(u64::MAX))
@@ -84,6 +88,7 @@ impl<'de> Deserialize<'de> for Quantity {
                 Ok(Quantity(written.to_string()))
             }
         }
+
         deserializer.deserialize_any(QuantityVisitor)
     }
 }

@@ -1,4 +1,4 @@
-//! The parts of a FlinCluster's spec.
+//! The nested types in a FlinCluster's spec.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,27 +19,27 @@ use crate::quantity::Quantity;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// The size of each node's volume, for example `10Gi`; at least `1Gi`. Volumes grow while
-    /// clients are served if their StorageClass allows it. They never shrink.
+    /// The size of each node's volume, such as `10Gi`. At least `1Gi`. Volumes are expanded online
+    /// if their StorageClass allows it, and never shrink.
     #[schemars(
         length(max = 20),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$")
     )]
     pub size: String,
 
-    /// The StorageClass of the volumes. The default is that of the Kubernetes cluster. It cannot be
-    /// changed once the cluster is formed.
+    /// The StorageClass of the volumes. Defaults to the Kubernetes cluster's default. Cannot be
+    /// changed once the cluster has formed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
 
-    /// What happens to the volumes when the FlinCluster is deleted: `Retain` keeps them with their
-    /// data, for `spec.adopt`; `Delete` deletes them.
+    /// What happens to the volumes when the FlinCluster is deleted. `Retain` keeps them and their
+    /// data for `spec.adopt`, and `Delete` deletes them.
     #[serde(default)]
     pub retain: RetainPolicy,
 
-    /// What happens to the volume of a node that a scale-down removes, after its data has moved to
-    /// other nodes: `Retain` keeps it, `Delete` deletes it.
+    /// What happens to a node's volume after a scale-down has moved its data to other nodes and
+    /// removed it. `Retain` keeps the volume, and `Delete` deletes it.
     #[serde(default)]
     pub on_scale_down: RetainPolicy,
 }
@@ -47,10 +47,10 @@ pub struct Storage {
 /// What happens to data when its owner is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RetainPolicy {
-    /// It is kept.
+    /// The data is kept.
     #[default]
     Retain,
-    /// It is deleted.
+    /// The data is deleted.
     Delete,
 }
 
@@ -58,14 +58,14 @@ pub enum RetainPolicy {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    // Serialized even if empty: an absent field gets the default, and an empty one means no
-    // requests.
-    /// The resources that are reserved for the pod. Without `memory`, Kubernetes reserves the
-    /// limit, by which the node sizes its caches.
+    // Serialized even if empty, because an absent field gets the default while an empty one means
+    // no requests.
+    /// The resources reserved for the pod. If `memory` is unset, Kubernetes reserves the limit,
+    /// which the node uses to size its caches.
     #[serde(default = "default_requests")]
     pub requests: BTreeMap<String, Quantity>,
 
-    /// The resources that the pod cannot exceed.
+    /// The resource limits of the pod.
     #[serde(default = "default_limits")]
     pub limits: BTreeMap<String, Quantity>,
 }
@@ -98,39 +98,39 @@ fn default_limits() -> BTreeMap<String, Quantity> {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Service {
-    /// The type: reachable inside the Kubernetes cluster, on a port of every machine, or through a
-    /// load balancer.
+    /// How the Service is exposed: inside the Kubernetes cluster, on a port of every host, or
+    /// through a load balancer.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
 
-    /// Ports on every machine. Kubernetes chooses those without a value.
+    /// The ports on every host. Kubernetes picks any that are unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_ports: Option<NodePorts>,
 
-    /// Annotations of the Service, for load balancer controllers.
+    /// Annotations for the Service, used by load balancer controllers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 
-    /// The networks from which the load balancer accepts clients; all by default.
+    /// The networks from which the load balancer accepts clients. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_source_ranges: Option<Vec<String>>,
 
-    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let
-    /// it change while the type is `LoadBalancer`.
+    /// The load balancer controller, by default the cloud provider's. Kubernetes forbids changing
+    /// it while the type is `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
 
-    /// With `Local`, nodes and NetworkPolicies see the addresses of clients from outside.
+    /// With `Local`, nodes and NetworkPolicies see the real addresses of external clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
 
-    /// Whether the Service has addresses of both IP families, where Kubernetes has both.
+    /// Whether the Service gets both IPv4 and IPv6 addresses, if Kubernetes supports both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dual_stack: bool,
 
-    /// Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that
-    /// leads most partitions. Its clients save the forwarding of their requests.
+    /// Whether to also create a ClusterIP Service `<name>-leader` that routes to the node leading
+    /// the most partitions. Its clients avoid request forwarding.
     #[serde(default)]
     pub leader: bool,
 }
@@ -141,14 +141,14 @@ pub enum ServiceType {
     /// Reachable inside the Kubernetes cluster only.
     #[default]
     ClusterIP,
-    /// Also reachable on a port of every machine.
+    /// Also reachable on a port of every host.
     NodePort,
     /// Also reachable through a load balancer.
     LoadBalancer,
 }
 
 impl ServiceType {
-    /// The value of `spec.type` in a Service.
+    /// Returns the value for a Service's `spec.type`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ClusterIP => "ClusterIP",
@@ -158,17 +158,17 @@ impl ServiceType {
     }
 }
 
-/// How a Service routes clients from outside of Kubernetes.
+/// How a Service routes clients from outside Kubernetes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TrafficPolicy {
-    /// Through any machine, which hides the address of the client.
+    /// Through any host, which hides the client's address.
     Cluster,
-    /// Only through machines with a node.
+    /// Only through hosts that run a node.
     Local,
 }
 
 impl TrafficPolicy {
-    /// The value of `spec.externalTrafficPolicy` in a Service.
+    /// Returns the value for a Service's `spec.externalTrafficPolicy`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "Cluster",
@@ -177,27 +177,27 @@ impl TrafficPolicy {
     }
 }
 
-/// Ports on every machine.
+/// The ports on every host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodePorts {
-    /// For the Redis protocol.
+    /// The Redis protocol port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub resp: Option<i32>,
 
-    /// For gRPC.
+    /// The gRPC port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub grpc: Option<i32>,
 }
 
-/// The Secret with the passwords.
+/// The Secret that holds the passwords.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
     /// The name of a Secret in the same namespace with the keys `client-password` and
-    /// `peer-secret`. The operator reads it and never writes it. It cannot be changed.
+    /// `peer-secret`. The operator only reads it. Cannot be changed.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("auth.secretName is fixed when the cluster is created"))]
     pub secret_name: String,
@@ -207,25 +207,25 @@ pub struct Auth {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rebalance {
-    /// Whether no new move starts. Moves in progress are finished, and a change of `replicas`
+    /// Whether new moves are paused. Moves in progress still finish, and a change to `replicas`
     /// waits.
     #[serde(default)]
     pub paused: bool,
 
-    /// The number of replicas that are moved at the same time in the whole cluster.
+    /// The maximum number of concurrent replica moves in the cluster.
     #[serde(default = "number::<DEFAULT_MAX_MOVES>")]
     #[schemars(range(min = 1, max = 64))]
     pub max_moves: i32,
 
-    /// The highest rate at which a node sends replicas, in bytes per second, for example `50Mi`; at
-    /// least `64Ki`. By default moves go as fast as they can without slowing down clients.
+    /// The maximum rate at which a node sends replicas, in bytes per second, such as `50Mi`. At
+    /// least `64Ki`. By default, moves run as fast as possible without slowing down clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 20), regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('64Ki')) >= 0").message("rebalance.bytesPerSecond must be at least 64Ki; leave it out for no limit"))]
     pub bytes_per_second: Option<String>,
 
-    /// After how many seconds without a heartbeat the replicas of a node are created anew on other
-    /// nodes, if there is space; 0 for never.
+    /// The seconds without a heartbeat after which a node's replicas are rebuilt on other nodes,
+    /// space permitting, or 0 for never.
     #[serde(default = "number::<DEFAULT_REPLACE_AFTER_SECONDS>")]
     #[schemars(range(min = 0, max = 31536000))]
     pub replace_after_seconds: i32,
@@ -246,19 +246,19 @@ const DEFAULT_MAX_MOVES: i32 = 4;
 
 const DEFAULT_REPLACE_AFTER_SECONDS: i32 = 600;
 
-/// When an upgrade of the nodes is finalized. Until then the previous version can be used again.
+/// When a node upgrade is finalized. Until then, you can roll back to the previous version.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Upgrade {
-    /// After how many seconds an upgrade is finalized, counted from when all nodes run the new
-    /// version and are healthy; 0 for never. After that, nodes of the previous version do not start
-    /// any more.
+    /// The delay in seconds before an upgrade is finalized, counted from when all nodes are healthy
+    /// on the new version, or 0 for never. After finalization, the previous version no longer
+    /// starts.
     #[serde(default = "number::<DEFAULT_FINALIZE_AFTER_SECONDS>")]
     #[schemars(range(min = 0, max = 31536000))]
     pub finalize_after_seconds: i32,
 
-    /// Finalize the upgrade to this version, for example `0.2.0`, as soon as all nodes run it and
-    /// are healthy. It has no effect on upgrades to other versions.
+    /// Finalizes the upgrade to this version, such as `0.2.0`, as soon as all nodes run it and are
+    /// healthy. Has no effect on upgrades to other versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[-.0-9A-Za-z]+)?$')").message("upgrade.finalizeVersion must be a version such as 0.2.0"))]
@@ -277,7 +277,7 @@ const DEFAULT_FINALIZE_AFTER_SECONDS: i32 = 86_400;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Scheduling {
-    /// Labels that a machine must have.
+    /// Labels that a Kubernetes node must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
 
@@ -291,21 +291,21 @@ pub struct Scheduling {
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
 
-    /// The names of Secrets to pull the image with.
+    /// The names of the Secrets for pulling the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<String>,
 }
 
 impl Scheduling {
-    /// Whether there are no constraints.
+    /// Returns whether there are no constraints.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// A strategic merge patch of the pod template. The operator checks it: the schema of a pod would
-/// make the CustomResourceDefinition too large for `kubectl apply`.
+/// A strategic merge patch for the pod template. The operator validates it, because the pod schema
+/// would make the CRD too large for `kubectl apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodTemplate(pub serde_json::Value);
 
@@ -319,10 +319,10 @@ impl JsonSchema for PodTemplate {
     }
 }
 
-/// The maintenance of one node.
+/// Maintenance on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Maintenance {
-    /// The name of its pod. The node leads no partition, gets no new clients, can be evicted, and
+    /// The node's pod name. The node leads no partitions, gets no new clients, can be evicted, and
     /// is not replaced while it is down.
     #[schemars(length(min = 1, max = 63))]
     pub node: String,

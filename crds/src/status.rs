@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{Demotion, StandbyStatus, TransferStatus};
 use crate::tls::TlsStatus;
 
-/// The observed state of a cluster. It does not change while the cluster does not.
+/// The observed state of a cluster. It only changes when the cluster does.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FlinClusterStatus {
-    /// The generation of the spec that the status is about.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
@@ -20,7 +20,7 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
 
-    /// The number of ready and of desired nodes, for example `3/3`.
+    /// The number of ready and desired nodes, such as `3/3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
 
@@ -36,18 +36,18 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
 
-    /// The version of the nodes; the lowest one while they differ.
+    /// The nodes' version, or the lowest version if they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// The conditions Ready, Available, Progressing, Degraded and Rebalancing. NodesBlocked and
-    /// Stalled exist only while they are true.
+    /// The Ready, Available, Progressing, Degraded and Rebalancing conditions. NodesBlocked and
+    /// Stalled are only present while true.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 
-    /// The bootstrap of the cluster. It is written before any object is created. If it is lost, it
-    /// is recovered from the bootstrap ConfigMap or the volume claims.
+    /// The cluster's bootstrap record, written before any object is created. If lost, it is
+    /// recovered from the bootstrap ConfigMap or the volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -64,25 +64,25 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_groups: Option<RaftGroupsStatus>,
 
-    /// The key families of the cluster, from feature level 5 on.
+    /// The cluster's key families, at feature level 5 and above.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), inner(length(max = 64)))]
     pub key_families: Option<Vec<String>>,
 
-    /// The progress of a change of the number of nodes or replicas.
+    /// The progress of a change to the number of nodes or replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<ScaleStatus>,
 
-    /// The progress of a rollout: the restart of nodes after a change of image, resources, settings
-    /// or scheduling.
+    /// The progress of a rollout, which restarts nodes after the image, resources, settings or
+    /// scheduling change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
-    /// The feature level of the cluster, and an upgrade that is not final yet.
+    /// The cluster's feature level, and any upgrade not yet finalized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
 
-    /// TLS; absent if it was never switched on.
+    /// The TLS state. Absent if TLS was never enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
 
@@ -90,11 +90,11 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
 
-    /// The node that is in maintenance, recorded before it is taken out of service.
+    /// The node under maintenance, recorded before it is taken out of service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_in_maintenance: Option<String>,
 
-    /// When hibernation ended, while the nodes are still starting.
+    /// When hibernation ended. Only set while the nodes are starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waking_since: Option<Time>,
 
@@ -106,12 +106,12 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbyStatus>,
 
-    /// How far `spec.demoted` has taken effect.
+    /// The progress of `spec.demoted`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub demotion: Option<Demotion>,
 
-    /// The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it
-    /// while the current one is refused.
+    /// The last spec that the operator and Kubernetes accepted, as JSON. The cluster uses it while
+    /// the current spec is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_valid_spec: Option<String>,
 }
@@ -119,7 +119,7 @@ pub struct FlinClusterStatus {
 /// The volumes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StorageStatus {
-    /// The size that all volumes have reached. `spec.storage.size` can be set back to it.
+    /// The size that all volumes have reached. `spec.storage.size` can be reverted to it.
     #[schemars(length(max = 32))]
     pub size: String,
 }
@@ -127,41 +127,41 @@ pub struct StorageStatus {
 /// The state of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
-    /// No object was created; the condition Available says why.
+    /// No objects have been created. The Available condition explains why.
     Pending,
-    /// Volumes of an earlier cluster exist, and the spec does not adopt them.
+    /// Volumes from an earlier cluster exist, and the spec does not adopt them.
     FoundExistingData,
-    /// The first nodes start and form the cluster.
+    /// The initial nodes are starting and forming the cluster.
     Forming,
-    /// A backup is restored, and no clients are served; `status.restore` has the progress.
+    /// A backup is being restored, and no clients are served. See `status.restore` for progress.
     Restoring,
-    /// The cluster follows another one, and serves no clients; `status.standby` says how far it is.
+    /// The cluster follows another cluster and serves no clients. See `status.standby` for
+    /// progress.
     Standby,
     /// The cluster serves no clients because of `spec.demoted`.
     Demoted,
     /// Every partition has a leader and all its replicas.
     Running,
-    /// Nodes or replicas are added or removed while clients are served; `status.scale` has the
-    /// progress.
+    /// Nodes or replicas are being added or removed online. See `status.scale` for progress.
     Scaling,
-    /// Nodes are restarted one at a time while clients are served; `status.rollout` has the
+    /// Nodes are being restarted one at a time while clients are served. See `status.rollout` for
     /// progress.
     RollingOut,
     /// Every partition has a leader, but a node, replica or Secret is missing.
     Degraded,
     /// Some partitions have no leader, or no node responds.
     Unavailable,
-    /// No volume has the data of this cluster.
+    /// No volume has this cluster's data.
     DataLost,
-    /// The pods are stopped by `spec.hibernated`, or start again after it.
+    /// The pods are stopped by `spec.hibernated`, or are starting after hibernation.
     Hibernated,
 }
 
-/// The bootstrap of a cluster.
+/// A cluster's bootstrap record.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// The id of the cluster, a random UUID.
+    /// The cluster id, a random UUID.
     pub cluster_id: String,
 
     /// The state of the bootstrap.
@@ -170,15 +170,15 @@ pub struct Bootstrap {
     /// The number of partitions.
     pub partitions: i32,
 
-    /// The first number of replicas of each partition.
+    /// The initial number of replicas per partition.
     pub replication_factor: i32,
 
-    /// The first nodes, by name.
+    /// The initial nodes, by name.
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<BootstrapMember>,
 
-    /// The id of an earlier attempt with more nodes, which never served clients. Its StatefulSet
-    /// and volume claims are deleted.
+    /// The id of an earlier attempt with more nodes that never served clients. Its StatefulSet and
+    /// volume claims are deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandoned_cluster_id: Option<String>,
 }
@@ -188,18 +188,18 @@ pub struct Bootstrap {
 pub enum BootstrapPhase {
     /// Nodes with an empty disk take part in forming the cluster.
     Forming,
-    /// The cluster is formed. A node with an empty disk joins it as a new member.
+    /// The cluster has formed. A node with an empty disk joins it as a new member.
     Formed,
 }
 
-/// One of the first nodes of a cluster.
+/// One of a cluster's initial nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapMember {
     /// The pod's name.
     pub name: String,
 
-    /// Its id in the cluster.
+    /// The node's id.
     pub node_id: i64,
 
     /// The address for other nodes.
@@ -216,84 +216,84 @@ pub struct MemberStatus {
     /// The pod's name.
     pub name: String,
 
-    /// Its id in the cluster.
+    /// The node's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<i64>,
 
-    /// Whether its pod is ready, and so serves clients.
+    /// Whether the pod is ready and serving clients.
     #[serde(default)]
     pub ready: bool,
 
-    /// Whether the other nodes get heartbeats from it.
+    /// Whether other nodes receive its heartbeats.
     #[serde(default)]
     pub alive: bool,
 
-    /// The number of its replicas.
+    /// The node's replica count.
     #[serde(default)]
     pub replicas: i32,
 
-    /// The number of partitions that it leads.
+    /// The number of partitions the node leads.
     #[serde(default)]
     pub leaders: i32,
 
-    /// Its address by `spec.externalAccess`, as `host:port`.
+    /// The node's `spec.externalAccess` address, as `host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_address: Option<String>,
 
-    /// Why it is not healthy, or leaves.
+    /// Why the node is unhealthy or leaving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// The progress of a change of the number of nodes or replicas.
+/// The progress of a change to the number of nodes or replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScaleStatus {
     /// The current phase.
     pub phase: ScalePhase,
 
-    /// The number of nodes before the change; absent if no change is in progress.
+    /// The number of nodes before the change. Absent if no change is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<i32>,
 
-    /// The number of nodes after the change; absent if no change is in progress.
+    /// The number of nodes after the change. Absent if no change is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<i32>,
 
-    /// Nodes that start for the first time, by name. They do not count as missing.
+    /// The names of nodes starting for the first time. They do not count as missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<String>,
 
-    /// The number of replicas left to move; in the phase Draining, the number on the leaving nodes.
+    /// The number of replicas left to move. While Draining, the number on the departing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_left: Option<i64>,
 
-    /// The estimated size of their live data in bytes.
+    /// The estimated live data left to move, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_left: Option<i64>,
 
-    /// What the change waits for, or why it has not started.
+    /// What the change is waiting for, or why it has not started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// The phases of a change of the number of nodes. A scale-up has Joining and Rebalancing. A
-/// scale-down has Draining, Removing and Shrinking, and Rebalancing if the remaining nodes are not
-/// balanced.
+/// The phases of a change to the node count. A scale-up goes through Joining and Rebalancing. A
+/// scale-down goes through Draining, Removing and Shrinking, then Rebalancing if the remaining
+/// nodes are unbalanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ScalePhase {
     /// No change is in progress.
     #[default]
     Idle,
-    /// New nodes start and join.
+    /// New nodes are starting and joining.
     Joining,
-    /// Replicas and leaderships move until the nodes are balanced.
+    /// Replicas and leaderships are moving to balance the nodes.
     Rebalancing,
-    /// Replicas move from the leaving nodes to the remaining ones.
+    /// Replicas are moving from departing nodes to the remaining nodes.
     Draining,
-    /// The drained nodes are removed from the cluster.
+    /// The drained nodes are being removed from the cluster.
     Removing,
-    /// Their pods are deleted.
+    /// The removed nodes' pods are being deleted.
     Shrinking,
 }
 
@@ -316,11 +316,11 @@ pub struct RolloutStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
-    /// The step of its restart, recorded before the step starts.
+    /// The current restart step, recorded before it starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<RolloutStep>,
 
-    /// What the rollout waits for, or why it is blocked.
+    /// What the rollout is waiting for, or why it is blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
@@ -331,63 +331,63 @@ pub enum RolloutPhase {
     /// Every pod is up to date.
     #[default]
     Idle,
-    /// Nodes are restarted one at a time.
+    /// Nodes are being restarted one at a time.
     Rolling,
-    /// A restarted node does not become ready. No other one is restarted until it does, or the spec
-    /// is changed.
+    /// A restarted node is not becoming ready. No other node is restarted until it is ready or the
+    /// spec changes.
     Blocked,
 }
 
-/// The steps of the restart of a pod.
+/// The steps of a pod restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RolloutStep {
-    /// Its node hands its leaderships over.
+    /// The node is transferring its leaderships.
     HandingOver,
-    /// The pod was deleted, and a new one starts.
+    /// The pod was deleted, and a new one is starting.
     Restarting,
 }
 
-/// The feature level of the cluster, and an upgrade that is not final yet.
+/// The cluster's feature level, and any upgrade not yet finalized.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UpgradeStatus {
-    /// The feature level of the cluster: what its nodes may write. It rises when an upgrade is
-    /// finalized, and never falls.
+    /// The cluster's feature level, which limits what nodes may write. It increases when an upgrade
+    /// is finalized and never decreases.
     pub feature_level: i32,
 
-    /// The oldest version of Flin that can read the data of the cluster.
+    /// The oldest Flin version that can read the cluster's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_version: Option<String>,
 
-    /// The versions of the nodes while they differ, the oldest first.
+    /// The nodes' versions if they differ, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<String>,
 
-    /// The version that all nodes run, if the upgrade to it is not final yet.
+    /// The version that all nodes run, if its upgrade is not finalized yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_version: Option<String>,
 
-    /// When all nodes ran this version and were healthy for the first time.
+    /// When all nodes were first healthy on this version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgraded_at: Option<Time>,
 
-    /// When the upgrade is finalized; absent if only `spec.upgrade.finalizeVersion` does it.
+    /// When the upgrade will be finalized. Absent if that requires `spec.upgrade.finalizeVersion`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finalize_at: Option<Time>,
 
-    /// How to go back to the previous version, or what the upgrade waits for.
+    /// How to roll back to the previous version, or what the upgrade is waiting for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// The numbers of partitions.
+/// The partition counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsStatus {
     /// All partitions.
     pub total: i32,
 
-    /// Partitions with fewer live and caught-up replicas than they should have.
+    /// Partitions with too few live, caught-up replicas.
     pub under_replicated: i32,
 
     /// Partitions without a leader.
@@ -398,10 +398,10 @@ pub struct PartitionsStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RaftGroupsStatus {
-    /// Their number.
+    /// The number of groups.
     pub count: i32,
 
-    /// Why the nodes hold the data unevenly, or why keys that are used together are in several
+    /// Why data is spread unevenly over the nodes, or why keys that are used together span several
     /// groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uneven: Option<String>,
@@ -410,11 +410,11 @@ pub struct RaftGroupsStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uneven_reason: Option<String>,
 
-    /// What the last scale-up has achieved, or why it could not help and what would.
+    /// What the last scale-up achieved, or why it did not help and what would.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scale_up: Option<String>,
 
-    /// What would make the cluster faster.
+    /// A suggestion for making the cluster faster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }

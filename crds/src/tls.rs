@@ -1,4 +1,4 @@
-//! TLS and the metrics endpoint of a FlinCluster: spec and status.
+//! The spec and status types for a FlinCluster's TLS and metrics endpoint.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::defaults::number;
 
-/// TLS on all ports.
+/// TLS for all ports.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.secretName) || !has(self.extraNames)")
@@ -16,18 +16,18 @@ use crate::defaults::number;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// `Required` accepts only TLS, `Optional` also plain connections, `"Off"` only plain ones.
-    /// YAML needs the quotes around the last.
+    /// `Required` accepts only TLS, `Optional` also plaintext, and `"Off"` only plaintext. `"Off"`
+    /// must be quoted in YAML.
     pub mode: TlsMode,
 
-    /// The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. By
-    /// default the operator issues and renews the certificate with a CA of its own.
+    /// The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as written by cert-manager. By
+    /// default, the operator issues and renews the certificate with its own CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// More DNS names and IP addresses for the operator's certificate, such as those of a load
-    /// balancer.
+    /// Additional DNS names and IP addresses for the operator-issued certificate, such as a load
+    /// balancer's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),
@@ -35,12 +35,12 @@ pub struct Tls {
     )]
     pub extra_names: Vec<String>,
 
-    /// Increase it to replace the operator's CA.
+    /// Increase this to replace the operator's CA.
     #[serde(default)]
     #[schemars(range(min = 0))]
     pub ca_generation: i32,
 
-    /// For how many seconds a new CA is published to clients before the nodes use it.
+    /// How long a new CA is published to clients before the nodes use it, in seconds.
     #[serde(default = "number::<DEFAULT_CA_GRACE_SECONDS>")]
     #[schemars(range(min = 0, max = 1209600))]
     pub ca_grace_seconds: i32,
@@ -63,12 +63,12 @@ const DEFAULT_CA_GRACE_SECONDS: i32 = 604_800;
 /// Which connections the nodes accept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TlsMode {
-    /// Plain ones.
+    /// Plaintext only.
     #[default]
     Off,
-    /// Plain ones and TLS.
+    /// Plaintext and TLS.
     Optional,
-    /// TLS.
+    /// TLS only.
     Required,
 }
 
@@ -76,27 +76,27 @@ pub enum TlsMode {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MetricsEndpoint {
-    /// Whether port 6382 asks for credentials, except on `/healthz` and `/readyz`, and is left out
-    /// of the Service for clients. The Secret `<name>-metrics` has credentials.
+    /// Whether port 6382 requires credentials (except for `/healthz` and `/readyz`) and is omitted
+    /// from the client Service. The credentials are in the Secret `<name>-metrics`.
     pub authentication: bool,
 }
 
-/// What the operator has given to the nodes. The condition TLSReady says whether all use it.
+/// The TLS configuration given to the nodes. The TLSReady condition shows whether all use it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TlsStatus {
-    /// The mode. It reaches that of the spec step by step.
+    /// The current mode. It moves toward the spec's mode in steps.
     pub mode: TlsMode,
 
-    /// Whether all nodes accept TLS, so that backups and the Secrets of users switch to it.
+    /// Whether all nodes accept TLS, so that backups and user Secrets switch to it.
     #[serde(default)]
     pub available: bool,
 
-    /// When the certificate of the nodes expires.
+    /// When the nodes' certificate expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<Time>,
 
-    /// When its CA expires.
+    /// When the CA expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_expires_at: Option<Time>,
 }

@@ -1,11 +1,11 @@
-//! The resource FlinUser.
+//! The FlinUser resource.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The desired state of a user. It logs in with the name of the FlinUser.
+/// The desired state of a user. The username is the FlinUser's name.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "flin.io",
@@ -32,39 +32,40 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct FlinUserSpec {
-    /// The FlinCluster of the user, in the same namespace. It cannot be changed.
+    /// The user's FlinCluster, in the same namespace. Cannot be changed.
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: a user does not move to another cluster"))]
     pub cluster: String,
 
-    /// Which commands it may use: `read`, `write` (which includes reading) or `admin`. Without it,
-    /// only those of `rules`.
+    /// The commands the user may run: `read`, `write` (includes reading) or `admin`. If unset, only
+    /// `rules` grant commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
 
-    /// Glob patterns of the keys, queues and topics that it may use. An empty list allows none.
+    /// Glob patterns for the keys, queues and topics the user may access. An empty list allows
+    /// none.
     #[serde(default = "everything")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     pub keys: Vec<String>,
 
-    /// Glob patterns of the channels that it may use. An empty list allows none.
+    /// Glob patterns for the channels the user may access. An empty list allows none.
     #[serde(default = "everything")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     pub channels: Vec<String>,
 
-    /// ACL rules as in Redis, which are applied last, for example `-flushdb`.
+    /// Redis-style ACL rules, such as `-flushdb`. They are applied last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     pub rules: Vec<String>,
 
-    /// The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url`
-    /// and, with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+    /// The Secret that the operator creates, containing `host`, `port`, `username`, `password`,
+    /// `url` and, with TLS, `ca.crt`. Defaults to the FlinUser's name. Cannot be changed. If
     /// `password.secretKeyRef` has the same name, `-credentials` is appended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub secret_name: Option<String>,
 
-    /// The source and the rotation of the password.
+    /// The password's source and rotation.
     #[serde(default)]
     pub password: PasswordRotation,
 }
@@ -77,30 +78,30 @@ fn everything() -> Vec<String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {
-    /// It reads data.
+    /// May read data.
     Read,
-    /// It reads and changes data.
+    /// May read and change data.
     Write,
-    /// It may use every command.
+    /// May run every command.
     Admin,
 }
 
-/// The source and the rotation of a password.
+/// A password's source and rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PasswordRotation {
-    /// An existing Secret with the password, which the operator only reads. A change of it begins a
-    /// rotation. Without it, the operator generates the password.
+    /// An existing Secret that holds the password. The operator only reads it, and changing it
+    /// starts a rotation. If unset, the operator generates the password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_key_ref: Option<PasswordSecretKey>,
 
-    /// Increase it to get a new password. A rotation waits until the one before has ended. It has
-    /// no effect with `secretKeyRef`.
+    /// Increase this to generate a new password. A rotation waits for the previous one to finish.
+    /// Has no effect with `secretKeyRef`.
     #[schemars(range(min = 0))]
     pub generation: i32,
 
-    /// For how many seconds after a rotation the previous password is valid, too. Then the
-    /// connections that used it are closed.
+    /// How long the previous password stays valid after a rotation, in seconds. Connections that
+    /// used it are then closed.
     #[schemars(range(min = 0, max = 31536000))]
     pub grace_seconds: i32,
 }
@@ -118,7 +119,7 @@ pub struct PasswordSecretKey {
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub name: String,
 
-    /// The key. Line breaks at the end of its value are not a part of the password.
+    /// The key. Trailing line breaks in its value are not part of the password.
     #[serde(default = "password_key")]
     #[schemars(length(max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
@@ -132,16 +133,16 @@ fn password_key() -> String {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FlinUserStatus {
-    /// The generation of the spec that the status is about.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// The condition Ready.
+    /// The Ready condition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 
-    /// The Secret with its credentials.
+    /// The Secret with the user's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_name: Option<String>,
 
@@ -149,7 +150,7 @@ pub struct FlinUserStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_generation: Option<i32>,
 
-    /// Until when the previous password is valid; absent if there is none.
+    /// When the previous password expires. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_password_expires_at: Option<Time>,
 }

@@ -1,6 +1,6 @@
-# Three members of etcd beside a Flin cluster, for `flin-e2e bench --peers etcd`: the same number of nodes,
-# the same kind of volume, the same requests and limits, and every durability setting at its default (each
-# write is on the disks of a majority before it is acknowledged).
+# A three-member etcd cluster that runs alongside Flin for `flin-e2e bench --peers etcd`. It has the
+# same number of nodes, the same kind of volume, and the same requests and limits. All durability
+# settings have their defaults, so a write is on a majority of disks before it is acknowledged.
 apiVersion: v1
 kind: Service
 metadata:

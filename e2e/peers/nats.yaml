@@ -1,5 +1,7 @@
-# Three servers of NATS with JetStream beside a Flin cluster, for `flin-e2e bench --peers nats`: the same number of nodes, the same kind of
-# volume, the same requests and limits. Everything is at its default but for the sync before each acknowledgement, which Flin does unasked.
+# Three NATS servers with JetStream that run alongside Flin for `flin-e2e bench --peers nats`. They
+# have the same number of nodes, the same kind of volume, and the same requests and limits. All
+# settings have their defaults, except that NATS syncs before each acknowledgement, as Flin does by
+# default.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
-// Makes every sync of a program take SYNC_US microseconds longer, as on the network volume of a cloud.
-// `cargo xtask bench --redis` compiles it and preloads it into all servers.
+// Adds SYNC_US microseconds to every sync call, to emulate a cloud network volume.
+// `cargo xtask bench --redis` compiles this library and preloads it into all servers.
 
 #include <sys/syscall.h>
 #include <unistd.h>

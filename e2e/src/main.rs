@@ -1,7 +1,7 @@
 //! Black-box tests and benchmarks of Flin in a real kind cluster.
 //!
-//! The same binary is the harness outside the cluster (`run`, `bench`) and, in the image
-//! `flin-e2e`, the traffic inside it (`traffic`, `load`).
+//! The same binary serves as the harness outside the cluster (`run`, `bench`) and, in the
+//! `flin-e2e` image, as the traffic generator inside it (`traffic`, `load`).
 
 mod bench;
 mod client;
@@ -27,19 +27,19 @@ struct Cli {
     place: Place,
     #[command(subcommand)]
     command: Command,
-    /// How long to stay after the work is done. A container's log may lose what it printed just
-    /// before its exit.
+    /// How long to keep running after the work is done. A container's log can lose the output that
+    /// was printed just before the container exited.
     #[arg(long, env = "E2E_LINGER_SECONDS", default_value_t = 0)]
     linger_seconds: u64,
 }
 
-/// Where the cluster is, for the commands outside it.
+/// How to reach the cluster, for the commands that run outside it.
 #[derive(Debug, Args)]
 struct Place {
-    /// The context in the kubeconfig.
+    /// The kubeconfig context to use.
     #[arg(long, global = true, default_value = "kind-flin")]
     context: String,
-    /// The image that Jobs inside the cluster run: this program.
+    /// The image for Jobs inside the cluster. It must contain this binary.
     #[arg(long, global = true, default_value = concat!("flin-e2e:", env!("CARGO_PKG_VERSION")))]
     image: String,
     /// Keep the namespaces of scenarios that fail.
@@ -57,41 +57,43 @@ impl Place {
 enum Command {
     /// Runs the scenarios.
     Run(scenario::Options),
-    /// Measures Flin, and peers beside it, in the cluster.
+    /// Benchmarks Flin, and optionally its peers, in the cluster.
     Bench(bench::Options),
-    /// Measures Flin beside Redis, etcd and NATS on loopback, without Kubernetes.
+    /// Compares Flin with Redis, etcd and NATS on loopback, without Kubernetes.
     BenchLocal(bench::local::Options),
-    /// Measures commands, scripts and BullMQ beside Redis and the floor on loopback.
+    /// Benchmarks commands, scripts and BullMQ on loopback, compared with Redis and the floor
+    /// server.
     BenchRedis(bench::local::redis::Options),
-    /// Measures the commands that name one element on small and large keys, beside Redis.
+    /// Benchmarks single-element commands on small and large keys, compared with Redis.
     BenchElements(bench::local::elements::Options),
-    /// Measures how long commands on a whole large key hold up another client, beside Redis.
+    /// Measures how long commands on an entire large key block another client, compared with Redis.
     BenchWholeKeys(bench::local::whole_keys::Options),
-    /// Measures the lag of a standby under load, and its promotion.
+    /// Measures a standby's lag under load, and how long its promotion takes.
     BenchStandby(bench::local::Options),
-    /// Measures the hit rate of a cache, beside Redis.
+    /// Measures the cache hit rate, compared with Redis.
     BenchCache(bench::local::Options),
-    /// Measures a node whose data are larger than its memory, beside Kvrocks.
+    /// Benchmarks a node whose data set is larger than its memory, compared with Kvrocks.
     BenchLargerThanMemory(bench::local::larger_than_memory::Options),
-    /// Measures the replacement of a node, and 3 -> 5 -> 3 nodes, with gigabytes on loopback.
+    /// Measures replacing a node and scaling 3 -> 5 -> 3 nodes, on loopback with gigabytes of data.
     BenchScaling(bench::local::scaling::Options),
-    /// Measures what more nodes buy, compared with three nodes of the last release.
+    /// Measures the gain from adding nodes, compared with three nodes of the last release.
     BenchScaleOut(bench::local::scale_out::Options),
-    /// Measures the embedded library beside RocksDB.
+    /// Compares the embedded library with RocksDB.
     BenchEmbedded(bench::local::Options),
-    /// A server that only replicates and syncs its requests: the upper bound in `bench-redis`.
+    /// Runs a server that only replicates and syncs its requests. It is the upper bound in
+    /// `bench-redis`.
     Floor(bench::local::floor::Options),
-    /// Recorded traffic; runs in a pod inside the cluster.
+    /// Generates and records traffic. Runs in a pod inside the cluster.
     #[command(subcommand)]
     Traffic(traffic::Command),
-    /// The benchmark's inner half; runs in a Job inside the cluster.
+    /// Generates the benchmark load. Runs in a Job inside the cluster.
     #[command(subcommand)]
     Load(load::Command),
-    /// Prints the credentials that the pod of a Job has now.
+    /// Prints the current credentials of a Job's pod.
     Credentials(client::Login),
 }
 
-// One thread: the cores belong to the cluster under test.
+// Use a single thread, to leave the cores to the cluster under test.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     flin_tls::install_provider();
@@ -103,7 +105,7 @@ async fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     };
-    // Blocks the only thread, so that no task goes on with its load.
+    // Block the only thread, so that no task keeps generating load.
     std::thread::sleep(Duration::from_secs(linger_seconds));
     code
 }

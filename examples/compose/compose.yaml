@@ -1,11 +1,12 @@
-# Three nodes on one machine, for development. docs/operate/machines.md says how to start and form them.
+# Three nodes on one host, for development. docs/operate/machines.md explains how to start them and
+# form the cluster.
 
 x-node: &node
   build: {context: ../.., dockerfile: images/node/Dockerfile}
-  # The owner of ./flin-data.
+  # Run as the owner of ./flin-data.
   user: ${OWNER:-1000:1000}
   restart: unless-stopped
-  # A node takes up to 20 seconds to hand its leaderships over.
+  # A node takes up to 20 seconds to transfer its leaderships.
   stop_grace_period: 30s
   configs:
     - {source: bootstrap, target: /etc/flin/bootstrap/cluster.json}

@@ -1,6 +1,10 @@
-# The image flin-operator, for builds with a container registry. `cargo xtask up` builds the same image without one.
-# Build it in the root of the repository: docker build -f images/operator/Dockerfile -t flin-operator:0.5.0 .
-# It needs BuildKit (`RUN --mount`), which Docker uses by itself since 23.0; before, with DOCKER_BUILDKIT=1.
+# Builds the flin-operator image using base images from a container registry. `cargo xtask up`
+# builds the same image without a registry. Run this from the repository root:
+#
+#     docker build -f images/operator/Dockerfile -t flin-operator:0.5.0 .
+#
+# The build needs BuildKit (for `RUN --mount`), which is the default since Docker 23.0. On older
+# versions, set DOCKER_BUILDKIT=1.
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .

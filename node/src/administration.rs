@@ -1,4 +1,5 @@
-//! The admin service of a node: reports about node and cluster, and changes of the cluster.
+//! A node's admin service, which reports on the node and the cluster, and applies changes to the
+//! cluster.
 
 mod defects;
 mod overview;
@@ -36,12 +37,12 @@ use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
 
-/// How long `ConfirmFormed` waits for a healthy cluster, counted from the start of the call. Nodes
-/// report every second, and `flin-node dev` gives up a call after 3 s.
+/// How long `ConfirmFormed` waits for the cluster to become healthy, measured from the start of the
+/// call. Nodes report every second, and `flin-node dev` times out a call after 3 s.
 const FORMING_TIMEOUT: Duration = Duration::from_millis(1_500);
 const FORMING_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Answers administrative requests from what this node knows of the cluster.
+/// The handler that serves administrative requests from this node's view of the cluster.
 pub(crate) struct AdminHandler {
     pub(crate) name: String,
     pub(crate) cluster_view: Arc<ClusterView>,
@@ -54,7 +55,7 @@ pub(crate) struct AdminHandler {
     pub(crate) recovery: Arc<RecoveryCoordinator>,
     pub(crate) upgrade: Arc<UpgradeCoordinator>,
     pub(crate) health: Arc<dyn Health>,
-    /// The setting `key_families`.
+    /// The value of the `key_families` setting.
     pub(crate) key_families: Option<KeyFamilies>,
 }
 
@@ -95,16 +96,16 @@ impl Administration for AdminHandler {
         self.check_led(&state)?;
         self.upgrade.finalize_new_cluster(&state).await?;
 
-        // The new feature level replaces the groups of the genesis, and the new groups need leaders
-        // and replicas too.
+        // Raising the feature level replaces the genesis groups, so wait until the new groups also
+        // have leaders and replicas.
         self.wait_until(deadline, is_ready_to_serve).await;
         self.check_led(&*self.state()?)?;
         if lacks_replicas_of_live_nodes(&self.get_cluster().await?) {
             return Err(AdminError::TryLater("the replicas are still starting".into()));
         }
 
-        // Nodes of 0.4.0 may have raised the level of the forming cluster, which then has no
-        // families.
+        // Nodes running 0.4.0 may have raised the forming cluster's feature level. Such a cluster
+        // has no key families.
         if self.state()?.allows(FeatureLevel::FIFTH) {
             let families = self.key_families.clone().unwrap_or_else(KeyFamilies::of_new_cluster);
             self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;
@@ -175,16 +176,16 @@ impl Administration for AdminHandler {
 }
 
 impl AdminHandler {
-    /// Whether the cluster is a standby or demoted, in the words of [`Cluster::role`]. Only the
-    /// partitions know that, so it reads the record of one on this node. Without a readable one it
-    /// is empty.
+    /// Returns whether the cluster is a standby or demoted, using the values of [`Cluster::role`].
+    /// Only the partitions know the role, so this reads the record of a partition hosted on this
+    /// node. Returns an empty string if no record is readable.
     async fn role(&self, state: &ClusterState) -> &'static str {
         let groups = state.groups_on(self.cluster_view.node());
         let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
         let hosted: Vec<_> = hosted.into_iter().collect();
         let engine = Arc::clone(&self.engine);
 
-        // A replica that waits for its snapshot has no record yet.
+        // A replica that is still waiting for its snapshot has no record yet.
         let load = move |partition| PartitionState::load(&*engine, partition).ok()?;
         let record = spawn_blocking(|| hosted.into_iter().find_map(load)).await;
         match record.ok().flatten().map(|record| record.role) {
@@ -200,7 +201,7 @@ impl AdminHandler {
         })
     }
 
-    /// The cluster state, if `cluster_id` is that of this cluster.
+    /// Returns the cluster state, after checking that `cluster_id` identifies this cluster.
     fn state_of(&self, cluster_id: ClusterId) -> AdminResult<Arc<ClusterState>> {
         let state = self.state()?;
         if state.cluster_id != cluster_id {
@@ -224,7 +225,7 @@ impl AdminHandler {
         }
     }
 
-    /// Waits until `is_done` holds for the cluster as this node reports it, or until `deadline`.
+    /// Waits until `is_done` holds for this node's view of the cluster, or until `deadline` passes.
     async fn wait_until(&self, deadline: Instant, is_done: fn(&Cluster) -> bool) {
         while !self.get_cluster().await.is_ok_and(|cluster| is_done(&cluster))
             && Instant::now() < deadline
@@ -233,7 +234,7 @@ impl AdminHandler {
         }
     }
 
-    /// Commits a change of the cluster state, through the leader of the meta group.
+    /// Commits a change to the cluster state through the meta group's leader.
     async fn change(&self, change: Change) -> AdminResult<()> {
         let changed = self.router.change(change).await;
         changed.map_err(|error| match self.state() {
@@ -243,21 +244,22 @@ impl AdminHandler {
     }
 }
 
-/// Whether a new cluster has its final groups, each with a leader and all its replicas.
+/// Returns whether a new cluster has its final Raft groups, each with a leader and all of its
+/// replicas.
 fn is_ready_to_serve(cluster: &Cluster) -> bool {
     cluster.feature_level >= FeatureLevel::OLDEST_SERVED.0
         && cluster.leaderless == 0
         && cluster.under_replicated == 0
 }
 
-/// Whether replicas are missing that will come by themselves. A node may have left since the level
-/// was raised.
+/// Returns whether replicas are missing that will appear on their own. That requires all nodes to
+/// be alive, and a node may have left since the feature level was raised.
 fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }
 
-/// Refuses the update of single settings while older nodes could not read it, and names the method
-/// to call instead.
+/// Rejects updates to individual settings while older nodes would be unable to decode them. The
+/// error names the method to call instead.
 fn check_allows(state: &ClusterState, change: &Change) -> AdminResult<()> {
     let instead = match change {
         _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),
@@ -292,14 +294,14 @@ mod tests {
         let members = (1..=2).map(member).collect();
         let state = Genesis { cluster_id, partitions, replication_factor: 1, members };
         let state = state.begin().unwrap();
-        for (words, named) in [
+        for (message, named) in [
             ("node 2 serves: drain it", "demo-1 serves: drain it"),
             ("from node 1 to node 2", "from demo-0 to demo-1"),
             ("node 7 is no member", "node 7 is no member"),
             ("no node that is left serves", "no node that is left serves"),
         ] {
-            let error = AdminError::Refused(words.into()).with_node_names(&state);
-            assert!(matches!(&error, AdminError::Refused(words) if words == named), "{error}");
+            let error = AdminError::Refused(message.into()).with_node_names(&state);
+            assert!(matches!(&error, AdminError::Refused(message) if message == named), "{error}");
         }
     }
 

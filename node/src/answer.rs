@@ -1,6 +1,6 @@
-//! The result of a gRPC method, on the ports for clients and for peers.
+//! The result type of gRPC methods on the client and peer ports.
 
 use tonic::{Response, Status};
 
-/// A response with the message `T`, or why there is none.
+/// A response containing the message `T`, or an error status.
 pub(crate) type Answer<T> = Result<Response<T>, Status>;

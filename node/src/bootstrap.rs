@@ -1,9 +1,10 @@
-//! The bootstrap file: which cluster this node is a member of, and whether that cluster exists
-//! already.
+//! Reads and writes the bootstrap file, which tells a node which cluster it belongs to and whether
+//! that cluster already exists.
 //!
-//! The operator (or `flin-node dev`) writes it. Every first member starts from the same file, so
-//! that all agree on the first configuration of every group before any of them has talked to
-//! another. A node that joins later asks the members in it first; they may be gone by then.
+//! The operator (or `flin-node dev`) writes the file. All initial members start from the same file,
+//! so they agree on the initial configuration of every Raft group before they have talked to each
+//! other. A node that joins later first contacts the members listed in the file, although they may
+//! be gone by then.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,54 +13,57 @@ use flin_meta::{BadGenesis, Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The longest bootstrap file that is read; a thousand members need less than half of it.
+/// The maximum size of a bootstrap file. A file with 1,000 members needs less than half of this.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Whether the cluster exists already.
+/// Whether the cluster already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It is being created: empty disks are expected.
+    /// The cluster is being created, so empty disks are expected.
     Forming,
-    /// It was created and may hold data: an empty disk is that of a new node.
+    /// The cluster has been created and may hold data, so an empty disk indicates a new node.
     Formed,
 }
 
-/// The bootstrap file as one node reads it.
+/// The bootstrap file from the perspective of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// The first state of the cluster, checked.
+    /// The cluster's validated initial state.
     pub genesis: Genesis,
-    /// Whether it exists already.
+    /// Whether the cluster already exists.
     pub phase: Phase,
-    /// The id of the first member with the name of the reading node, if there is one. The node may
-    /// have another id by now: the one on its disk counts.
+    /// The id of the initial member that has this node's name, if any. The node may since have been
+    /// given a different id, in which case the id on its disk takes precedence.
     pub node_id: Option<NodeId>,
 }
 
-/// Why a bootstrap file cannot be used. Every message names the file and says what to do.
+/// The reason that a bootstrap file cannot be used. Every message names the file and explains how
+/// to fix the problem.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(
         "cannot read the bootstrap file {path}; check --bootstrap-file, and that the ConfigMap is \
          mounted"
     )]
     Unreadable { path: PathBuf, source: io::Error },
-    /// It is far too large.
+    /// The file is far too large.
     #[error("the bootstrap file {path} has {bytes} bytes; the largest has {FILE_BYTES_MAX}")]
     TooLarge { path: PathBuf, bytes: u64 },
-    /// It has another encoding, such as the UTF-16 that the shell of Windows writes.
+    /// The file is not UTF-8. For example, the Windows shell writes UTF-16.
     #[error("the bootstrap file {path} is not UTF-8 text; convert UTF-16 to UTF-8")]
     NotUtf8 { path: PathBuf, source: std::str::Utf8Error },
-    /// It is not the JSON that it should be. The source says what is wrong, and in which line.
+    /// The file is not the expected JSON. The source error describes the problem and gives its
+    /// line.
     #[error("the bootstrap file {path} is malformed; correct it where the cause says")]
     Malformed { path: PathBuf, source: serde_json::Error },
-    /// It describes a cluster that breaks a rule.
+    /// The file describes an invalid cluster.
     #[error("the bootstrap file {path} does not describe a valid cluster; correct it")]
     Impossible { path: PathBuf, source: BadGenesis },
 }
 
-/// The file itself. Unknown fields are refused: a newer operator may mean something by them.
+/// The file's JSON structure. Unknown fields are rejected, because they may carry meaning for a
+/// newer operator.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct File {
@@ -71,28 +75,28 @@ struct File {
 }
 
 impl Bootstrap {
-    /// Reads the file at `path` as the node called `node_name`.
+    /// Reads the file at `path` on behalf of the node named `node_name`.
     ///
     /// # Errors
-    /// [`BootstrapError`], for the first thing found wrong.
+    /// Returns a [`BootstrapError`] for the first problem found.
     pub fn read(path: &Path, node_name: &str) -> Result<Bootstrap, BootstrapError> {
         let (genesis, phase) = read_genesis(path)?;
         let own = genesis.members.iter().find(|member| member.name == node_name);
         Ok(Bootstrap { node_id: own.map(|member| member.node_id), genesis, phase })
     }
 
-    /// The first member with the name of this node.
+    /// Returns the initial member that has this node's name.
     pub(crate) fn namesake(&self) -> Option<&GenesisMember> {
         self.genesis.members.iter().find(|member| Some(member.node_id) == self.node_id)
     }
 
-    /// The peer addresses of the other first members, host and port.
+    /// Returns the peer addresses (host and port) of the other initial members.
     pub(crate) fn other_addresses(&self) -> Vec<String> {
         let others = self.genesis.members.iter().filter(|m| Some(m.node_id) != self.node_id);
         others.map(|member| member.peer_address.clone()).collect()
     }
 
-    /// The names of the first members for a message; at most eight.
+    /// Formats the names of up to eight initial members for use in a message.
     pub(crate) fn member_names(&self) -> String {
         const SHOWN: usize = 8;
         let members = &self.genesis.members;
@@ -103,7 +107,7 @@ impl Bootstrap {
     }
 }
 
-/// Reads the file at `path`, whichever node reads it.
+/// Reads the parts of the file at `path` that are the same for every node.
 pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapError> {
     let path_named = || path.to_owned();
     let unreadable = |source| BootstrapError::Unreadable { path: path_named(), source };
@@ -111,12 +115,14 @@ pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapErr
     if bytes > FILE_BYTES_MAX {
         return Err(BootstrapError::TooLarge { path: path_named(), bytes });
     }
+
     let content = fs::read(path).map_err(unreadable)?;
     let json = std::str::from_utf8(&content)
         .map_err(|source| BootstrapError::NotUtf8 { path: path_named(), source })?;
     let File { cluster_id, partitions, replication_factor, phase, members } =
         serde_json::from_str(json.trim_start_matches('\u{feff}'))
             .map_err(|source| BootstrapError::Malformed { path: path_named(), source })?;
+
     let genesis = Genesis { cluster_id, partitions, replication_factor, members };
     genesis
         .validate()
@@ -124,7 +130,7 @@ pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapErr
     Ok((genesis, phase))
 }
 
-/// The content of a bootstrap file.
+/// Returns the contents of a bootstrap file for `genesis` and `phase`.
 pub(crate) fn to_json(genesis: &Genesis, phase: Phase) -> String {
     let Genesis { cluster_id, partitions, replication_factor, members } = genesis.clone();
     let file = File { cluster_id, partitions, replication_factor, phase, members };

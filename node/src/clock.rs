@@ -1,4 +1,4 @@
-//! The clocks of the operating system.
+//! Implements `Clock` with the operating system's clocks.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -6,14 +6,14 @@ use flin_groups::clock::{Clock, Sleep};
 use flin_storage::ids::Timestamp;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The clocks of the operating system. [`Clock::sleep`] needs tokio's runtime.
+/// The operating system's clocks. [`Clock::sleep`] requires a tokio runtime.
 #[derive(Debug)]
 pub struct SystemClock {
     started: Instant,
 }
 
 impl SystemClock {
-    /// A clock whose monotonic time begins now.
+    /// Creates a clock whose monotonic time starts now.
     pub fn start() -> Self {
         SystemClock { started: Instant::now() }
     }

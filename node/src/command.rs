@@ -1,4 +1,4 @@
-//! The command line: `flin-node server|dev|config|version`, and what its exit codes mean.
+//! The `flin-node server|dev|config|version` command line and its exit codes.
 
 use std::error::Error;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -16,21 +16,21 @@ use crate::error_chain::error_chain;
 use crate::server::{self, ServerError, Signals};
 use crate::settings::{self, Given, Settings, SettingsError};
 
-/// A flag, setting, secret or bootstrap file is wrong (`EX_USAGE` of sysexits.h).
+/// A flag, setting, secret or bootstrap file is invalid (`EX_USAGE` in sysexits.h).
 const EXIT_USAGE: u8 = 64;
-/// Something failed inside or on the machine (`EX_SOFTWARE`).
+/// An internal error occurred, or something failed on the host (`EX_SOFTWARE`).
 const EXIT_INTERNAL: u8 = 70;
-/// The data volume is full (`EX_CANTCREAT`). Its data are whole.
+/// The data volume is full (`EX_CANTCREAT`). The data on it is intact.
 const EXIT_DISK_FULL: u8 = 73;
-/// The data directory is not this node's, or is damaged (`EX_CONFIG`).
+/// The data directory does not belong to this node, or is corrupted (`EX_CONFIG`).
 const EXIT_DATA: u8 = 78;
-/// The cluster removed the node: started again, it joins as a new one.
+/// The cluster removed the node. If restarted, it joins as a new node.
 const EXIT_RETIRED: u8 = 79;
 
-/// How long remaining tasks may take to end after the node has stopped.
+/// How long the remaining tasks may take to finish after the node has stopped.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What `flin-node server --help` says at its end.
+/// The text at the end of `flin-node server --help`.
 const EXIT_CODES: &str = "\
 Exit codes:
    0  it was told to stop, and stopped in order
@@ -43,7 +43,7 @@ Exit codes:
 const MARKDOWN: &str = "markdown";
 const END_WITH_PARENT: &str = "end_with_parent";
 
-/// Runs the command line, and returns its exit code.
+/// Runs the command line and returns the exit code.
 pub fn main() -> ExitCode {
     let matches = match command().try_get_matches() {
         Ok(matches) => matches,
@@ -52,12 +52,14 @@ pub fn main() -> ExitCode {
             return if error.use_stderr() { EXIT_USAGE.into() } else { ExitCode::SUCCESS };
         }
     };
+
     let outcome = match matches.subcommand() {
         Some(("server", flags)) => serve(flags),
         Some(("dev", flags)) => develop(flags),
         Some(("config", flags)) => show_config(flags),
         _ => show_version(),
     };
+
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure { code, words, logged }) => {
@@ -79,8 +81,10 @@ fn command() -> Command {
                 .hide(true),
         );
     let server = server.after_help(EXIT_CODES);
+
     let dev = DevOptions::augment_args(Command::new("dev"))
         .about("Run a whole cluster on this machine, without any password");
+
     let config = Command::new("config")
         .about("Print the settings in effect with their sources, and whether a node would start")
         .args(settings::flags())
@@ -90,6 +94,7 @@ fn command() -> Command {
                 .help("Print the documentation of all settings instead")
                 .action(ArgAction::SetTrue),
         );
+
     Command::new("flin-node")
         .about("A Flin node: keys, replicated and durable, for any Redis client")
         .version(env!("CARGO_PKG_VERSION"))
@@ -99,11 +104,11 @@ fn command() -> Command {
         .subcommand(Command::new("version").about("Print the version"))
 }
 
-/// Why the program ends with another code than 0.
+/// A failure that makes the process exit with a nonzero code.
 struct Failure {
     code: u8,
     words: String,
-    /// Whether the log has the message already.
+    /// Whether the message has already been logged.
     logged: bool,
 }
 
@@ -132,6 +137,7 @@ impl From<ServerError> for Failure {
             ServerError::Removed | ServerError::Replaced => EXIT_RETIRED,
             _ => EXIT_INTERNAL,
         };
+
         let failure = Failure::new(code, &error);
         if !tells_of_full_disk(&failure.words) {
             return failure;
@@ -142,7 +148,8 @@ impl From<ServerError> for Failure {
     }
 }
 
-/// RocksDB tells the cause of an error only in its text.
+/// Returns whether an error message indicates a full disk. RocksDB reports the cause of an error
+/// only in its text.
 fn tells_of_full_disk(words: &str) -> bool {
     ["No space left on device", "Disk quota exceeded"].iter().any(|cause| words.contains(cause))
 }
@@ -180,9 +187,11 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
         let signal = rustix::process::Signal::TERM;
         rustix::process::set_parent_process_death_signal(Some(signal)).map_err(io::Error::from)?;
     }
+
     let mut settings = Settings::load(&gather(flags)?)?;
     init_tracing(&settings);
     server::fit_open_files(&mut settings);
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
     let ended = runtime.block_on(server::run(settings, &mut signals));
@@ -198,26 +207,26 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-/// Whether a signal has come while the node was stopping. A restart would lose it.
+/// Returns whether a signal arrived while the node was stopping. A restart would lose that signal.
 fn was_told_to_stop(signals: &mut Signals) -> io::Result<bool> {
-    // A runtime delivers a pending signal the first time that it waits.
+    // A runtime delivers pending signals the first time it waits, so wait briefly.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let wait = async { tokio::time::sleep(Duration::from_millis(1)).await };
     Ok(runtime.block_on(signals.unless_received(wait)).is_none())
 }
 
-/// Replaces this process by a new one of the same program; returns only if that fails.
+/// Replaces this process with a new instance of the same binary. Returns only on failure.
 fn restart() -> io::Error {
     let mut arguments = std::env::args_os();
-    let mut again = std::process::Command::new("/proc/self/exe");
+    let mut command = std::process::Command::new("/proc/self/exe");
     if let Some(name) = arguments.next() {
-        again.arg0(name);
+        command.arg0(name);
     }
-    again.args(arguments).exec()
+    command.args(arguments).exec()
 }
 
-/// The runtime has one thread: the nodes stop when the thread that started them ends, so it must be
-/// the main thread.
+/// Runs `flin-node dev` on a single-threaded runtime. The nodes stop when the thread that spawned
+/// them exits, so they must be spawned from the main thread.
 fn develop(flags: &ArgMatches) -> Result<(), Failure> {
     let options =
         DevOptions::from_arg_matches(flags).map_err(|error| Failure::new(EXIT_USAGE, &error))?;
@@ -239,7 +248,7 @@ fn show_version() -> Result<(), Failure> {
     print(concat!("flin-node ", env!("CARGO_PKG_VERSION"), "\n"))
 }
 
-/// A reader that closes the pipe early, like `head`, is no failure.
+/// Prints `text` to stdout. It is not an error if the reader closes the pipe early, as `head` does.
 fn print(text: &str) -> Result<(), Failure> {
     match io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),

@@ -1,17 +1,17 @@
-//! The text of an error with its causes.
+//! Formats an error together with its causes.
 
 use std::error::Error;
 
-/// An error with its causes in one line, without causes that the error quotes itself.
+/// Formats an error and its causes on one line, omitting causes that the message already includes.
 pub(crate) fn error_chain(error: &dyn Error) -> String {
-    let mut words = error.to_string();
+    let mut message = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
-        let cause_words = cause.to_string();
-        if !words.ends_with(&cause_words) {
-            words = format!("{words}: {cause_words}");
+        let cause_message = cause.to_string();
+        if !message.ends_with(&cause_message) {
+            message = format!("{message}: {cause_message}");
         }
         next = cause.source();
     }
-    words
+    message
 }

@@ -1,4 +1,4 @@
-//! The HTTP port: `/healthz`, `/readyz` and `/metrics`. The console adds its own routes.
+//! Serves `/healthz`, `/readyz` and `/metrics` on the HTTP port. The console adds its own routes.
 
 use std::io;
 use std::sync::Arc;
@@ -19,27 +19,27 @@ use tokio_util::sync::CancellationToken;
 
 use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind, Sockets, TlsMetrics};
 
-/// The content type that Prometheus asks for.
+/// The content type that Prometheus requests.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// How long answers in progress may take once the node is told to stop.
+/// How long in-flight responses may take to finish once the node is told to stop.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 
-/// Whether clients may be sent to a node.
+/// Reports whether a node is ready to receive client traffic.
 pub trait Health: Send + Sync + 'static {
-    /// Whether every replica on this node has caught up, and the node can serve clients.
+    /// Checks that every replica on this node has caught up and that the node can serve clients.
     ///
     /// # Errors
-    /// The reason why not.
+    /// Returns the reason that the node is not ready.
     fn ready(&self) -> Result<(), String>;
 
-    /// What some clients will notice although the node is ready.
+    /// Describes a problem that some clients will notice even though the node is ready.
     fn warning(&self) -> Option<String> {
         None
     }
 }
 
-/// The routes `/healthz`, `/readyz` and `/metrics`.
+/// Returns the `/healthz`, `/readyz` and `/metrics` routes.
 pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
     Router::new()
         .route("/healthz", get(async || "ok\n"))
@@ -47,8 +47,8 @@ pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
         .route("/metrics", get(metrics).with_state(registry))
 }
 
-/// Adds headers that say which TLS files the node has loaded. The operator waits for them between
-/// the steps of a change.
+/// Adds response headers that report which TLS files the node has loaded. The operator waits on
+/// these headers between the steps of a TLS change.
 pub(crate) fn with_tls_status(routes: Router, tls: NodeTls, metrics: &TlsMetrics) -> Router {
     let plain_peers = metrics.port(PortKind::Peer.name()).plain;
     routes.layer(map_response(move |response: Response| {
@@ -63,10 +63,10 @@ pub(crate) fn with_tls_status(routes: Router, tls: NodeTls, metrics: &TlsMetrics
     }))
 }
 
-/// Serves `routes` on `listener` until `stop`.
+/// Serves `routes` on `listener` until `stop` is cancelled.
 ///
 /// # Errors
-/// Those of the listener.
+/// Returns any error from the listener.
 pub async fn serve(
     listener: impl Into<Listener>,
     routes: Router,
@@ -77,6 +77,7 @@ pub async fn serve(
     let listener = listener.into().sockets(CONNECTIONS_MAX);
     let server =
         axum::serve(listener, routes).with_graceful_shutdown(stop.clone().cancelled_owned());
+
     let deadline = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN_TIME).await;
@@ -93,7 +94,8 @@ impl Connected<IncomingStream<'_, Sockets>> for Origin {
     }
 }
 
-/// Health checks need no TLS, so that the probes of a pod are the same in every mode.
+/// Rejects plaintext requests when TLS is required. Health checks are exempt, so that a pod's
+/// probes are the same in every TLS mode.
 async fn refuse_plain(origin: ConnectInfo<Origin>, request: Request, next: Next) -> Response {
     if !matches!(request.uri().path(), "/healthz" | "/readyz")
         && let Err(refusal) = origin.check()

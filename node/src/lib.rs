@@ -1,10 +1,10 @@
-//! A Flin node: sockets, threads, disks and clocks around the pure crates.
+//! A Flin node, which connects the pure crates to sockets, threads, disks and clocks.
 //!
 //! Clients connect over RESP (`resp`) or gRPC (`grpc`). [`flin_commands`] turns their requests into
-//! operations and transactions, and [`flin_groups`] executes and replicates these at the leader of
-//! their partition. `transport` is the protocol between nodes, `cluster` the membership.
+//! operations and transactions, which [`flin_groups`] executes and replicates on the partition's
+//! leader. `transport` implements the protocol between nodes, and `cluster` manages membership.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub(crate) mod administration;

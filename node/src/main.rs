@@ -1,11 +1,11 @@
-//! The program `flin-node`; everything it does is in the library.
+//! The `flin-node` binary. All of its logic is in the library.
 
 use std::process::ExitCode;
 
 use tikv_jemallocator::Jemalloc;
 
-/// Gives memory back that was needed for a moment, which the C library's allocator does not (ADR
-/// 16).
+/// The global allocator. Unlike the C library's allocator, jemalloc returns memory to the operating
+/// system after a spike in usage (see docs/internals/execution.md).
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

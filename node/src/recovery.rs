@@ -1,4 +1,4 @@
-//! Connects [`flin_membership::recovery`] to the peers and the data directory of this node.
+//! Connects [`flin_membership::recovery`] to this node's peers and data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -26,7 +26,8 @@ use tracing::warn;
 use crate::grpc::admin::{AdminError, AdminResult};
 use crate::transport::peers::Peers;
 
-/// Why an order could not be carried out. It stays on disk, and is tried again at the next start.
+/// The reason that a recovery order could not be carried out. The order stays on disk and is
+/// retried at the next start.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceRecoverError {
     /// The file cannot be read or removed.
@@ -37,7 +38,7 @@ pub enum ForceRecoverError {
     Data(#[from] ForceError),
 }
 
-/// Carries out the order in `directory`, if there is one, and removes it.
+/// Carries out the recovery order in `directory`, if there is one, and then removes it.
 pub(crate) fn force_recover(
     directory: &Path,
     node: NodeId,
@@ -56,7 +57,7 @@ pub(crate) fn force_recover(
     Ok(sync_dir(directory)?)
 }
 
-/// Coordinates recoveries, and answers the surveys and orders of other nodes.
+/// The component that coordinates recoveries and handles surveys and orders from other nodes.
 pub(crate) struct RecoveryCoordinator {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) peers: Arc<Peers>,
@@ -66,12 +67,12 @@ pub(crate) struct RecoveryCoordinator {
     pub(crate) log: Arc<dyn Log>,
     /// The node's data directory.
     pub(crate) directory: PathBuf,
-    /// Restarts the node.
+    /// The token that restarts the node when it is cancelled.
     pub(crate) restart: CancellationToken,
 }
 
 impl RecoveryCoordinator {
-    /// See [`Coordinator::recover`].
+    /// Runs a recovery. See [`Coordinator::recover`].
     pub(crate) async fn recover(
         &self,
         state: &ClusterState,
@@ -90,17 +91,17 @@ impl RecoveryCoordinator {
         })
     }
 
-    /// Answers a survey.
+    /// Responds to a survey with the state of this node's replicas.
     pub(crate) async fn answer_survey(&self) -> Result<SurveyResponse, Status> {
         let replicas = self.replicas().await?;
         Ok(survey::encode(replicas, self.cluster_view.topology().cluster.as_deref()))
     }
 
-    /// Stores an order durably. The node restarts soon after this returns.
+    /// Durably stores a recovery order. The node restarts shortly after this returns.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if the order cannot be read, and `FAILED_PRECONDITION` if a replica has
-    /// changed since the survey.
+    /// Returns `INVALID_ARGUMENT` if the order cannot be parsed, and `FAILED_PRECONDITION` if a
+    /// replica has changed since the survey.
     pub(crate) async fn take_order(&self, json: &[u8]) -> Result<(), Status> {
         let order: Order = serde_json::from_slice(json)
             .map_err(|error| Status::invalid_argument(format!("not a recovery order: {error}")))?;

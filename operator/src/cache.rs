@@ -1,9 +1,9 @@
-//! The responses of the API server to the last pass over each cluster, kept until a watch reports a
+//! Caches the API server's responses from the last pass over each cluster, until a watch reports a
 //! change or the operator writes.
 //!
-//! Only what the controller watches is kept, and so never a Secret. It is kept as JSON, which is
-//! far smaller than parsed objects. Only a dry run reads from here, so nothing is written on stale
-//! objects (ADR 49).
+//! Only objects that the controller watches are cached, so Secrets never are. Responses are stored
+//! as JSON, which is far smaller than parsed objects. Only dry runs read from the cache, so no
+//! write is ever based on a stale object (see docs/internals/operator-design.md).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,47 +27,49 @@ const WATCHED: [&str; 7] = [
     "PersistentVolumeClaim",
 ];
 
-/// The responses for all clusters, by namespace and name. Clones share them.
+/// The cached responses of all clusters, keyed by namespace and name. Clones share the same cache.
 #[derive(Clone, Debug, Default)]
 pub struct ResponseCache(Arc<Mutex<HashMap<(String, String), Responses>>>);
 
-/// The responses for one cluster. Clones share them.
+/// The cached responses of one cluster. Clones share the same responses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Responses(Arc<Mutex<HashMap<Uri, Bytes>>>);
 
 impl ResponseCache {
-    /// Forgets what an event of a watch outdates. A watch that starts again or fails may miss
-    /// deletions.
+    /// Drops the responses that a watch event makes stale. Clears the whole cache when a watch
+    /// restarts or fails, because the watch may have missed deletions.
     pub fn invalidate<K: ResourceExt>(&self, event: &Result<watcher::Event<K>, watcher::Error>) {
         let Ok(watcher::Event::Apply(object) | watcher::Event::Delete(object)) = event else {
             return lock(&self.0).clear();
         };
-        // The owner, too, because the change may be one of the label.
+
+        // Invalidate the owner too, because the cluster label itself may be what changed.
         let owners = object.owner_references().iter().map(|owner| &owner.name);
         for cluster in owners.chain(object.labels().get(names::LABEL_CLUSTER)) {
             self.forget(&object.namespace().unwrap_or_default(), cluster);
         }
     }
 
-    /// Forgets a cluster. A response that is on its way is then added to [`Responses`] that no
-    /// later pass gets.
+    /// Drops a cluster's cached responses. A response that is still in flight is added to the
+    /// detached [`Responses`], which no later pass sees.
     pub(crate) fn forget(&self, namespace: &str, cluster: &str) {
         lock(&self.0).remove(&(namespace.to_owned(), cluster.to_owned()));
     }
 
-    /// The responses for a pass that starts now.
+    /// Returns the cached responses for a pass that is about to start.
     pub(crate) fn of(&self, namespace: &str, cluster: &str) -> Responses {
         lock(&self.0).entry((namespace.to_owned(), cluster.to_owned())).or_default().clone()
     }
 
-    /// A client for a pass over a cluster. It sends every request, and keeps the responses until it
-    /// writes.
+    /// Returns a client for one pass over a cluster. The client sends every request to the API
+    /// server and caches the responses until its first write.
     pub(crate) fn recording_client(&self, client: &Client, namespace: &str, name: &str) -> Client {
         self.forget(namespace, name);
         let responses = self.of(namespace, name);
         let cache = self.clone();
         let client = client.clone();
         let cluster = (namespace.to_owned(), name.to_owned());
+
         let send = move |request: Request<Body>| {
             let (namespace, name) = cluster.clone();
             if request.method() != Method::GET {
@@ -77,6 +79,7 @@ impl ResponseCache {
             let client = client.clone();
             async move { responses.record(&name, &client, request).await }
         };
+
         Client::new(tower::service_fn(send), namespace)
     }
 }
@@ -102,6 +105,7 @@ impl Responses {
         if !is_read || !response.status().is_success() {
             return Ok(response);
         }
+
         let (head, body) = response.into_parts();
         let body = body.collect_bytes().await?;
         if let Some(json) = watched(cluster, &uri, &body) {
@@ -111,25 +115,29 @@ impl Responses {
     }
 }
 
-/// A response without `managedFields`, if the watches report each change of it as one of this
-/// cluster.
+/// Returns the response without `managedFields` if it can be cached, which requires that the
+/// watches attribute every change to its objects to this cluster.
 fn watched(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
     let mut json: Value = serde_json::from_slice(body).ok()?;
     let kind = json["kind"].as_str()?;
     if !WATCHED.contains(&kind.trim_end_matches("List")) {
         return None;
     }
+
+    // A list is only cacheable if it selects by this cluster's label.
     let objects = if kind.ends_with("List") {
         uri.query().filter(|query| query.ends_with(&format!("cluster%3D{cluster}")))?;
         json["items"].as_array_mut()?.as_mut_slice()
     } else {
         std::slice::from_mut(&mut json)
     };
+
     for object in objects {
         let metadata = object.get_mut("metadata")?.as_object_mut()?;
         metadata.remove("managedFields");
         metadata.get("labels")?.get(names::LABEL_CLUSTER).filter(|label| *label == cluster)?;
     }
+
     Some(json.to_string().into_bytes().into_boxed_slice().into())
 }
 

@@ -1,8 +1,8 @@
-//! Limits how many passes of a controller run at a time, and starts the others in the order in
-//! which they became due.
+//! Limits how many passes of a controller run concurrently, and starts waiting passes in the order
+//! in which they became due.
 //!
-//! The limit of kube-runtime starts waiting passes in the order of a hash table. When more are due
-//! than can run, the same objects are reconciled again and again, and the others never.
+//! The built-in limit of kube-runtime starts waiting passes in hash table order. When more passes
+//! are due than can run, it reconciles the same objects over and over and starves the rest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use tokio::sync::Semaphore;
 
-/// Wraps `reconcile` for a controller that has no limit of its own. A pass gets the object as
-/// `store` has it when the pass starts.
+/// Wraps `reconcile` in a concurrency limit, for a controller that has no limit of its own. Each
+/// pass receives the version of the object that is in `store` when the pass starts.
 pub(crate) fn limit<K, C, E, F>(
     passes_max: u16,
     store: Store<K>,
@@ -33,9 +33,10 @@ where
         Box::pin(async move {
             let _permit = permits.acquire().await;
             match store.get(&name) {
-                // Boxed, so that a waiting pass does not take the memory of a running one.
+                // Box the future so that a waiting pass does not use as much memory as a running
+                // one.
                 Some(object) => Box::pin(reconcile(object, context)).await,
-                // The controller then notices the deletion.
+                // The object is gone. Requeue it so that the controller notices the deletion.
                 None => Ok(Action::requeue(Duration::ZERO)),
             }
         })
@@ -54,7 +55,8 @@ mod tests {
 
     use super::*;
 
-    /// Takes longer than the pause before the next pass, so that all objects are always due.
+    /// Simulates a pass that takes longer than the requeue delay, so that all objects are always
+    /// due.
     async fn slow_pass(_: Arc<ConfigMap>, running: Arc<AtomicU16>) -> Result<Action, Infallible> {
         assert!(running.fetch_add(1, Ordering::Relaxed) < 4);
         tokio::time::sleep(Duration::from_millis(100)).await;

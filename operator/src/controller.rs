@@ -1,9 +1,9 @@
-//! What all controllers share, and the controller of FlinClusters: which changes trigger a
-//! reconcile pass.
+//! The code that all controllers share, and the FlinCluster controller, which determines the
+//! changes that trigger a reconcile pass.
 //!
-//! The objects of a cluster are watched by their metadata alone: a change outdates the
-//! [cache](crate::cache), and the pass reads them. Secrets are not watched: that would need the
-//! right to list them.
+//! Only the metadata of a cluster's objects is watched. A change invalidates the
+//! [cache](crate::cache), and the next pass reads the full objects. Secrets are not watched,
+//! because that would require permission to list them.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -28,24 +28,26 @@ use crate::reconcile::{self, Context, Failures, reconcile_watched, requeue_after
 use crate::requests::Namespaced;
 use crate::user::keep_deleting_orphans;
 
-/// How many objects are read per page when a watch starts.
+/// The number of objects to list per page when a watch starts.
 const PAGE_SIZE: u32 = 100;
-/// Changes within this time trigger one pass.
+/// The window within which multiple changes trigger only one pass.
 const DEBOUNCE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Options of every controller.
+/// The options that all controllers share.
 #[derive(Clone, Debug)]
 pub struct ControllerOptions {
-    /// The namespace to watch; all if `None`.
+    /// The namespace to watch, or `None` to watch all namespaces.
     pub namespace: Option<String>,
-    /// The class of the resources to manage; those without a class if `None`.
+    /// The operator class of the resources to manage, or `None` to manage resources that have no
+    /// class.
     pub class: Option<String>,
-    /// How many objects of a kind are reconciled at the same time.
+    /// The maximum number of objects of one kind that are reconciled concurrently.
     pub concurrency: u16,
 }
 
 impl ControllerOptions {
-    /// Watches the resources of a kind that this operator manages. The stream updates the store.
+    /// Watches the resources of kind `K` that this operator manages. Polling the returned stream
+    /// keeps the returned store up to date.
     pub(crate) fn watch<K: Namespaced + Send + Sync + 'static>(
         &self,
         client: &Client,
@@ -63,8 +65,8 @@ impl ControllerOptions {
         (store, resources.boxed())
     }
 
-    /// Runs the passes of a controller, and repeats failed ones with back-off. Yields namespace and
-    /// name of each object that was deleted, so that the caller can drop what it remembers of it.
+    /// Runs a controller's passes and retries failed passes with backoff. Yields the namespace and
+    /// name of each deleted object, so that the caller can drop its state for that object.
     pub(crate) fn run_passes<K, C, F>(
         &self,
         controller: Controller<K>,
@@ -91,13 +93,14 @@ impl ControllerOptions {
     }
 }
 
-/// Runs the controller until the future is dropped. Its watch also serves the search for users
-/// without a FlinUser.
+/// Runs the FlinCluster controller until the future is dropped. The controller's watch is also used
+/// to find users that have no FlinUser.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let (store, clusters) = options.watch::<FlinCluster>(&context.client);
     context.metrics.report_clusters(options.namespace.clone(), store.clone());
     let orphans =
         keep_deleting_orphans(&context.client, &RemoteNodes, store.clone(), options.concurrency);
+
     let controller = Controller::for_stream(clusters, store)
         .owns_stream(watch_cached::<StatefulSet>(&context, &options))
         .owns_stream(watch_cached::<Service>(&context, &options))
@@ -106,6 +109,7 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
         .owns_stream(watch_cached::<PodDisruptionBudget>(&context, &options))
         .watches_stream(watch_cached::<Pod>(&context, &options), cluster_of)
         .watches_stream(watch_cached::<PersistentVolumeClaim>(&context, &options), cluster_of);
+
     let passes = options
         .run_passes(controller, reconcile_watched, Arc::clone(&context), context.failures.clone())
         .for_each(|(namespace, name)| {
@@ -113,14 +117,15 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
             context.cache.forget(&namespace, &name);
             ready(())
         });
+
     tokio::select! {
         () = passes => {}
         never = orphans => match never {},
     }
 }
 
-/// Watches the metadata of objects with the label of a cluster. Each event reaches the cache before
-/// it triggers a pass.
+/// Watches the metadata of objects that have a cluster label. Each event invalidates the cache
+/// before it triggers a pass.
 fn watch_cached<K: Namespaced + Send + 'static>(
     context: &Context,
     options: &ControllerOptions,
@@ -138,7 +143,7 @@ fn cluster_of(object: impl ResourceExt) -> Option<ObjectRef<FlinCluster>> {
     Some(ObjectRef::new(object.labels().get(names::LABEL_CLUSTER)?).within(&object.namespace()?))
 }
 
-/// Watches the metadata of objects that the operator created, also their deletion.
+/// Watches the metadata of objects that the operator created, including their deletion.
 pub(crate) fn watch_managed<K: Namespaced + Send + 'static>(
     client: &Client,
     namespace: Option<&str>,
@@ -162,7 +167,8 @@ where
     }
 }
 
-/// Logs an error of the controller. Returns namespace and name of the object if it was deleted.
+/// Logs a controller error. If the error means that the object was deleted, returns the object's
+/// namespace and name.
 fn deleted_object(
     error: controller::Error<reconcile::Error, watcher::Error>,
 ) -> Option<(String, String)> {
@@ -171,7 +177,7 @@ fn deleted_object(
             debug!(name = %object.name, "object was deleted");
             return Some((object.namespace.unwrap_or_default(), object.name));
         }
-        // Logged by the error policy.
+        // The error policy has already logged this error.
         controller::Error::ReconcilerFailed(..) => {}
         other => warn!(error = %error_chain(&other), "watch failed"),
     }

@@ -1,9 +1,9 @@
-//! Errors in log messages.
+//! Formats errors for log messages.
 
 use std::error::Error;
 use std::iter::successors;
 
-/// An error with all its causes, in one line.
+/// Formats an error and all its causes as a single line.
 pub(crate) fn error_chain(error: &dyn Error) -> String {
     let causes = successors(error.source(), |&cause| cause.source());
     causes.fold(error.to_string(), |message, cause| format!("{message}: {cause}"))

@@ -1,5 +1,5 @@
-//! Failpoints: places between two steps at which the operator exits, so that a test can check that
-//! a new one continues from there. They are off unless `--failpoint` names them.
+//! Failpoints make the operator exit between two steps, so that a test can check that a new process
+//! continues from there. They are disabled unless `--failpoint` names them.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -9,66 +9,66 @@ use std::process;
 use clap::ValueEnum;
 use tracing::error;
 
-/// The exit code at a failpoint.
+/// The code that the operator exits with at a failpoint.
 const EXIT_FAILPOINT: i32 = 86;
 
-/// A place between two steps. They are listed in the order in which a cluster reaches them.
+/// A point between two steps. The variants are listed in the order in which a cluster reaches them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Failpoint {
-    /// The bootstrap was recorded, and no object was created.
+    /// The bootstrap has been recorded, but no object has been created yet.
     AfterBirth,
-    /// The Secret with the passwords was created.
+    /// The Secret with the passwords has been created.
     AfterSecret,
-    /// The StatefulSet was created, and the status was not updated.
+    /// The StatefulSet has been created, but the status has not been updated yet.
     AfterCreate,
-    /// The status says that the cluster is formed, and the nodes were not told.
+    /// The status records that the cluster is formed, but the nodes have not been told yet.
     AfterFormed,
-    /// The nodes were told that their cluster is formed.
+    /// The nodes have been told that their cluster is formed.
     AfterConfirm,
-    /// The StatefulSet was scaled up.
+    /// The StatefulSet has been scaled up.
     AfterGrow,
-    /// The status says that nodes are drained, and the nodes were not told.
+    /// The status records which nodes to drain, but the nodes have not been told yet.
     AfterDrainRecord,
-    /// The nodes were told which of them are drained.
+    /// The nodes have been told which of them to drain.
     AfterDrainIntent,
-    /// The status says that members are removed, and they still are members.
+    /// The status records which members to remove, but they have not been removed yet.
     AfterRemoveRecord,
-    /// A member was removed, and its pod still exists.
+    /// A member has been removed, but its pod still exists.
     AfterRemove,
-    /// The StatefulSet was scaled down.
+    /// The StatefulSet has been scaled down.
     AfterShrink,
-    /// The status says that the replication factor changes, and the nodes were not told.
+    /// The status records a change of the replication factor, but the nodes have not been told yet.
     AfterFactorRecord,
-    /// The nodes were told the new replication factor.
+    /// The nodes have been told the new replication factor.
     AfterFactor,
-    /// The nodes were told how to move replicas; during a rollout, not to replace a node that
-    /// restarts.
+    /// The nodes have received the settings for replica moves. During a rollout, these settings
+    /// keep a restarting node from being replaced.
     AfterPace,
-    /// The pod template was changed, and the status was not updated.
+    /// The pod template has been changed, but the status has not been updated yet.
     AfterTemplate,
-    /// The status says which node is restarted next, and the node was not told.
+    /// The status records which node to restart next, but that node has not been told yet.
     AfterTurnRecord,
-    /// A node was told to hand its leaderships over, and its pod still exists.
+    /// A node has been told to transfer its leaderships, but its pod still exists.
     AfterStepdown,
-    /// A pod was deleted, and the status was not updated.
+    /// A pod has been deleted, but the status has not been updated yet.
     AfterDeletePod,
-    /// The restart of a node was cancelled and the node may lead again, and the status was not
-    /// updated.
+    /// A node's restart has been cancelled and the node may lead again, but the status has not been
+    /// updated yet.
     AfterRelease,
 }
 
 impl Failpoint {
-    /// Its name on the command line.
+    /// Returns the failpoint's name on the command line.
     fn name(self) -> String {
         let value = self.to_possible_value().expect("no failpoint is hidden");
         value.get_name().to_owned()
     }
 }
 
-/// The failpoints that are switched on.
+/// The set of enabled failpoints.
 ///
-/// Each takes effect once: it leaves a file, by which the next process knows that it was reached
-/// before.
+/// Each failpoint fires only once. It leaves a marker file, which tells the next process that the
+/// failpoint has already been reached.
 #[derive(Clone, Debug, Default)]
 pub struct Failpoints {
     at: Vec<Failpoint>,
@@ -76,12 +76,13 @@ pub struct Failpoints {
 }
 
 impl Failpoints {
-    /// Switches these failpoints on; `memory` is a directory that outlives the process.
+    /// Enables the failpoints in `at`. `memory` is the directory for the marker files, which must
+    /// outlive the process.
     pub fn new(at: Vec<Failpoint>, memory: Option<PathBuf>) -> Self {
         Self { at, memory: memory.unwrap_or_default() }
     }
 
-    /// Exits if this failpoint is switched on and was not reached before.
+    /// Exits the process if this failpoint is enabled and has not been reached before.
     pub fn reach(&self, failpoint: Failpoint) {
         if self.is_due(failpoint) {
             error!(failpoint = failpoint.name(), "exiting at a failpoint");
@@ -93,11 +94,12 @@ impl Failpoints {
         if !self.at.contains(&failpoint) {
             return false;
         }
+
         match File::create_new(self.memory.join(failpoint.name())) {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => false,
             Err(error) => {
-                // Exiting without the file would repeat for ever.
+                // Without the marker file, every new process would exit here again.
                 error!(
                     failpoint = failpoint.name(),
                     %error,

@@ -1,4 +1,4 @@
-//! The HTTP server of the operator: `/healthz`, `/readyz` and `/metrics`.
+//! The operator's HTTP server, which serves `/healthz`, `/readyz` and `/metrics`.
 
 use std::future;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,11 +14,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
 
-/// Serves until `stop`. The operator is ready once it has connected to the API server, also without
-/// the lease.
+/// Serves HTTP requests until `stop` is cancelled. The operator reports ready once it has connected
+/// to the API server, even if it does not hold the lease.
 ///
 /// # Errors
-/// If the address cannot be bound.
+/// Fails if the address cannot be bound.
 pub async fn serve(
     address: SocketAddr,
     metrics: Arc<Metrics>,
@@ -32,7 +32,7 @@ pub async fn serve(
         .context("serve HTTP")
 }
 
-/// `[::]` stands for all addresses, also on a machine without IPv6.
+/// Binds to `address`. `[::]` means all addresses, so it falls back to IPv4 on a host without IPv6.
 async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     match TcpListener::bind(address).await {
         Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
@@ -49,8 +49,9 @@ fn router(metrics: Arc<Metrics>, ready: watch::Receiver<bool>) -> Router {
             false => (StatusCode::SERVICE_UNAVAILABLE, "not connected to the API server yet\n"),
         })
     };
-    let form = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    let exposition = move || future::ready(([(header::CONTENT_TYPE, form)], metrics.text()));
+    let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let exposition =
+        move || future::ready(([(header::CONTENT_TYPE, content_type)], metrics.text()));
     Router::new()
         .route("/healthz", get(|| async { "alive\n" }))
         .route("/readyz", get(readiness))

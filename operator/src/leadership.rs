@@ -1,11 +1,12 @@
-//! Leader election: only the operator that holds the lease runs its controllers.
+//! Leader election, which ensures that only the operator that holds the lease runs its controllers.
 //!
-//! Clocks of different machines are never compared, as in client-go. A standby takes the lease
-//! after it has seen no change of it for [`LEASE_TIME`]. The holder stops its work earlier, after
-//! [`RENEW_DEADLINE`] without a renewal.
+//! As in client-go, clocks on different hosts are never compared. A standby operator takes over the
+//! lease after seeing it unchanged for [`LEASE_TIME`]. The holder stops working before that, after
+//! [`RENEW_DEADLINE`] without a successful renewal.
 //!
-//! A request of the former holder may still be on its way. What must not happen twice is therefore
-//! written with a compare-and-set on the resource version of the FlinCluster.
+//! A request from the previous holder may still be in flight after a takeover. Any action that must
+//! not happen twice is therefore recorded with a compare-and-set on the FlinCluster's resource
+//! version.
 
 use std::time::Duration;
 
@@ -24,14 +25,15 @@ use tracing::{info, warn};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 
-/// How long the lease is valid after its last renewal. Each new lease starts all watches again, so
-/// it has to outlast a slow API server. An operator that stops releases it at once.
+/// How long the lease is valid after its last renewal. Acquiring the lease restarts all watches, so
+/// this must be long enough to ride out a slow API server. An operator that shuts down releases the
+/// lease immediately.
 const LEASE_TIME: Duration = Duration::from_secs(40);
-/// How long the holder works after it has sent its last successful renewal.
+/// How long the holder keeps working after it sent its last successful renewal.
 const RENEW_DEADLINE: Duration = Duration::from_secs(35);
-/// The pause between attempts to acquire or renew the lease.
+/// The delay between attempts to acquire or renew the lease.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
-/// How long one attempt may take.
+/// The timeout for a single attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An operator that takes part in the election.
@@ -39,13 +41,13 @@ pub(crate) struct Candidate {
     leases: Api<Lease>,
     lease_name: String,
     identity: String,
-    /// The lease as it was last read, and when it was first seen like that.
+    /// The lease as it was last read. `observed_at` is when it was first seen in that state.
     observed: LeaseSpec,
     observed_at: Instant,
 }
 
 impl Candidate {
-    /// Each class of operators has its own lease.
+    /// Creates a candidate for the lease of the given class. Each operator class has its own lease.
     pub(crate) fn new(leases: Api<Lease>, class: Option<&str>, identity: String) -> Self {
         let lease_name = match class {
             Some(class) => format!("{}-{class}", names::OPERATOR),
@@ -56,11 +58,12 @@ impl Candidate {
         Self { leases, lease_name, identity, observed, observed_at }
     }
 
-    /// Runs `work` whenever this operator holds the lease, until `stop`. When the lease is lost the
-    /// future is dropped: a reconcile pass can be interrupted at any point.
+    /// Runs `work` whenever this operator holds the lease, until `stop` is cancelled. Losing the
+    /// lease drops the future, so a reconcile pass can be interrupted at any point.
     ///
     /// # Errors
-    /// If the lease cannot be read or created at the start, which usually means missing rights.
+    /// Fails if the lease cannot be read or created at startup, which usually means that
+    /// permissions are missing.
     pub(crate) async fn lead<F: Future<Output = ()>>(
         mut self,
         metrics: &Metrics,
@@ -69,6 +72,7 @@ impl Candidate {
     ) -> anyhow::Result<()> {
         self.read().await.context("read or create the lease")?;
         info!(lease = self.lease_name, "waiting for the lease");
+
         while let Some(acquired_at) = stop.run_until_cancelled(self.acquire()).await {
             info!("holding the lease");
             metrics.set_leading(true);
@@ -80,11 +84,12 @@ impl Candidate {
             }
             metrics.set_leading(false);
         }
+
         attempt("release", self.release()).await;
         Ok(())
     }
 
-    /// Waits for the lease. Returns when the successful attempt began.
+    /// Waits until the lease is acquired. Returns the time at which the successful attempt began.
     async fn acquire(&mut self) -> Instant {
         loop {
             let began = Instant::now();
@@ -95,7 +100,7 @@ impl Candidate {
         }
     }
 
-    /// Renews the lease until another operator has it, or soon may have it.
+    /// Keeps renewing the lease. Returns once another operator holds it or could soon take it over.
     async fn hold(&mut self, mut renewed_at: Instant) {
         loop {
             let renewal = async {
@@ -115,6 +120,7 @@ impl Candidate {
         let version = self.read().await?;
         let now = MicroTime(Timestamp::now());
         let mut spec = json!({"renewTime": now, "leaseDurationSeconds": LEASE_TIME.as_secs()});
+
         if self.holder() != self.identity {
             if !self.holder().is_empty() && self.observed_at.elapsed() < LEASE_TIME {
                 return Ok(false);
@@ -124,10 +130,11 @@ impl Candidate {
             spec["acquireTime"] = json!(now);
             spec["leaseTransitions"] = json!(transitions.saturating_add(1));
         }
+
         self.write(version, spec).await.map(|()| true)
     }
 
-    /// Lets another operator take over at once.
+    /// Releases the lease so that another operator can take over immediately.
     async fn release(&mut self) -> kube::Result<()> {
         let version = self.read().await?;
         if self.holder() != self.identity {
@@ -166,14 +173,14 @@ impl Candidate {
         }
     }
 
-    /// Changes the lease if it still has this resource version.
+    /// Patches the lease, provided that its resource version is still `version`.
     async fn write(&self, version: Option<String>, spec: Value) -> kube::Result<()> {
         let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version}, "spec": spec}));
         self.leases.patch(&self.lease_name, &PatchParams::default(), &patch).await.map(drop)
     }
 }
 
-/// Runs requests with a timeout, and logs a failure.
+/// Runs `requests` with a timeout. Logs the error and returns `None` if they fail.
 async fn attempt<T>(action: &str, requests: impl Future<Output = kube::Result<T>>) -> Option<T> {
     let error = match timeout(ATTEMPT_TIMEOUT, requests).await {
         Ok(Ok(result)) => return Some(result),

@@ -1,6 +1,6 @@
-//! The operator of Flin: it reconciles FlinClusters, FlinQueues and FlinTopics.
+//! The Flin operator, which reconciles FlinClusters, FlinQueues and FlinTopics.
 //!
-//! A reconcile pass over a FlinCluster has these steps, each in a module of its own:
+//! A reconcile pass over a FlinCluster consists of these steps, each in its own module:
 //!
 //! ```text
 //! validate  FlinCluster -> ValidatedCluster                                          (pure)
@@ -12,18 +12,18 @@
 //! status    build the status with its conditions and members, and the events         (pure)
 //! ```
 //!
-//! [`reconcile`] calls them in order. [`collection`] has the simpler controllers of FlinQueues and
-//! FlinTopics.
+//! [`reconcile`] calls the steps in order. [`collection`] contains the simpler controllers for
+//! FlinQueues and FlinTopics.
 //!
-//! Three rules hold everywhere:
+//! Three rules apply throughout:
 //!
 //! - The cluster's id is written to the status with a compare-and-set before any object is created,
 //!   so that a cluster is never formed twice.
-//! - A change that takes many passes is planned anew in each pass from what is observed. What
-//!   cannot be observed, such as who started a drain, is written to the status before the change
-//!   starts.
-//! - A pass that finds the desired state writes nothing. One that writes has read every object from
-//!   the API server, none from the [`cache`].
+//! - A change that takes many passes is planned from scratch in each pass, based on the observed
+//!   state. Anything that cannot be observed, such as who started a drain, is written to the status
+//!   before the change starts.
+//! - A pass that finds the cluster in the desired state writes nothing. A pass that does write has
+//!   read every object from the API server and none from the [`cache`].
 
 pub mod apply;
 pub mod backup;

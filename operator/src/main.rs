@@ -1,4 +1,4 @@
-//! `flin-operator`: see the library's documentation.
+//! The `flin-operator` binary. See the library's documentation.
 
 use clap::Parser;
 use flin_operator::settings::Settings;

@@ -1,4 +1,4 @@
-//! The metrics of the operator.
+//! The operator's Prometheus metrics.
 
 mod backups;
 
@@ -23,10 +23,10 @@ use prometheus_client::registry::Registry;
 use crate::requests::namespace_of;
 use backups::BackupCollector;
 
-/// Upper bounds of the histogram of reconcile durations, in seconds.
+/// The upper bounds of the buckets in the reconcile duration histogram, in seconds.
 const DURATION_BUCKETS: [f64; 8] = [0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0];
 
-/// The name and value of the only label of a metric.
+/// The label set of a metric that has exactly one label, as a name and a value.
 type Label = [(&'static str, &'static str); 1];
 
 /// The metrics and their registry.
@@ -49,23 +49,26 @@ impl Default for Metrics {
         let writes = Family::default();
         let durations = Histogram::new(DURATION_BUCKETS);
         let leading = Gauge::default();
+
         registry.register("reconciles", "Reconcile passes, by outcome", reconciles.clone());
         let help = "Duration of reconcile passes";
         registry.register("reconcile_duration_seconds", help, durations.clone());
         registry.register("writes", "Writes to the API server, by kind", writes.clone());
         registry.register("leading", "Whether this operator holds the lease", leading.clone());
+
         let queues = Stores::<FlinQueue>::default();
         let clusters = Stores::<FlinCluster>::default();
         registry.register_collector(Box::new(queues.clone()));
         registry.register_collector(Box::new(clusters.clone()));
         let backups = BackupCollector { clusters: clusters.clone(), ..BackupCollector::default() };
         registry.register_collector(Box::new(backups.clone()));
+
         Self { registry, backups, clusters, reconciles, durations, writes, leading, queues }
     }
 }
 
 impl Metrics {
-    /// Counts a reconcile pass.
+    /// Records the outcome and duration of a reconcile pass.
     pub fn observe_reconcile(&self, is_ok: bool, took: Duration) {
         let outcome = if is_ok { "ok" } else { "error" };
         self.reconciles.get_or_create(&[("outcome", outcome)]).inc();
@@ -81,7 +84,7 @@ impl Metrics {
     pub fn set_leading(&self, is_leading: bool) {
         self.leading.set(i64::from(is_leading));
         if !is_leading {
-            // Nothing updates the store any more.
+            // The controllers have stopped, so the stores would go stale.
             self.clusters.clear();
             self.backups.backups.clear();
             self.backups.schedules.clear();
@@ -94,12 +97,12 @@ impl Metrics {
         self.clusters.insert(namespace, clusters);
     }
 
-    /// Reports the messages of these queues until the lease is lost.
+    /// Reports the message counts of these queues until the lease is lost.
     pub fn report_queues(&self, namespace: Option<String>, queues: Store<FlinQueue>) {
         self.queues.insert(namespace, queues);
     }
 
-    /// All metrics in the text format of Prometheus.
+    /// Renders all metrics in the Prometheus text format.
     pub fn text(&self) -> String {
         let mut text = String::new();
         encode(&mut text, &self.registry).expect("writing to a String does not fail");
@@ -107,12 +110,14 @@ impl Metrics {
     }
 }
 
-/// Reads the status of each FlinCluster for each scrape, so that a deleted one leaves no series.
+/// Reads the status of every FlinCluster on each scrape, so that a deleted cluster leaves no series
+/// behind.
 impl Collector for Stores<FlinCluster> {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let help = "Whether a condition of a FlinCluster is true";
         let mut family =
             encoder.encode_descriptor("cluster_condition", help, None, MetricType::Gauge)?;
+
         for cluster in self.all() {
             for condition in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [
@@ -129,17 +134,20 @@ impl Collector for Stores<FlinCluster> {
     }
 }
 
-/// Reads the status of each FlinQueue for each scrape, so that a deleted one leaves no series.
+/// Reads the status of every FlinQueue on each scrape, so that a deleted queue leaves no series
+/// behind.
 impl Collector for Stores<FlinQueue> {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let help = "Messages of each FlinQueue, by state";
         let mut family =
             encoder.encode_descriptor("queue_messages", help, None, MetricType::Gauge)?;
+
         for queue in &self.all() {
             let Some(MessagesStatus { ready, leased, delayed, dead }) = current_messages(queue)
             else {
                 continue;
             };
+
             let namespace = namespace_of(&**queue);
             let name = queue.metadata.name.as_deref().unwrap_or_default();
             for (state, count) in
@@ -153,19 +161,20 @@ impl Collector for Stores<FlinQueue> {
     }
 }
 
-/// The counts of a queue that is ready. The status of any other keeps stale counts.
+/// Returns the queue's message counts, or `None` if the queue is not ready, in which case the
+/// counts in its status are stale.
 fn current_messages(queue: &FlinQueue) -> Option<MessagesStatus> {
     let status = queue.status.as_ref()?;
     let conditions = &status.collection.conditions;
     let is_ready =
-        conditions.iter().any(|one| one.type_ == condition::READY && one.status == "True");
+        conditions.iter().any(|entry| entry.type_ == condition::READY && entry.status == "True");
     if is_ready { status.messages } else { None }
 }
 
 type ByNamespace<K> = BTreeMap<Option<String>, Store<K>>;
 
-/// The watched resources of one kind in all namespaces: the stores of its controllers, one for each
-/// watched namespace. Clones share them.
+/// The watched resources of one kind across all namespaces. Each watched namespace has its own
+/// controller, which contributes one store. Clones share the same stores.
 #[derive(Clone, Debug)]
 pub(crate) struct Stores<K: Resource<DynamicType = ()> + 'static>(Arc<Mutex<ByNamespace<K>>>);
 
@@ -176,7 +185,7 @@ impl<K: Resource<DynamicType = ()>> Default for Stores<K> {
 }
 
 impl<K: Resource<DynamicType = ()> + Clone> Stores<K> {
-    /// Adds the store of a controller, in place of that of its predecessor.
+    /// Adds a controller's store, replacing the store of any previous controller for the namespace.
     pub(crate) fn insert(&self, namespace: Option<String>, store: Store<K>) {
         self.lock().insert(namespace, store);
     }

@@ -1,12 +1,12 @@
-//! What keeps a resource from being as its spec says.
+//! Describes why a resource does not match its spec.
 
-/// Why a resource is not ready: reason and message of its condition.
+/// Why a resource is not ready, expressed as the reason and message of its condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}: {message}")]
 pub struct NotReady {
     /// The reason, in CamelCase.
     pub reason: &'static str,
-    /// The message, which says what to do.
+    /// The message, which tells the user what to do.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! The small parts that several kinds of Kubernetes objects are built from.
+//! Helpers that build the small parts shared by several kinds of Kubernetes objects.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-/// The label of a machine with its name.
+/// The label that holds a Kubernetes node's hostname.
 pub(crate) const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// Labels or annotations.
+/// Builds a map of labels or annotations.
 pub(crate) fn string_map<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String> {
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
@@ -20,7 +20,7 @@ pub(crate) fn label_selector(labels: BTreeMap<String, String>) -> LabelSelector 
     LabelSelector { match_labels: Some(labels), match_expressions: None }
 }
 
-/// The machines that run a pod with these labels.
+/// Returns an affinity term that matches the Kubernetes nodes running a pod with these labels.
 pub(crate) fn machines_of(labels: BTreeMap<String, String>) -> PodAffinityTerm {
     PodAffinityTerm {
         topology_key: LABEL_HOSTNAME.to_owned(),
@@ -43,7 +43,8 @@ pub(crate) fn claim_volume(claim: &str) -> Volume {
     Volume { persistent_volume_claim: Some(source), ..Volume::default() }
 }
 
-/// A volume whose files have this `mode`, or the default of Kubernetes.
+/// Builds a projected volume whose files have the given `mode`, or the Kubernetes default if it is
+/// `None`.
 pub(crate) fn projected_volume(
     name: &str,
     sources: Vec<VolumeProjection>,

@@ -1,4 +1,4 @@
-//! Properties of the Kubernetes cluster that pods have to fit.
+//! Properties of the Kubernetes cluster that affect how pods must be configured.
 
 use std::env;
 
@@ -7,12 +7,14 @@ use kube::Client;
 /// The API group of OpenShift's security context constraints.
 const OPENSHIFT_SECURITY_GROUP: &str = "security.openshift.io";
 
-/// What the operator finds out about Kubernetes when it starts.
+/// The properties of the Kubernetes cluster that the operator detects at startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Platform {
-    /// Whether admission gives pods their user and group ids and refuses others, as OpenShift does.
+    /// Whether an admission controller assigns user and group ids to pods and rejects any other
+    /// ids, as on OpenShift.
     pub assigns_user_ids: bool,
-    /// Whether Services have IPv6 addresses by default, or pods have one beside that of IPv4.
+    /// Whether Services get IPv6 addresses by default, or pods have an IPv6 address in addition to
+    /// their IPv4 address.
     pub ipv6: bool,
 }
 
@@ -20,7 +22,7 @@ impl Platform {
     /// Detects the platform.
     ///
     /// # Errors
-    /// If the API server does not list its API groups.
+    /// Fails if the API server's API groups cannot be listed.
     pub async fn detect(client: &Client) -> Result<Self, kube::Error> {
         let groups = client.list_api_groups().await?.groups;
         Ok(Self {

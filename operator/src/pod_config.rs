@@ -1,5 +1,5 @@
-//! The parts of a spec that the pod template is built from. Their hash, the revision, is an
-//! annotation of each pod and tells whether the pod is up to date.
+//! The parts of a spec that the pod template is built from. Their hash is called the revision. Each
+//! pod carries it as an annotation, which shows whether the pod is up to date.
 
 use flin_crds::{NodeSettings, Quantity, Resources, Scheduling, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -10,57 +10,58 @@ use sha2::{Digest, Sha256};
 
 use crate::pod_template::PodPatch;
 
-/// The annotation of the StatefulSet with the image that its nodes have if the spec names none. It
-/// stays when a newer operator has another default image, so that an upgrade of the operator
-/// restarts no node.
+/// The StatefulSet annotation that records which image the nodes use if the spec names none. The
+/// value is kept when a newer operator has a different default image, so that upgrading the
+/// operator does not restart any node.
 pub const ANNOTATION_DEFAULT_IMAGE: &str = "flin.io/default-image";
-/// The annotation of the StatefulSet with `spec.resources` in the units that the revision was
+/// The StatefulSet annotation that records `spec.resources` in the units that the revision was
 /// computed from.
 pub const ANNOTATION_RESOURCES: &str = "flin.io/resources";
-/// The annotation of the StatefulSet with its [`Origin`].
+/// The StatefulSet annotation that records its [`Origin`].
 pub const ANNOTATION_ORIGIN: &str = "flin.io/origin";
 /// The annotation that `kubectl rollout restart` and Argo CD write to the pod template.
 const ANNOTATION_RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
-/// The line of the configuration file for [`PodConfig::http_auth`].
+/// The line in the configuration file that enables [`PodConfig::http_auth`].
 pub const HTTP_AUTH_SETTING: &str = "http_auth = true\n";
-/// The length of a revision.
+/// The number of hash bytes in a revision.
 const REVISION_BYTES: usize = 8;
 
-/// The parts of a spec whose change restarts the pods.
+/// The parts of a spec that restart the pods when they change.
 ///
-/// The revision is a hash of the JSON. A field that is added later must be left out of the JSON if
-/// it has the value that pods had before, so that an upgrade of the operator restarts no node.
+/// The revision is a hash of this struct's JSON form. A new field must be omitted from the JSON
+/// whenever it has the value that existing pods implicitly had, so that upgrading the operator does
+/// not restart any node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodConfig {
-    /// The image of the node.
+    /// The node image.
     pub image: String,
-    /// Resource requests and limits.
+    /// The resource requests and limits.
     pub resources: Resources,
-    /// The settings of the node.
+    /// The node settings.
     pub config: NodeSettings,
     /// The constraints on where pods run.
     pub scheduling: Scheduling,
-    /// The user's patch of the template.
+    /// The user's patch for the pod template.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodPatch>,
-    /// The last request for a restart.
+    /// The most recent restart request in the spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted_at: Option<String>,
-    /// The last `kubectl rollout restart` of the StatefulSet.
+    /// The time of the most recent `kubectl rollout restart` on the StatefulSet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout_restarted_at: Option<String>,
-    /// Whether the HTTP port asks for credentials.
+    /// Whether the HTTP port requires credentials.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http_auth: bool,
-    /// The setting `key_families`.
+    /// The value of the `key_families` setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_families: Option<String>,
 }
 
 impl PodConfig {
-    /// Writes the resources as `set` has them if the amounts are equal, so that `1024Mi` instead of
-    /// `1Gi` is no new revision.
+    /// Adopts the units in which `set` records its resources if the amounts are equal, so that
+    /// writing `1024Mi` instead of `1Gi` does not create a new revision.
     pub fn keep_units_of(&mut self, set: &StatefulSet) {
         let amounts = |resources: &Resources| {
             [&resources.requests, &resources.limits].map(|all| -> Vec<_> {
@@ -75,8 +76,9 @@ impl PodConfig {
         }
     }
 
-    /// Takes a restart that somebody has requested on `set` since its `origin`. If
-    /// `spec.podTemplate` has that annotation, it is part of the revision already.
+    /// Picks up a restart that a user has requested on `set` since its `origin`. The annotation is
+    /// ignored if it comes from `spec.podTemplate`, because then it is already part of the
+    /// revision.
     pub fn take_restart_of(&mut self, set: &StatefulSet, origin: &Origin) {
         let is_own = json!(self.pod_template)["metadata"]["annotations"]
             .get(ANNOTATION_RESTARTED_AT)
@@ -86,26 +88,29 @@ impl PodConfig {
             requested.filter(|at| !is_own && origin.restarted_at.as_ref() != Some(at));
     }
 
-    /// The revision. It is the same with every version of the operator.
+    /// Computes the revision. Every version of the operator computes the same value.
     pub fn revision(&self) -> String {
         let json = serde_json::to_string(self).expect("its map keys are strings");
         hex::encode(&Sha256::digest(json)[..REVISION_BYTES])
     }
 }
 
-/// How things were when the operator created a StatefulSet, or first saw it.
+/// The state of a StatefulSet when the operator created it or first saw it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
-    /// The volumes of the spec. Admission may have changed those of the StatefulSet.
+    /// The volume template from the spec. An admission controller may have changed the template in
+    /// the StatefulSet.
     pub volume: VolumeTemplate,
-    /// A request for a restart that operators before 0.4.0 ignored. An upgrade must not follow it.
+    /// A restart request that operators before 0.4.0 ignored. An upgraded operator must not act on
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_at: Option<String>,
 }
 
 impl Origin {
-    /// That of `set`. One that has none yet gets the `volume` of the current spec.
+    /// Returns the origin that `set` records. If there is none yet, builds one with `volume`, which
+    /// comes from the current spec.
     pub fn of(set: Option<&StatefulSet>, volume: &VolumeTemplate) -> Self {
         let recorded = set
             .and_then(|set| serde_json::from_str(set.annotations().get(ANNOTATION_ORIGIN)?).ok());
@@ -117,29 +122,29 @@ impl Origin {
         })
     }
 
-    /// Whether volumes cannot become the `wanted` ones by growing.
+    /// Returns whether the volumes cannot be made to match `wanted` by expanding them.
     pub fn excludes(&self, wanted: &VolumeTemplate) -> bool {
         self.volume.class != wanted.class || self.volume.bytes() > wanted.bytes()
     }
 }
 
-/// The template of the volume claims. Kubernetes does not allow changes of it in an existing
+/// The template for the volume claims. Kubernetes does not allow it to change in an existing
 /// StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeTemplate {
     /// The size, as written in the spec.
     pub size: String,
-    /// The StorageClass; the default one if `None`.
+    /// The StorageClass, or `None` for the default class.
     pub class: Option<String>,
 }
 
 impl VolumeTemplate {
-    /// The size in bytes.
+    /// Returns the size in bytes.
     pub fn bytes(&self) -> u64 {
         Quantity::from(self.size.as_str()).units().unwrap_or_default()
     }
 
-    /// The template in a StatefulSet.
+    /// Extracts the volume claim template from a StatefulSet.
     pub fn of(set: &StatefulSet) -> Option<Self> {
         let claim = set.spec.volume_claim_templates.as_ref()?.first()?.spec.as_ref()?;
         let size = claim.resources.as_ref()?.requests.as_ref()?.get("storage")?;
@@ -147,7 +152,7 @@ impl VolumeTemplate {
     }
 }
 
-/// The revision of the pod template of a StatefulSet.
+/// Returns the revision of a StatefulSet's pod template.
 pub fn revision(set: &StatefulSet) -> Option<&str> {
     template_annotation(set, names::ANNOTATION_REVISION)
 }
@@ -156,18 +161,18 @@ fn template_annotation<'a>(set: &'a StatefulSet, key: &str) -> Option<&'a str> {
     set.spec.template.metadata.as_ref()?.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
-/// The image in the pod template of a StatefulSet.
+/// Returns the node image in a StatefulSet's pod template.
 pub fn image(set: &StatefulSet) -> Option<&str> {
     let mut containers = set.spec.template.spec.as_ref()?.containers.iter();
     containers.find(|container| container.name == names::CONTAINER_NODE)?.image.as_deref()
 }
 
-/// The user id in the pod template of a StatefulSet.
+/// Returns the user id in a StatefulSet's pod template.
 pub fn user_id(set: &StatefulSet) -> Option<i64> {
     set.spec.template.spec.as_ref()?.security_context.as_ref()?.run_as_user
 }
 
-/// The image that the nodes of a StatefulSet have if the spec names none.
+/// Returns the image that a StatefulSet's nodes use if the spec names none.
 pub fn default_image(set: &StatefulSet) -> Option<&str> {
     set.metadata.annotations.as_ref()?.get(ANNOTATION_DEFAULT_IMAGE).map(String::as_str)
 }
@@ -176,7 +181,8 @@ pub fn default_image(set: &StatefulSet) -> Option<&str> {
 mod tests {
     use super::*;
 
-    /// The smallest spec as the API server has stored it, with the defaults of version 0.1.0.
+    /// Returns the pod configuration for a minimal spec as the API server stored it, with the
+    /// defaults of version 0.1.0.
     fn smallest() -> PodConfig {
         let stored =
             r#"{"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}}"#;
@@ -197,8 +203,8 @@ mod tests {
         serde_json::from_str(json).expect("they are settings")
     }
 
-    /// A failure means that an upgrade of the operator would restart all nodes: change the code,
-    /// not the test.
+    /// If this test fails, upgrading the operator would restart all nodes. Fix the code, not the
+    /// test.
     #[test]
     fn revision_of_an_unchanged_spec_never_changes() {
         assert_eq!(smallest().revision(), "b18bd83fe1425a21");

@@ -1,4 +1,4 @@
-//! What all requests to the API server have in common.
+//! Helpers that all requests to the API server share.
 
 use std::fmt::Debug;
 
@@ -9,7 +9,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// An object in a namespace.
+/// A namespaced Kubernetes object.
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -28,7 +28,7 @@ impl<K> Namespaced for K where
 {
 }
 
-/// The kind of an object, for metrics and messages.
+/// Returns the name of the kind `K`, for use in metrics and messages.
 pub(crate) fn kind_of<K: Resource<DynamicType = ()>>() -> &'static str {
     match K::kind(&()) {
         std::borrow::Cow::Borrowed(kind) => kind,
@@ -36,12 +36,12 @@ pub(crate) fn kind_of<K: Resource<DynamicType = ()>>() -> &'static str {
     }
 }
 
-/// The namespace of an object.
+/// Returns an object's namespace.
 pub(crate) fn namespace_of(object: &impl Resource) -> &str {
     object.meta().namespace.as_deref().unwrap_or_default()
 }
 
-/// The API for objects in the namespace of `object`.
+/// Returns the API for objects in the same namespace as `object`.
 pub(crate) fn api_of<K: Namespaced>(client: &Client, object: &ObjectMeta) -> Api<K> {
     Api::namespaced(client.clone(), object.namespace.as_deref().unwrap_or_default())
 }
@@ -50,8 +50,9 @@ pub(crate) fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool
     object.owner_references().iter().any(|found| Some(&found.uid) == owner.meta().uid.as_ref())
 }
 
-/// The words of the API server if it found an object invalid, or admission did not let it pass. A
-/// webhook may answer with any code, also if it is down.
+/// Returns the API server's message if the object was invalid or was rejected during admission.
+/// Webhook errors are recognized by their text, because they can have any status code, including
+/// when the webhook is down.
 pub(crate) fn refusal(error: &kube::Error) -> Option<String> {
     let kube::Error::Api(status) = error else { return None };
     let is_refused =
@@ -59,12 +60,12 @@ pub(crate) fn refusal(error: &kube::Error) -> Option<String> {
     is_refused.then(|| status.message.clone())
 }
 
-/// The parameters of a creation or an update by the operator.
+/// Returns the parameters for the operator's create and update requests.
 pub(crate) fn post_params() -> PostParams {
     PostParams { field_manager: Some(OPERATOR.to_owned()), dry_run: false }
 }
 
-/// The parameters of a merge patch by the operator.
+/// Returns the parameters for the operator's merge patches.
 pub(crate) fn patch_params() -> PatchParams {
     PatchParams { field_manager: Some(OPERATOR.to_owned()), ..PatchParams::default() }
 }

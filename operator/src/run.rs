@@ -1,4 +1,4 @@
-//! Starts the operator and runs it until it gets a signal to stop.
+//! Starts the operator and runs it until it receives a shutdown signal.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -31,20 +31,21 @@ use crate::settings::{LogFormat, Settings};
 use crate::user;
 use crate::validate::Defaults;
 
-/// The delay before a controller that ended unexpectedly is started again.
+/// The delay before restarting a controller that stopped unexpectedly.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
 /// Runs the operator until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// If the log filter is invalid, the API server cannot be reached, or the lease cannot be read or
-/// created.
+/// Fails if the log filter is invalid, the API server cannot be reached, or the lease cannot be
+/// read or created.
 pub async fn run(settings: Settings) -> anyhow::Result<()> {
     init_logging(&settings)?;
     let version = env!("CARGO_PKG_VERSION");
     info!(version, node_image = %settings.node_image, "starting");
 
-    // Only after the lease is released: the end of the HTTP server ends the operator.
+    // Stop the HTTP server only after the lease is released, because the operator exits as soon as
+    // the server stops.
     let stop_http = CancellationToken::new();
     let metrics = Arc::new(Metrics::default());
     let (set_ready, ready) = watch::channel(false);
@@ -69,7 +70,7 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     result
 }
 
-/// Runs the controllers while this operator holds the lease, until a signal.
+/// Runs the controllers whenever this operator holds the lease, until a shutdown signal arrives.
 async fn run_as_leader(
     settings: &Settings,
     client: Client,
@@ -90,9 +91,11 @@ async fn run_as_leader(
     );
     context.pod_monitor_labels.clone_from(&settings.pod_monitor_labels);
     let context = Arc::new(context);
+
     let scopes = settings.controller_options();
     let leases = Api::namespaced(client, &settings.namespace);
     let candidate = Candidate::new(leases, settings.class.as_deref(), settings.pod_name.clone());
+
     let stop = &CancellationToken::new();
     let stop_on_signal = async {
         shutdown_signal().await?;
@@ -100,13 +103,15 @@ async fn run_as_leader(
         stop.cancel();
         anyhow::Ok(())
     };
+
     let controllers =
         || join_all(scopes.iter().map(|options| run_controllers(&context, options))).map(drop);
     tokio::try_join!(candidate.lead(&metrics, stop, controllers), stop_on_signal)?;
     Ok(())
 }
 
-/// Runs the controllers of all kinds for one namespace, or for all, until the future is dropped.
+/// Runs the controllers of all kinds for one namespace, or for all namespaces, until the future is
+/// dropped.
 async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
     tokio::join!(
         restart_when_ended("clusters", || controller::run(Arc::clone(context), options.clone())),
@@ -118,7 +123,7 @@ async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
     );
 }
 
-/// Starts a controller again whenever it ends, also by a panic, so that the others are not
+/// Restarts a controller whenever it stops or panics, so that the other controllers are not
 /// affected.
 async fn restart_when_ended<F: Future<Output = ()>>(controller: &'static str, run: impl Fn() -> F) {
     loop {

@@ -1,5 +1,5 @@
-//! Reads and writes the Secrets that the operator manages. A write is a compare-and-set, so that
-//! no generated password or key is overwritten by a pass that has not seen it.
+//! Reads and writes the Secrets that the operator manages. Every write is a compare-and-set, so a
+//! pass never overwrites a generated password or key that it has not seen.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ use crate::requests::{api_of, post_params};
 /// The number of random bytes in a password.
 const PASSWORD_BYTES: usize = 32;
 
-/// The content of a Secret.
+/// The contents of a Secret.
 pub(crate) type Data = BTreeMap<&'static str, String>;
 
-/// Why a Secret was not read or written.
+/// An error while reading or writing a Secret.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Somebody else has created it.
+    /// The Secret exists but was not created by the operator for this resource.
     #[error("Secret {0} exists and was not created for this resource: give it another name")]
     NotOurs(String),
     /// The request to the API server failed.
@@ -30,17 +30,17 @@ pub enum Error {
     Request(String, #[source] Box<kube::Error>),
 }
 
-/// A Secret of the operator as it was read.
+/// An operator-managed Secret, as it was when it was read.
 pub(crate) struct ManagedSecret {
     api: Api<Secret>,
     metadata: ObjectMeta,
-    /// Labels that it gets, and is not recognized by.
+    /// Extra labels to set on the Secret. They are not used to recognize it.
     more_labels: BTreeMap<String, String>,
     stored: Option<Secret>,
 }
 
 impl ManagedSecret {
-    /// Reads the Secret that has this metadata or will get it.
+    /// Reads the Secret that `metadata` describes. The Secret does not have to exist yet.
     pub(crate) async fn read(client: &Client, metadata: ObjectMeta) -> Result<Self, Error> {
         let name = metadata.name.clone().unwrap_or_default();
         match api_of(client, &metadata).get_opt(&name).await {
@@ -49,9 +49,11 @@ impl ManagedSecret {
         }
     }
 
-    /// As [`ManagedSecret::read`], for a Secret that the pass has read already. It is recognized by
-    /// its labels, because tools that restore a namespace drop owner references. Other tools copy
-    /// labels, so one that only other objects own is not ours.
+    /// Works like [`ManagedSecret::read`] for a Secret that the pass has already read.
+    ///
+    /// The Secret is recognized by its labels, because tools that restore a namespace drop owner
+    /// references. Other tools copy labels, however, so a Secret that is owned only by other
+    /// objects is not considered ours.
     pub(crate) fn observed(
         client: &Client,
         metadata: ObjectMeta,
@@ -66,23 +68,25 @@ impl ManagedSecret {
             labels.all(|(key, value)| stored.labels().get(key) == Some(value))
                 && (owners.is_empty() || metadata.owner_references.iter().flatten().any(is_owner))
         };
+
         if !stored.as_ref().is_none_or(is_ours) {
             return Err(Error::NotOurs(metadata.name.unwrap_or_default()));
         }
+
         Ok(Self { api: api_of(client, &metadata), metadata, more_labels: BTreeMap::new(), stored })
     }
 
-    /// Lets the next write add these labels.
+    /// Sets extra labels for the next write to add.
     pub(crate) fn with_labels(self, more_labels: BTreeMap<String, String>) -> Self {
         Self { more_labels, ..self }
     }
 
-    /// The Secret; `None` if it does not exist.
+    /// Returns the stored Secret, or `None` if it does not exist.
     pub(crate) fn stored(&self) -> Option<&Secret> {
         self.stored.as_ref()
     }
 
-    /// Creates the Secret or replaces its content, if that changes anything.
+    /// Creates the Secret or replaces its contents. Does nothing if the Secret would not change.
     pub(crate) async fn write(self, data: Data, metrics: &Metrics) -> Result<(), Error> {
         let new = || Secret { metadata: self.metadata.clone(), ..Secret::default() };
         let mut secret = self.stored.clone().unwrap_or_else(new);
@@ -91,6 +95,7 @@ impl ManagedSecret {
         secret.metadata.owner_references = self.metadata.owner_references;
         let data = data.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into())));
         secret.data = Some(data.collect());
+
         let name = secret.name_any();
         let parameters = post_params();
         let written = match self.stored {
@@ -99,26 +104,29 @@ impl ManagedSecret {
             None => self.api.create(&parameters, &secret).await,
         };
         written.map_err(|source| Error::Request(name.clone(), Box::new(source)))?;
+
         metrics.count_write("Secret");
         info!(%name, namespace = secret.namespace(), "wrote the Secret");
         Ok(())
     }
 }
 
-/// The value of a key without line breaks at its end; `None` if it is missing, empty or not text.
+/// Returns the value of `key` without trailing line breaks, or `None` if the value is missing,
+/// empty or not UTF-8.
 pub(crate) fn text<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
     let text = str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok()?;
     Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty())
 }
 
-/// Generates a password.
+/// Generates a random password.
 pub(crate) fn random_password() -> Result<String, getrandom::Error> {
     let mut bytes = [0; PASSWORD_BYTES];
     getrandom::fill(&mut bytes)?;
     Ok(hex::encode(bytes))
 }
 
-/// Some keys of a Secret as files of a volume. A pod starts without those that are optional.
+/// Projects the given keys of a Secret as files in a volume. If `is_optional` is set, the pod
+/// starts even if they are missing.
 pub(crate) fn projection(secret: &str, keys: &[&str], is_optional: bool) -> VolumeProjection {
     let item =
         |key: &str| KeyToPath { key: key.to_owned(), path: key.to_owned(), ..KeyToPath::default() };

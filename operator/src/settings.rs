@@ -1,4 +1,4 @@
-//! The settings of the operator: flags or environment variables.
+//! The operator's settings, which come from flags or environment variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,31 +7,31 @@ use clap::{Parser, ValueEnum};
 use crate::controller::ControllerOptions;
 use crate::failpoint::Failpoint;
 
-/// The image of nodes if a FlinCluster names none: that of the operator's own version.
+/// The default node image, which has the same version as the operator.
 const NODE_IMAGE: &str = concat!("flin-node:", env!("CARGO_PKG_VERSION"));
 
 /// Runs Flin clusters from FlinCluster resources.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "flin-operator", version)]
 pub struct Settings {
-    /// Watch only these namespaces, separated by commas; all namespaces if empty.
+    /// A comma-separated list of namespaces to watch. If empty, all namespaces are watched.
     #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "", value_parser = namespaces)]
     pub watch_namespace: String,
 
-    /// Manage the resources whose label `flin.io/operator-class` has this value, instead of those
-    /// without the label.
+    /// Manage only resources whose `flin.io/operator-class` label has this value. By default, the
+    /// operator manages resources that do not have the label.
     #[arg(long, env = "FLIN_OPERATOR_CLASS", value_parser = dns_label)]
     pub class: Option<String>,
 
-    /// The namespace of the operator, in which it has its lease.
+    /// The operator's own namespace, which holds its leader election lease.
     #[arg(long, env = "FLIN_OPERATOR_NAMESPACE", default_value = "flin-system")]
     pub namespace: String,
 
-    /// The name of the operator's pod, which identifies it in the lease.
+    /// The name of the operator's pod, which is its identity in the lease.
     #[arg(long, env = "FLIN_OPERATOR_POD_NAME", default_value = "flin-operator")]
     pub pod_name: String,
 
-    /// The image of nodes if a FlinCluster names none.
+    /// The node image to use if a FlinCluster does not specify one.
     #[arg(long, env = "FLIN_OPERATOR_NODE_IMAGE", default_value = NODE_IMAGE)]
     pub node_image: String,
 
@@ -39,11 +39,11 @@ pub struct Settings {
     #[arg(long, env = "FLIN_OPERATOR_CLUSTER_DOMAIN", default_value = "cluster.local")]
     pub cluster_domain: String,
 
-    /// The address for /healthz, /readyz and /metrics.
+    /// The address on which to serve /healthz, /readyz and /metrics.
     #[arg(long, env = "FLIN_OPERATOR_HTTP_ADDRESS", default_value = "[::]:8080")]
     pub http_address: std::net::SocketAddr,
 
-    /// How many objects of a kind are reconciled at the same time.
+    /// The maximum number of objects of one kind to reconcile concurrently.
     #[arg(long, env = "FLIN_OPERATOR_CONCURRENCY", default_value_t = 4,
           value_parser = clap::value_parser!(u16).range(1..=64))]
     pub concurrency: u16,
@@ -57,11 +57,11 @@ pub struct Settings {
     #[arg(long, env = "FLIN_OPERATOR_LOG", default_value = "info")]
     pub log: String,
 
-    /// The format of the log.
+    /// The log format.
     #[arg(long, env = "FLIN_OPERATOR_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
 
-    /// Exit at these failpoints, once at each. For tests.
+    /// Exit once at each of these failpoints. Intended for tests.
     #[arg(
         long,
         env = "FLIN_OPERATOR_FAILPOINT",
@@ -72,20 +72,21 @@ pub struct Settings {
     )]
     pub failpoint: Vec<Failpoint>,
 
-    /// A directory that outlives the process, to remember at which failpoints it exited.
+    /// A directory that outlives the process, where the operator records which failpoints it has
+    /// exited at.
     #[arg(long, env = "FLIN_OPERATOR_FAILPOINT_MEMORY", hide = true)]
     pub failpoint_memory: Option<std::path::PathBuf>,
 }
 
 impl Settings {
-    /// The options of the controllers, once for each watched namespace.
+    /// Returns one set of controller options for each watched namespace.
     pub(crate) fn controller_options(&self) -> Vec<ControllerOptions> {
         let options = |namespace: &str| ControllerOptions {
             namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
             class: self.class.clone(),
             concurrency: self.concurrency,
         };
-        // Two controllers must never reconcile the same resource.
+        // Remove duplicates, because two controllers must never reconcile the same resource.
         self.watch_namespace.split(',').collect::<BTreeSet<_>>().into_iter().map(options).collect()
     }
 }
@@ -109,12 +110,12 @@ fn dns_label(name: &str) -> Result<String, String> {
     }
 }
 
-/// The format of the log.
+/// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// Plain lines.
+    /// Plain text lines.
     Text,
-    /// One JSON object in each line.
+    /// One JSON object per line.
     Json,
 }
 

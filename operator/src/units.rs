@@ -1,22 +1,22 @@
-//! Numbers and lists in a status. Replicas and bytes are formatted as the `flin` command formats
-//! them.
+//! Formats numbers and lists for a status. Replica and byte counts use the same format as the
+//! `flin` command.
 
 use std::borrow::Borrow;
 
-/// The number of names of a list that a message has.
+/// The maximum number of names that a message lists.
 const NAMES_MAX: usize = 5;
 
-/// A count as Kubernetes stores it.
+/// Converts a count to the `i32` that Kubernetes stores, saturating on overflow.
 pub(crate) fn as_i32(count: impl TryInto<i32>) -> i32 {
     count.try_into().unwrap_or(i32::MAX)
 }
 
-/// A large count as Kubernetes stores it.
+/// Converts a large count to the `i64` that Kubernetes stores, saturating on overflow.
 pub(crate) fn as_i64(count: u64) -> i64 {
     count.try_into().unwrap_or(i64::MAX)
 }
 
-/// The first names of a list, for a message.
+/// Joins the first few names for a message, and says how many more there are.
 pub(crate) fn join_names(names: &[impl Borrow<str>]) -> String {
     let first = names[..names.len().min(NAMES_MAX)].join(", ");
     match names.len().saturating_sub(NAMES_MAX) {
@@ -25,14 +25,15 @@ pub(crate) fn join_names(names: &[impl Borrow<str>]) -> String {
     }
 }
 
-/// `65 replicas (1.0 GiB)`; without the bytes if they are 0 or unknown.
+/// Formats a replica count and size, as in `65 replicas (1.0 GiB)`. Omits the size if it is 0 or
+/// unknown.
 pub(crate) fn replicas(count: u64, bytes: u64) -> String {
     let ending = if count == 1 { "" } else { "s" };
     let size = if bytes == 0 { String::new() } else { format!(" ({})", self::bytes(bytes)) };
     format!("{count} replica{ending}{size}")
 }
 
-/// Bytes with at most four digits: `812 B`, `716.9 KiB`, `3.4 GiB`.
+/// Formats a byte count with at most four digits, as in `812 B`, `716.9 KiB` or `3.4 GiB`.
 pub(crate) fn bytes(count: u64) -> String {
     match scaled(count) {
         (_, "B") => format!("{count} B"),
@@ -40,7 +41,8 @@ pub(crate) fn bytes(count: u64) -> String {
     }
 }
 
-/// Bytes with two digits, for messages that must not change with every write of a client.
+/// Formats a byte count with two significant digits, for messages that must not change on every
+/// client write.
 pub(crate) fn bytes_roughly(count: u64) -> String {
     match scaled(count) {
         (_, "B") => format!("{count} B"),
@@ -52,7 +54,7 @@ pub(crate) fn bytes_roughly(count: u64) -> String {
     }
 }
 
-/// The number in the largest unit in which it is at least 1, or rounds to 1.
+/// Scales a byte count to the largest unit in which it is at least 1 or rounds to 1.
 fn scaled(count: u64) -> (f64, &'static str) {
     if count < 1_024 {
         return (count as f64, "B");
@@ -67,7 +69,7 @@ fn scaled(count: u64) -> (f64, &'static str) {
     (amount, "EiB")
 }
 
-/// The exact number of bytes as a quantity of Kubernetes, such as `10Gi`.
+/// Formats a byte count exactly as a Kubernetes quantity, such as `10Gi`.
 pub(crate) fn quantity(bytes: u64) -> String {
     let units = [("Ti", 1 << 40), ("Gi", 1 << 30), ("G", 1_000_000_000), ("Mi", 1 << 20)];
     let unit = units.into_iter().find(|(_, size)| bytes.is_multiple_of(*size));

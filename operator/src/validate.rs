@@ -1,5 +1,6 @@
-//! Validates a FlinCluster. The API server has checked it against the schema; the rules that the
-//! operator relies on are checked again, because a FlinCluster may be older than its schema.
+//! Validates a FlinCluster. The API server has already checked it against the schema, but the rules
+//! that the operator relies on are checked again because the FlinCluster may predate the current
+//! schema.
 
 use std::collections::BTreeSet;
 
@@ -18,79 +19,82 @@ use crate::platform::Platform;
 use crate::pod_config::{PodConfig, VolumeTemplate};
 use crate::pod_template::PodPatch;
 
-/// Defaults from the settings of the operator.
+/// The defaults that come from the operator's settings.
 #[derive(Clone, Debug)]
 pub struct Defaults {
-    /// The image of nodes if the spec names none.
+    /// The node image to use if the spec names none.
     pub node_image: String,
     /// The DNS domain of the Kubernetes cluster.
     pub cluster_domain: String,
-    /// What pods have to fit.
+    /// The properties of the Kubernetes cluster that pods must conform to.
     pub platform: Platform,
 }
 
-/// A FlinCluster whose spec is valid, with what its status records.
+/// A FlinCluster with a valid spec, together with the state that its status records.
 #[derive(Clone, Debug)]
 pub struct ValidatedCluster {
     /// The name of the FlinCluster.
     pub name: String,
-    /// Its namespace.
+    /// The namespace of the FlinCluster.
     pub namespace: String,
-    /// Whether a person has allowed it to run, although it is a copy from another namespace.
+    /// Whether an administrator has allowed the cluster to run even though it is a copy from
+    /// another namespace.
     pub is_independent: bool,
-    /// The namespace in which its cluster has last run, according to its annotation.
+    /// The namespace in which the cluster last ran, according to the FlinCluster's annotation.
     pub annotated_namespace: Option<String>,
-    /// The owner reference of the objects that are created for it.
+    /// The owner reference for the objects that the operator creates for this cluster.
     pub owner: OwnerReference,
     /// The spec, for the fields that need no conversion.
     pub spec: FlinClusterSpec,
-    /// The settings of the operator.
+    /// The defaults from the operator's settings.
     pub defaults: Defaults,
-    /// `spec.replicas`: the number of nodes.
+    /// The number of nodes, from `spec.replicas`.
     pub replicas: u32,
-    /// `spec.replicationFactor`: the number of replicas of each partition.
+    /// The number of replicas of each partition, from `spec.replicationFactor`.
     pub replication_factor: u32,
-    /// `spec.partitions`.
+    /// The number of partitions, from `spec.partitions`.
     pub partitions: u32,
-    /// `spec.raftGroups`.
+    /// The number of Raft groups, from `spec.raftGroups`.
     pub raft_groups: Option<u32>,
     /// The parts of the spec that the pod template is built from.
     pub pod_config: PodConfig,
-    /// The template of the volume claims.
+    /// The template for the volume claims.
     pub volume: VolumeTemplate,
-    /// `spec.rebalance`.
+    /// The settings for replica moves, from `spec.rebalance`.
     pub rebalance: RebalanceSettings,
     /// The hosts of the external addresses in the status.
     pub external_hosts: BTreeSet<String>,
-    /// The Secret with the passwords.
+    /// The Secret that holds the passwords.
     pub passwords: PasswordSource,
-    /// `spec.tls`.
+    /// The TLS settings, from `spec.tls`.
     pub tls: Tls,
-    /// The cluster id in the annotation of the FlinCluster.
+    /// The cluster id from the FlinCluster's annotation.
     pub annotated_id: Option<String>,
-    /// `status.bootstrap`.
+    /// The bootstrap record, from `status.bootstrap`.
     pub bootstrap: Option<Bootstrap>,
     /// The changes that are in progress according to the status.
     pub recorded: RecordedProgress,
     /// The spec as JSON, for `status.lastValidSpec`.
     pub spec_json: String,
-    /// Why this is the last valid spec, and not the current one.
+    /// Why the current spec was rejected. If this is set, the other fields describe the last valid
+    /// spec.
     pub rejection: Option<Rejection>,
 }
 
 impl ValidatedCluster {
-    /// Whether the status records the cluster as formed.
+    /// Returns whether the status records the cluster as formed.
     pub fn is_formed(&self) -> bool {
         self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.phase == BootstrapPhase::Formed)
     }
 
-    /// The DNS name of the headless Service, with the domain of the Kubernetes cluster.
+    /// Returns the DNS name of the headless Service, including the Kubernetes cluster's domain.
     pub fn nodes_host(&self) -> String {
         let service = names::service_host(&names::headless_service(&self.name), &self.namespace);
         format!("{service}.{}", self.defaults.cluster_domain.trim_end_matches('.'))
     }
 
-    /// Whether this FlinCluster may take over the volumes and objects of the cluster with this id.
+    /// Returns whether this FlinCluster may take over the volumes and objects of the cluster with
+    /// the given id.
     pub fn may_adopt(&self, cluster_id: Option<&str>) -> bool {
         self.spec.adopt || (cluster_id.is_some() && cluster_id == self.annotated_id.as_deref())
     }
@@ -99,19 +103,19 @@ impl ValidatedCluster {
 /// Changes that earlier passes started and recorded in the status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordedProgress {
-    /// The number of nodes after the last pass; 0 if there was none.
+    /// The number of nodes after the last pass, or 0 if no pass has run yet.
     pub replicas: u32,
-    /// The change of the number of nodes or replicas.
+    /// The progress of a change to the number of nodes or the replication factor.
     pub scale: ScaleStatus,
-    /// The rollout.
+    /// The progress of the rollout.
     pub rollout: RolloutStatus,
-    /// The feature level, and an upgrade that is not final yet.
+    /// The feature level, and any upgrade that has not been finalized yet.
     pub upgrade: UpgradeStatus,
-    /// The oldest version that a node ran when the nodes last reported.
+    /// The oldest version that any node was running when the nodes last reported.
     pub version: Option<String>,
-    /// Whether the API server refused an object.
+    /// Whether the API server rejected an object.
     pub was_refused: bool,
-    /// Whether it refused the pod or the volume claim of a node.
+    /// Whether the API server rejected a node's pod or volume claim.
     pub was_pod_refused: bool,
     /// The node that is in maintenance.
     pub maintenance: Option<String>,
@@ -119,7 +123,8 @@ pub struct RecordedProgress {
 
 impl RecordedProgress {
     fn of(status: &FlinClusterStatus) -> Self {
-        let has_reason = |reason| status.conditions.iter().any(|one| one.reason == reason);
+        let has_reason =
+            |reason| status.conditions.iter().any(|condition| condition.reason == reason);
         Self {
             replicas: u32::try_from(status.replicas).unwrap_or_default(),
             scale: status.scale.clone().unwrap_or_default(),
@@ -133,17 +138,17 @@ impl RecordedProgress {
     }
 }
 
-/// Which Secret has the passwords, and who creates it.
+/// Which Secret holds the passwords, and who creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PasswordSource {
-    /// The operator creates the Secret of this name with random passwords.
+    /// The operator creates the named Secret with random passwords.
     Generated(String),
-    /// The user provides the Secret of this name.
+    /// The user provides the named Secret.
     Given(String),
 }
 
 impl PasswordSource {
-    /// The source for a cluster with this `spec.auth`.
+    /// Returns the password source for a cluster with the given `spec.auth`.
     pub fn of(cluster: &str, auth: Option<&Auth>) -> Self {
         match auth {
             Some(Auth { secret_name }) => Self::Given(secret_name.clone()),
@@ -151,7 +156,7 @@ impl PasswordSource {
         }
     }
 
-    /// The name of the Secret.
+    /// Returns the name of the Secret.
     pub fn secret_name(&self) -> &str {
         match self {
             Self::Generated(name) | Self::Given(name) => name,
@@ -167,7 +172,7 @@ pub struct InvalidSpec(String);
 /// Validates a FlinCluster.
 ///
 /// # Errors
-/// [`InvalidSpec`], for the first rule that is broken.
+/// Returns [`InvalidSpec`] for the first rule that the spec violates.
 pub fn validate(
     cluster: &FlinCluster,
     defaults: &Defaults,
@@ -207,6 +212,7 @@ pub fn validate(
             format!("maintenance.node is {node:?}, which is not the name of a pod of this cluster");
         return Err(InvalidSpec(message));
     }
+
     let pod_patch = spec.pod_template.as_ref().map_or(Ok(None), PodPatch::parse);
     let pod_config = PodConfig {
         image: spec.image.clone().unwrap_or_else(|| defaults.node_image.clone()),
@@ -219,6 +225,7 @@ pub fn validate(
         restarted_at: spec.restarted_at.clone(),
         rollout_restarted_at: None,
     };
+
     Ok(ValidatedCluster {
         is_independent: cluster.annotations().get(names::ANNOTATION_INDEPENDENT)
             == Some(&namespace),
@@ -249,7 +256,8 @@ pub fn validate(
     })
 }
 
-/// `spec.keyFamilies`, which must be what the cluster has. Nodes would not start with others.
+/// Parses `spec.keyFamilies` and checks that it matches the cluster's actual key families, because
+/// nodes would not start with different ones.
 fn key_families(cluster: &FlinCluster) -> Result<Option<KeyFamilies>, InvalidSpec> {
     let Some(patterns) = &cluster.spec.key_families else { return Ok(None) };
     let wanted =
@@ -264,11 +272,11 @@ fn key_families(cluster: &FlinCluster) -> Result<Option<KeyFamilies>, InvalidSpe
     }
 }
 
-/// The FlinCluster with the last valid spec, because the current one has this `rejection`. `None`
-/// if there is none, or the cluster is not formed.
+/// Validates the FlinCluster's last valid spec, as a fallback after the current spec failed with
+/// `rejection`. Returns `None` if there is no such spec or the cluster is not formed.
 ///
-/// What protects data or stops the operator is taken from the current spec: the next step of a user
-/// who sets `storage.retain` may be the deletion.
+/// Fields that protect data or pause the operator are still taken from the current spec, because a
+/// user who sets `storage.retain` may delete the cluster next.
 pub fn last_valid(
     cluster: &FlinCluster,
     defaults: &Defaults,
@@ -278,12 +286,14 @@ pub fn last_valid(
     let earlier = FlinCluster { spec: serde_json::from_str(recorded).ok()?, ..cluster.clone() };
     let mut validated =
         ValidatedCluster { rejection: Some(rejection), ..validate(&earlier, defaults).ok()? };
+
     let spec = &mut validated.spec;
     let current = &cluster.spec;
     spec.paused = current.paused;
     spec.deletion_protection = current.deletion_protection;
     spec.storage.retain = current.storage.retain;
     spec.storage.on_scale_down = current.storage.on_scale_down;
+
     validated.is_formed().then_some(validated)
 }
 
@@ -295,8 +305,10 @@ fn rebalance(wanted: &Rebalance) -> Result<RebalanceSettings, InvalidSpec> {
             InvalidSpec(format!("{field} is {pace:?}, which is not a quantity such as 1Gi"))
         })?,
     };
+
     let replace_after =
         in_range("rebalance.replaceAfterSeconds", wanted.replace_after_seconds, 0, 31_536_000)?;
+
     Ok(RebalanceSettings {
         paused: wanted.paused,
         max_moves: in_range("rebalance.maxMoves", wanted.max_moves, 1, 64)?,

@@ -1,6 +1,6 @@
-//! Versions of Flin, as nodes report them and as the tags of images name them.
+//! Parses Flin versions, as reported by nodes and as used in image tags.
 
-/// A version `x.y.z`.
+/// A version of the form `x.y.z`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version([u64; 3]);
 
@@ -9,7 +9,7 @@ impl Version {
         Self([major, minor, patch])
     }
 
-    /// Parses `x.y.z`, also with `v` before it or a suffix such as `-alpine`, which does not count.
+    /// Parses `x.y.z`, ignoring a leading `v` and any suffix such as `-alpine`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('v').unwrap_or(text);
         let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -18,10 +18,10 @@ impl Version {
         Some(Self(numbers?.try_into().ok()?))
     }
 
-    /// The version that the tag of an image names; `None` if the tag says nothing about it.
+    /// Returns the version in an image's tag, or `None` if the tag is not a version.
     pub(crate) fn of_image(image: &str) -> Option<Self> {
         let name = image.split('@').next()?;
-        // A colon before the last slash belongs to the port of the registry.
+        // A colon before the last slash introduces the registry's port, not a tag.
         let (_, tag) = name.rsplit('/').next()?.split_once(':')?;
         Self::parse(tag)
     }
@@ -42,7 +42,7 @@ mod tests {
         for image in known {
             assert_eq!(Version::of_image(image), Some(Version([0, 2, 0])), "{image}");
         }
-        let silent = [
+        let unknown = [
             "flin-node",
             "flin-node:latest",
             "flin-node:0.2",
@@ -50,7 +50,7 @@ mod tests {
             "flin-node@sha256:0123",
             "registry:5000/flin-node",
         ];
-        for image in silent {
+        for image in unknown {
             assert_eq!(Version::of_image(image), None, "{image}");
         }
     }

@@ -1,5 +1,5 @@
-//! The processor architectures that images are made for, and the tools for one that is not this
-//! machine's: Debian's cross compiler, its libraries, and QEMU.
+//! The CPU architectures that images are built for, and the tools for targeting an architecture
+//! other than the host's: Debian's cross compiler, its libraries, and QEMU.
 
 use std::path::{Path, PathBuf};
 
@@ -7,28 +7,28 @@ use anyhow::{Result, ensure};
 
 use crate::shell::{Run, find, run};
 
-/// A processor architecture.
+/// A CPU architecture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Architecture {
     Amd64,
     Arm64,
 }
 
-/// A shared library that a program links.
+/// A shared library that a binary links against.
 #[derive(Debug)]
 pub(crate) struct Library {
-    /// Where the program looks for it.
+    /// The path at which the binary looks for the library.
     pub(crate) path: String,
-    /// Where it is on this machine.
+    /// The library's location on this host.
     pub(crate) file: PathBuf,
 }
 
 impl Architecture {
-    /// That of this machine.
+    /// The host's architecture.
     pub(crate) const HOST: Self =
         if cfg!(target_arch = "aarch64") { Self::Arm64 } else { Self::Amd64 };
 
-    /// Its name in registries and in Debian.
+    /// Returns the name that container registries and Debian use.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -36,7 +36,7 @@ impl Architecture {
         }
     }
 
-    /// Its name in compilers.
+    /// Returns the name that compilers use.
     fn processor(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64",
@@ -44,17 +44,17 @@ impl Architecture {
         }
     }
 
-    /// Debian's name for it in the paths of libraries and the names of compilers.
+    /// Returns Debian's multiarch name, which appears in library paths and compiler names.
     pub(crate) fn multiarch(self) -> String {
         format!("{}-linux-gnu", self.processor())
     }
 
-    /// The target of rustc, unless it is this machine's.
+    /// Returns the rustc target, or `None` for the host's architecture.
     pub(crate) fn cross_target(self) -> Option<String> {
         (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.processor()))
     }
 
-    /// The name of a program of GCC or binutils, such as `strip`.
+    /// Returns the name of a GCC or binutils tool for this architecture, such as `strip`.
     pub(crate) fn tool(self, name: &str) -> String {
         if self == Self::HOST {
             return name.to_owned();
@@ -62,7 +62,7 @@ impl Architecture {
         format!("{}-{name}", self.multiarch())
     }
 
-    /// Checks that this machine can compile for it.
+    /// Checks that this host can compile for the architecture.
     pub(crate) fn check_tools(self) -> Result<()> {
         let Some(target) = self.cross_target() else { return Ok(()) };
         let name = self.name();
@@ -72,6 +72,7 @@ impl Architecture {
             "{name} needs a cross compiler and QEMU: sudo apt-get install \
              crossbuild-essential-{name} qemu-user"
         );
+
         let std = run("rustc").args(["--print", "target-libdir", "--target", &target]).output()?;
         ensure!(
             Path::new(&std).is_dir(),
@@ -80,17 +81,17 @@ impl Architecture {
         Ok(())
     }
 
-    /// Makes a `cargo build` compile for it.
+    /// Configures a `cargo build` to compile for this architecture.
     pub(crate) fn select(self, build: Run) -> Run {
         let Some(target) = self.cross_target() else { return build };
         let linker = format!("target.{target}.linker='{}'", self.tool("gcc"));
         build.args(["--target", &target, "--config", &linker])
     }
 
-    /// The shared libraries of a program, with the dynamic linker.
+    /// Returns a binary's shared libraries, including the dynamic linker.
     pub(crate) fn libraries(self, program: &Path) -> Result<Vec<Library>> {
         let (root, listed) = if self == Self::HOST {
-            // A static program makes ldd fail, and needs nothing.
+            // `ldd` fails on a static binary, which needs no libraries.
             (PathBuf::from("/"), run("ldd").arg(program).output().unwrap_or_default())
         } else {
             let root = Path::new("/usr").join(self.multiarch());
@@ -106,8 +107,8 @@ impl Architecture {
     }
 }
 
-/// The files that `ldd` names, in its words: `libm.so.6 => /lib/libm.so.6 (0x..)`,
-/// `/lib64/ld.so (0x..)`.
+/// Returns the files listed in `ldd` output, which has lines such as
+/// `libm.so.6 => /lib/libm.so.6 (0x..)` and `/lib64/ld.so (0x..)`.
 pub(crate) fn parse_ldd(ldd: &str) -> Vec<String> {
     let mut files: Vec<String> = ldd
         .lines()
@@ -129,13 +130,13 @@ mod tests {
 
     #[test]
     fn libraries_are_read_from_what_ldd_says() {
-        let said = "\tlinux-vdso.so.1 (0x00007ffd)\n\
+        let output = "\tlinux-vdso.so.1 (0x00007ffd)\n\
             \tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\
             \t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n\
             /usr/lib/xtables/libxt_a.so:\n\
             \tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n";
         assert_eq!(
-            parse_ldd(said),
+            parse_ldd(output),
             ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"]
         );
     }

@@ -1,7 +1,9 @@
-//! Container images as files that `docker load` and containerd read, made without a builder.
+//! Writes container image archives that `docker load` and containerd can read, without using an
+//! image builder.
 //!
-//! An image here is one layer and a configuration. No base image is pulled and nothing in the
-//! archive depends on the time or the machine: equal content has equal identity.
+//! Each image consists of one layer and a configuration. No base image is pulled, and nothing in
+//! the archive depends on the current time or the host, so identical content yields an identical
+//! image ID.
 
 use std::path::{Path, PathBuf};
 
@@ -13,20 +15,20 @@ use sha2::{Digest, Sha256};
 use crate::architecture::Architecture;
 use crate::shell::run;
 
-/// The path that programs of an image are looked for on.
+/// The `PATH` environment variable of an image.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// One image to be.
+/// An image to write into an archive.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Image {
-    /// Its names, with tags.
+    /// The image's names, including tags.
     pub(crate) names: Vec<String>,
-    /// The tar file that holds its file system.
+    /// The tar file that contains the image's file system.
     pub(crate) layer: PathBuf,
     pub(crate) config: Config,
 }
 
-/// What the image says about how to run it, as Docker spells it.
+/// The runtime configuration of an image, serialized with Docker's field names.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Config {
@@ -42,7 +44,7 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// Runs `entrypoint` with the usual search path.
+    /// Creates a configuration that runs `entrypoint` with the standard `PATH`.
     pub(crate) fn running(entrypoint: &[&str]) -> Self {
         Self {
             entrypoint: entrypoint.iter().map(|&word| word.to_owned()).collect(),
@@ -52,12 +54,13 @@ impl Config {
     }
 }
 
-/// Packs the folder `root` as a layer, owned by root, in a stable order and without times.
+/// Packs the directory `root` into a layer. The files are owned by root, sorted by name and have no
+/// timestamps.
 pub(crate) fn layer(root: &Path, file: &Path) -> Result<()> {
     tar(root, file, &["--owner=0", "--group=0"])
 }
 
-/// As [`layer`], with owners as they are.
+/// Packs a layer like [`layer`], but preserves file ownership.
 pub(crate) fn layer_with_owners(root: &Path, file: &Path) -> Result<()> {
     tar(root, file, &[])
 }
@@ -74,15 +77,18 @@ fn tar(root: &Path, file: &Path, more: &[&str]) -> Result<()> {
         .quiet()
 }
 
-/// Writes the parts of an archive into the new folder `dir`. Layers are moved there.
+/// Writes the contents of an archive into the new directory `dir`. The layer files are moved into
+/// it.
 ///
-/// Returns the identity (a digest) of each image.
+/// Returns the ID (a digest) of each image.
 pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
     std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
+
     let mut manifest = Vec::new();
     let mut identities = Vec::new();
     let mut layers: Vec<(&Path, String)> = Vec::new();
     for image in images {
+        // Images can share a layer, whose file must be moved only once.
         let known = layers.iter().find(|(path, _)| *path == image.layer);
         let digest = match known {
             Some((_, digest)) => digest.clone(),
@@ -94,6 +100,7 @@ pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
                 digest
             }
         };
+
         let config =
             serde_json::to_vec(&configuration(&image.config, &digest, Architecture::HOST))?;
         let identity = hex::encode(Sha256::digest(&config));
@@ -105,11 +112,12 @@ pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
         }));
         identities.push(identity);
     }
+
     std::fs::write(dir.join("manifest.json"), serde_json::to_vec(&manifest)?)?;
     Ok(identities)
 }
 
-/// The configuration of an image, given the digest of its uncompressed layer.
+/// Builds the JSON configuration of an image, given the digest of its uncompressed layer.
 pub(crate) fn configuration(config: &Config, layer: &str, architecture: Architecture) -> Value {
     json!({
         "architecture": architecture.name(),
@@ -121,10 +129,11 @@ pub(crate) fn configuration(config: &Config, layer: &str, architecture: Architec
     })
 }
 
-/// Layers are large and this program is built for speed of building: hash them elsewhere.
+/// Hashes a file with the external `sha256sum` tool. Hashing in process would be slow, because
+/// layers are large and xtask is optimized for compile time.
 pub(crate) fn sha256sum(file: &Path) -> Result<String> {
-    let said = run("sha256sum").arg("--binary").arg(file).output()?;
-    let digest = said.trim_start_matches('\\').split_whitespace().next();
+    let output = run("sha256sum").arg("--binary").arg(file).output()?;
+    let digest = output.trim_start_matches('\\').split_whitespace().next();
     digest.map(str::to_owned).context("sha256sum said nothing")
 }
 
@@ -145,10 +154,12 @@ mod tests {
             let image = Image { names: vec!["a:1".into()], layer: file, config };
             write(&dir.join(name).join("archive"), &[image]).unwrap()
         };
+
         let one = make("one", "x");
         let same = make("same", "x");
         let other = make("other", "y");
         std::fs::remove_dir_all(&dir).unwrap();
+
         assert_eq!(one, same);
         assert_ne!(one, other);
     }

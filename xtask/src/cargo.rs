@@ -11,39 +11,41 @@ use crate::rocksdb::Library;
 use crate::shell::{Run, run};
 use crate::workspace::{BuildMode, Workspace};
 
-/// Variables that cargo sets for a program that it runs, such as this one.
+/// Prefixes of the environment variables that cargo sets for the binaries it runs, including xtask.
 ///
-/// Build scripts (in `ring`, for example) watch some of these and would run again each time that
-/// cargo is called from here after it was called by hand, or the other way round. The variables for
-/// RocksDB come from the configuration that an earlier run has written, and may be outdated.
+/// Build scripts (in `ring`, for example) watch some of these variables, and would rerun whenever
+/// the user alternates between running cargo directly and through xtask. The RocksDB variables come
+/// from a configuration that an earlier run wrote, and may be outdated.
 const INHERITED: [&str; 5] =
     ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARGO_CRATE_", "ROCKSDB_"];
 
 /// The packages that every build selects.
 ///
-/// With fewer packages, cargo would unify features differently, and compile tokio and everything
-/// above it once more. Programs that are not requested are still not compiled.
+/// With fewer packages, cargo would unify features differently, and recompile tokio and everything
+/// that depends on it. Cargo still compiles only the requested binaries.
 pub(crate) const PACKAGES: [&str; 3] = ["--workspace", "--exclude", "xtask"];
 
 /// A small example that every build includes, because it enables the features that tests need.
 pub(crate) const EXAMPLE: [&str; 2] = ["--example", "commands"];
 
-/// The arguments that select every program: the product, its end-to-end tests, and the examples.
+/// The arguments that select every binary: the product, its end-to-end tests, and the examples.
 pub(crate) const ALL_PROGRAMS: [&str; 2] = ["--bins", "--examples"];
 
-/// What [`BuildMode::FullSpeed`] changes in the profile `local`.
+/// The settings that [`BuildMode::FullSpeed`] overrides in the `local` profile.
 const FULL_SPEED: [&str; 3] = [
     "profile.local.debug-assertions=false",
     "profile.local.overflow-checks=false",
     "profile.local.package.flin-node.opt-level=3",
 ];
 
-/// A command of cargo, such as `build`, with the profile and the environment of tests and tools.
+/// Prepares a cargo command, such as `build`, with the profile and environment that tests and tools
+/// share.
 pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
     let profile = workspace.mode.profile();
     let cargo = cargo_in_any_profile(workspace)?
         .args([command, "--profile", profile])
-        // After a change in one crate, the crates above it keep most of their optimized code.
+        // When a crate changes, incremental compilation lets its dependents reuse most of their
+        // optimized code.
         .env(&format!("CARGO_PROFILE_{}_INCREMENTAL", profile.to_uppercase()), "true");
 
     if workspace.mode == BuildMode::FullSpeed {
@@ -52,14 +54,15 @@ pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
     Ok(cargo)
 }
 
-/// Cargo with the RocksDB of tests and tools.
+/// Prepares a cargo command that links the RocksDB library used by tests and tools. The caller
+/// selects the profile.
 pub(crate) fn cargo_in_any_profile(workspace: &Workspace) -> Result<Run> {
     let cargo = cargo_without_rocksdb(workspace)
         .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"));
     Ok(Library::chosen(workspace)?.link(cargo))
 }
 
-/// Cargo for packages that link nothing of C++.
+/// Prepares a cargo command for packages that link no C++ code.
 pub(crate) fn cargo_without_rocksdb(workspace: &Workspace) -> Run {
     let mut cargo = run("cargo")
         .dir(&workspace.root)
@@ -74,22 +77,22 @@ pub(crate) fn cargo_without_rocksdb(workspace: &Workspace) -> Run {
     cargo
 }
 
-/// Builds these programs of the workspace, and nothing that they do not need.
+/// Builds the given workspace binaries and only the dependencies that they need.
 pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Result<()> {
     build_targets(workspace, step, programs.iter().flat_map(|program| ["--bin", program]))
 }
 
-/// How programs are compiled.
+/// The cargo profile to compile binaries with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// The profile that tests and tools share, which follows from the build mode.
+    /// The profile that tests and tools share, which depends on the build mode.
     Tested,
-    /// The profile [`OPTIMIZED`], which a release ships and benchmarks measure.
+    /// The [`OPTIMIZED`] profile, which is used for releases and benchmarks.
     Shipped,
 }
 
 impl Profile {
-    /// Builds these programs for this machine.
+    /// Builds the given binaries for the host architecture.
     pub(crate) fn build(self, workspace: &Workspace, step: &Step, programs: &[&str]) -> Result<()> {
         match self {
             Self::Tested => build(workspace, step, programs),
@@ -99,20 +102,21 @@ impl Profile {
         }
     }
 
-    /// Where they are then.
+    /// Returns the directory that contains the binaries built with this profile.
     pub(crate) fn folder(self, workspace: &Workspace) -> PathBuf {
         let profile = if self == Self::Tested { workspace.mode.profile() } else { OPTIMIZED };
         workspace.target().join(profile)
     }
 }
 
-/// The profile of the programs in a release.
+/// The cargo profile of release binaries.
 pub(crate) const OPTIMIZED: &str = "optimized";
 
-/// The arguments of cargo that build these programs as a release does.
+/// Returns the cargo arguments that build the given binaries as for a release.
 ///
-/// All packages of a release are selected, so that the features of their dependencies are the same
-/// whichever programs are built. No test has this profile, so nothing is gained by [`PACKAGES`].
+/// All packages in a release are selected, so that their dependencies have the same features
+/// regardless of which binaries are built. No tests use this profile, so selecting [`PACKAGES`]
+/// would gain nothing.
 pub(crate) fn optimized_selection<'a>(programs: &[&'a str]) -> Vec<&'a str> {
     let shipped = NODE.programs().chain(OPERATOR.programs());
     let mut arguments = vec!["build", "--profile", OPTIMIZED];
@@ -121,7 +125,7 @@ pub(crate) fn optimized_selection<'a>(programs: &[&'a str]) -> Vec<&'a str> {
     arguments
 }
 
-/// Builds programs for a release, for any architecture, and returns their folder.
+/// Builds release binaries for `architecture`, and returns their directory.
 pub(crate) fn build_optimized(
     workspace: &Workspace,
     step: &Step,
@@ -133,7 +137,7 @@ pub(crate) fn build_optimized(
     Ok(workspace.target().join(architecture.cross_target().unwrap_or_default()).join(OPTIMIZED))
 }
 
-/// Builds an example of the embedded library with the profile of a release.
+/// Builds an example of the embedded library with the release profile.
 pub(crate) fn build_optimized_example(
     workspace: &Workspace,
     step: &Step,
@@ -149,7 +153,7 @@ fn with_static_rocksdb(workspace: &Workspace, architecture: Architecture) -> Res
     Ok(library.link(cargo_without_rocksdb(workspace)))
 }
 
-/// The package that has a program.
+/// Returns the name of the package that contains the binary `program`.
 pub(crate) fn package_of(program: &str) -> &str {
     if program == "flin" { "flin-cli" } else { program }
 }
@@ -159,15 +163,16 @@ pub(crate) fn build_all(workspace: &Workspace, step: &Step) -> Result<()> {
     build_targets(workspace, step, ALL_PROGRAMS)
 }
 
-/// Builds the targets that these arguments of cargo select.
+/// Builds the targets selected by the given cargo arguments.
 pub(crate) fn build_targets<'a>(
     workspace: &Workspace,
     step: &Step,
     targets: impl IntoIterator<Item = &'a str>,
 ) -> Result<()> {
-    // Reports in `target/cargo-timings` say which crates take long.
     let build = cargo(workspace, "build")?.args(PACKAGES).args(EXAMPLE).args(targets);
 
-    // What runs beside it, such as a kind cluster that starts, has deadlines.
+    // Build at low priority, because concurrent steps, such as starting a kind cluster, have
+    // timeouts. The reports that `--timings` writes to `target/cargo-timings` show which crates are
+    // slow to compile.
     build.arg("--timings").low_priority().logged(step.log())
 }

@@ -1,4 +1,4 @@
-//! The Helm chart: checked, rendered, installed.
+//! Lints, renders and installs the Helm chart.
 
 mod values;
 
@@ -12,28 +12,31 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{Key, Workspace};
 
-/// Where the operator lives.
+/// The namespace that the operator runs in.
 pub(crate) const NAMESPACE: &str = "flin-system";
-/// The name of the release.
+/// The name of the Helm release.
 const RELEASE: &str = "flin";
-/// The folder of the chart, and in it that of the renderings kept for comparison.
+/// The chart's directory.
 pub(crate) const CHART: &str = "charts/flin";
+
+/// The directory of snapshots: committed renderings of the chart, used for comparison.
 const SNAPSHOTS: &str = "charts/snapshots";
-/// What the chart renders to without any values.
+/// The snapshot of the chart rendered with its default values.
 const DEFAULT_SNAPSHOT: &str = "charts/snapshots/default.yaml";
-/// The key of the chart that the snapshots were rendered from.
+/// The file that records the key (content hash) of the chart that the snapshots were rendered from.
 const SNAPSHOT_KEY: &str = "charts/snapshots/chart.key";
-/// How long the operator may take until it is ready.
+/// How long to wait for the operator to become ready.
 const READY_TIMEOUT: &str = "180s";
 
 pub(crate) fn helm(workspace: &Workspace) -> Run {
     run(workspace.tool("helm")).dir(&workspace.root)
 }
 
-/// Installs the operator, or updates it, and waits until it is ready.
+/// Installs or upgrades the operator, and waits until it is ready.
 ///
-/// Compiling helm takes minutes. If that would be necessary, the committed rendering of the chart
-/// is applied instead, in such a way that helm later takes it for its own release.
+/// Compiling helm takes minutes. If helm is not available without compiling it, this applies the
+/// committed snapshot of the chart instead, in such a way that helm can later adopt the resources
+/// as its own release.
 pub(crate) fn install(workspace: &Workspace, step: &Step) -> Result<()> {
     if !gotools::try_helm_without_compiling(workspace, step)? {
         if read_key(workspace) == chart_key(workspace)? {
@@ -43,6 +46,7 @@ pub(crate) fn install(workspace: &Workspace, step: &Step) -> Result<()> {
         step.note("with helm: the chart has changed since `cargo xtask generate`");
         gotools::ensure_helm(workspace, step)?;
     }
+
     helm(workspace)
         .args(["upgrade", "--install", RELEASE, CHART, "--kube-context", CONTEXT])
         .args(["--namespace", NAMESPACE, "--create-namespace"])
@@ -52,18 +56,21 @@ pub(crate) fn install(workspace: &Workspace, step: &Step) -> Result<()> {
 
 fn apply_snapshot(workspace: &Workspace, step: &Step) -> Result<()> {
     let snapshot = workspace.root.join(DEFAULT_SNAPSHOT);
-    // It may exist.
+    // Ignore failure, because the namespace may already exist.
     kubectl(workspace).args(["create", "namespace", NAMESPACE]).succeeds();
     kubectl(workspace)
         .args(["apply", "--server-side", "--force-conflicts", "--field-manager=helm", "--filename"])
         .arg(&snapshot)
         .logged(step.log())?;
+
+    // These annotations let helm adopt the resources later.
     kubectl(workspace)
         .args(["annotate", "--overwrite", "--field-manager=helm", "--filename"])
         .arg(&snapshot)
         .arg(format!("meta.helm.sh/release-name={RELEASE}"))
         .arg(format!("meta.helm.sh/release-namespace={NAMESPACE}"))
         .logged(step.log())?;
+
     let timeout = format!("--timeout={READY_TIMEOUT}");
     kubectl(workspace)
         .args(["wait", "--for=condition=Established", "customresourcedefinition", "--all"])
@@ -75,7 +82,7 @@ fn apply_snapshot(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// Names everything that the renderings depend on.
+/// Returns a key that covers all inputs of the rendered chart.
 fn chart_key(workspace: &Workspace) -> Result<String> {
     let chart = workspace.root.join(CHART);
     let read = |name| std::fs::read(chart.join(name)).with_context(|| format!("read {name}"));
@@ -88,13 +95,13 @@ fn read_key(workspace: &Workspace) -> String {
     key.unwrap_or_default().trim().to_owned()
 }
 
-/// Helm's own check.
+/// Runs `helm lint` on the chart.
 pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
     helm(workspace).args(["lint", "--strict", CHART]).logged(step.log())
 }
 
-/// What the chart renders to, for each file of values in the snapshot folder, and for none; and its
-/// README.
+/// Renders the chart with its default values and with each values file in the snapshot directory,
+/// and generates its README. Returns the path and contents of each file.
 fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
     let folder = workspace.root.join(SNAPSHOTS);
     let mut cases = vec![("default".to_owned(), None)];
@@ -104,6 +111,7 @@ fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
             cases.push((case.to_owned(), Some(file)));
         }
     }
+
     let render = |(case, values): (String, Option<PathBuf>)| {
         let mut helm = helm(workspace)
             .args(["template", RELEASE, CHART, "--namespace", NAMESPACE])
@@ -113,16 +121,18 @@ fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
         }
         Ok((folder.join(format!("{case}.yaml")), helm.output()? + "\n"))
     };
+
     let chart = workspace.root.join(CHART);
     let readme = values::readme(&chart).map(|text| (chart.join("README.md"), text));
     cases.into_iter().map(render).chain([readme]).collect()
 }
 
-/// Fails if the chart no longer renders to what is committed.
+/// Fails if the rendered chart differs from the committed snapshots.
 pub(crate) fn compare_snapshots(workspace: &Workspace) -> Result<()> {
     if read_key(workspace) != chart_key(workspace)? {
         bail!("the chart has changed since {SNAPSHOT_KEY} was written: run `cargo xtask generate`");
     }
+
     for (file, rendered) in renderings(workspace)? {
         let committed = std::fs::read_to_string(&file).unwrap_or_default();
         if committed != rendered {
@@ -138,7 +148,7 @@ pub(crate) fn compare_snapshots(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Writes what the chart renders to.
+/// Renders the chart and writes the snapshots.
 pub(crate) fn write_snapshots(workspace: &Workspace) -> Result<()> {
     for (file, rendered) in renderings(workspace)? {
         if let Some(folder) = file.parent() {

@@ -16,27 +16,27 @@ use crate::progress::{Progress, Step};
 use crate::shell::{Run, run};
 use crate::workspace::{Key, Workspace};
 
-/// Its name; kind calls the context `kind-flin`.
+/// The cluster's name. kind names the context `kind-flin` after it.
 pub(crate) const NAME: &str = "flin";
-/// The context in the user's kubeconfig.
+/// The cluster's context in the user's kubeconfig.
 pub(crate) const CONTEXT: &str = "kind-flin";
-/// The node of the control plane, as kind names its container.
+/// The name that kind gives the container of the control plane node.
 const CONTROL_PLANE: &str = "flin-control-plane";
-/// How long a registry may take to answer when we ask whether there is one.
+/// The timeout for checking whether a registry is reachable.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
-/// A very small image that registries have, to ask for.
+/// A tiny, widely available image that is pulled to check whether a registry is reachable.
 const SMALL_IMAGE: &str = "hello-world";
-/// How long the API server of a running cluster may take to answer.
+/// How long to wait for the API server of a running cluster to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The ports of this machine that `kind-config.yaml` forwards to the cluster.
+/// The host ports that `kind-config.yaml` forwards to the cluster.
 const HOST_PORTS: [u16; 2] = [6380, 6381];
 
-/// Where the image of the cluster's nodes comes from.
+/// The source of the image that the cluster's nodes run.
 #[derive(Debug)]
 pub(crate) enum NodeImageSource {
-    /// The image that kind itself asks for.
+    /// kind's default node image.
     Public,
-    /// Ours, made without a registry.
+    /// Our own node image, which is built without a registry.
     Own(NodeImage),
 }
 
@@ -57,7 +57,8 @@ pub(crate) fn kubectl(workspace: &Workspace) -> Run {
     run(gotools::kubectl_program(workspace)).args(["--context", CONTEXT])
 }
 
-/// Makes sure of kind and of the image that its nodes run: all of a cluster that takes long.
+/// Ensures that kind and its node image are available. These are the slow parts of creating a
+/// cluster.
 pub(crate) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<NodeImageSource> {
     progress.step("compile kind", |step| gotools::ensure_kind(workspace, step))?;
     let source = progress.step("choose a node image", |step| choose(workspace, step))?;
@@ -67,10 +68,11 @@ pub(crate) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<Node
     Ok(source)
 }
 
-/// Starts a cluster, or keeps the one that works.
+/// Creates a cluster, or reuses the existing cluster if it is healthy.
 ///
-/// A cluster is created again if its nodes were restarted, as with the machine or the Docker
-/// daemon: Docker may have swapped their addresses, and kind repairs only clusters of one node.
+/// The cluster is recreated if its nodes were restarted, for example along with the host or the
+/// Docker daemon. Docker may have swapped their addresses, and kind can only repair single-node
+/// clusters.
 pub(crate) fn start(
     workspace: &Workspace,
     progress: &Progress,
@@ -86,8 +88,8 @@ pub(crate) fn start(
     progress.step("cluster ready", |step| wait_ready(workspace, step))
 }
 
-/// Public where a registry is reachable, ours where not; `FLIN_NODE_IMAGE` (`public`, `own`)
-/// decides.
+/// Chooses the public node image if a registry is reachable, and our own image otherwise.
+/// `FLIN_NODE_IMAGE` (`public` or `own`) overrides the choice.
 fn choose(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
     let choice = std::env::var("FLIN_NODE_IMAGE").unwrap_or_default();
     let source = match choice.as_str() {
@@ -110,7 +112,8 @@ fn has_public_image() -> bool {
     images.is_ok_and(|images| !images.is_empty())
 }
 
-/// Pulls through the daemon, which may reach a registry that this process does not.
+/// Checks for a registry by pulling an image through the Docker daemon, which may be able to reach
+/// a registry that this process cannot.
 fn registry_answers() -> bool {
     let pulled =
         docker().args(["pull", "--quiet", SMALL_IMAGE]).timeout(REGISTRY_TIMEOUT).succeeds();
@@ -126,16 +129,20 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
         std::fs::read_to_string(&config).with_context(|| format!("read {}", config.display()))?;
     let family = IpFamily::chosen()?;
     let text = family.kind_config(&text);
+
+    // The marker file records which image and configuration the cluster was created from, and when
+    // it started.
     let made_from = Key::default().add(source.image()).add(&text).short();
-    let mark = workspace.cache.join("docker/cluster");
+    let marker = workspace.cache.join("docker/cluster");
     let mark_now = || format!("{made_from}\n{}", control_plane_started());
+
     let clusters = kind(workspace).args(["get", "clusters"]).output()?;
     let mut note = "created";
     if clusters.lines().any(|name| name == NAME) {
-        let known = std::fs::read_to_string(&mark).unwrap_or_default();
-        if !known.starts_with(&made_from) {
+        let recorded = std::fs::read_to_string(&marker).unwrap_or_default();
+        if !recorded.starts_with(&made_from) {
             note = "created again: its configuration changed";
-        } else if known != mark_now() {
+        } else if recorded != mark_now() {
             note = "created again: its nodes were restarted";
         } else if is_whole(workspace) {
             step.note("running");
@@ -145,6 +152,7 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
         }
         delete(workspace)?;
     }
+
     let loopback = family.loopback();
     for port in HOST_PORTS {
         TcpListener::bind((loopback, port)).with_context(|| {
@@ -154,10 +162,12 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
             )
         })?;
     }
-    std::fs::remove_file(&mark).ok();
+
+    std::fs::remove_file(&marker).ok();
     loaded_images::forget(workspace)?;
     let config = workspace.cache.join("docker/kind-config.yaml");
     std::fs::write(&config, text).with_context(|| format!("write {}", config.display()))?;
+
     let mut create = kind(workspace)
         .args(["create", "cluster", "--name", NAME, "--wait", "120s", "--config"])
         .arg(&config);
@@ -165,7 +175,8 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
         create = create.args(["--image", &image.tag]);
     }
     create.logged(step.log())?;
-    std::fs::write(&mark, mark_now())?;
+    std::fs::write(&marker, mark_now())?;
+
     if let NodeImageSource::Own(image) = source {
         let mut older = images::all_tags(nodeimage::NAME);
         older.retain(|tag| *tag != image.tag);
@@ -175,17 +186,18 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
     Ok(())
 }
 
-/// When the control plane was started. Tests stop and start workers, never this node.
+/// Returns the start time of the control plane node. Tests stop and start workers, but never this
+/// node.
 fn control_plane_started() -> String {
     let started = docker().args(["inspect", "--format", "{{.State.StartedAt}}", CONTROL_PLANE]);
     started.output().unwrap_or_default()
 }
 
-/// Whether the API server answers and every node is ready.
+/// Returns whether the API server responds and every node is ready.
 fn is_whole(workspace: &Workspace) -> bool {
     let answers =
         || kubectl(workspace).args(["get", "--raw", "/readyz"]).timeout(READY_TIMEOUT).succeeds();
-    // The user's kubeconfig may have lost the context while the cluster is well.
+    // The context may be missing from the user's kubeconfig even though the cluster is healthy.
     if !answers() {
         kind(workspace).args(["export", "kubeconfig", "--name", NAME]).succeeds();
         if !answers() {
@@ -207,19 +219,20 @@ fn wait_ready(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// The control plane has a kubectl of the right version.
+/// Copies kubectl from the control plane node, which has the matching version.
 fn copy_kubectl(workspace: &Workspace) -> Result<()> {
     let from = format!("{CONTROL_PLANE}:/usr/bin/kubectl");
     docker().args(["cp", "--follow-link", &from]).arg(workspace.tool("kubectl")).quiet()
 }
 
-/// Loads images into the nodes, by name and key. kind skips a node that has the same image.
+/// Loads images, given as pairs of name and key, into the nodes. kind skips nodes that already have
+/// the same image.
 pub(crate) fn load_images(
     workspace: &Workspace,
     step: &Step,
     images: &[(String, String)],
 ) -> Result<()> {
-    // Before the load: if this run is interrupted, the next one knows.
+    // Record the images first, so that the next run knows about them if this run is interrupted.
     loaded_images::record(workspace, images)?;
     kind(workspace)
         .args(["load", "docker-image", "--name", NAME])
@@ -227,7 +240,7 @@ pub(crate) fn load_images(
         .logged(step.log())
 }
 
-/// Whether there is a cluster of our name, whole or broken.
+/// Returns whether our cluster exists, healthy or not.
 pub(crate) fn exists(workspace: &Workspace) -> bool {
     let clusters = kind(workspace).args(["get", "clusters"]).output();
     clusters.is_ok_and(|clusters| clusters.lines().any(|name| name == NAME))

@@ -1,8 +1,8 @@
-//! Installs programs and libraries from conda-forge with `micromamba`.
+//! Installs tools and libraries from conda-forge with `micromamba`.
 //!
-//! Some of them only save time, such as RocksDB and Kubernetes, and are compiled from source if
-//! conda-forge is not available. The others are test tools that Debian lacks or has only in an old
-//! version. Their tests are skipped if conda-forge is not available.
+//! Some packages, such as RocksDB and Kubernetes, only save time, and are compiled from source if
+//! conda-forge is not available. The rest are test tools that are missing or outdated in Debian.
+//! The tests that need them are skipped if conda-forge is not available.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -14,13 +14,14 @@ use crate::progress::Step;
 use crate::shell::{Run, find, run};
 use crate::workspace::{Workspace, fill_once, is_filled};
 
-/// The variable by which tests find the servers. Without it they are skipped.
+/// The environment variable that tells tests where the servers are. If it is unset, those tests are
+/// skipped.
 const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 
-/// What the user has to do when the programs are missing.
+/// The advice shown to the user when the tools are missing.
 pub(crate) const REMEDY: &str = "install micromamba, with which `cargo xtask` fetches it";
 
-/// The newest Redis whose files Flin reads, an S3 server, and two linters.
+/// The newest Redis version whose files Flin can read, an S3 server, and two linters.
 const TEST_TOOLS: [&str; 4] =
     ["redis-server=8.8", "rclone>=1.65", "cargo-deny=0.19", "actionlint=1.7"];
 
@@ -33,7 +34,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Steps run in parallel, but all installations share the package cache of `micromamba`.
 static PACKAGE_CACHE: Mutex<()> = Mutex::new(());
 
-/// The directory of the test tools, if they are installed. Valkey is in `../valkey/bin`.
+/// Returns the directory of the test tools, if they are installed. Valkey is in `../valkey/bin`.
 pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
     let prefix = workspace.cache.join("conda");
     is_filled(&prefix).then(|| prefix.join("bin"))
@@ -65,14 +66,15 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// The directory of a prebuilt package, whether or not it is installed.
+/// Returns the directory of a prebuilt package, whether or not it is installed.
 pub(crate) fn prebuilt_folder(workspace: &Workspace, name: &str, version: &str) -> PathBuf {
     workspace.cache.join("prebuilt").join(format!("{name}-{version}"))
 }
 
-/// Runs `install` to fill `prefix` with a prebuilt package, unless that was done before.
+/// Runs `install` to install a prebuilt package into `prefix`, unless it is already installed.
 ///
-/// Returns false if the installation fails, after telling the user that `name` is compiled instead.
+/// If the installation fails, warns the user that `name` will be compiled instead, and returns
+/// false.
 pub(crate) fn try_prebuilt(
     name: &str,
     prefix: &Path,
@@ -90,12 +92,12 @@ pub(crate) fn try_prebuilt(
     installed.is_ok()
 }
 
-/// Creates an environment with `packages` in `prefix`, and replaces whatever is there.
+/// Creates an environment with `packages` in `prefix`, replacing any existing contents.
 pub(crate) fn install(prefix: &Path, packages: &[impl AsRef<str>], step: &Step) -> Result<()> {
     let micromamba = find("micromamba").context("micromamba is not installed")?;
     let packages: Vec<&str> = packages.iter().map(AsRef::as_ref).collect();
 
-    let _turn = PACKAGE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = PACKAGE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     std::fs::remove_dir_all(prefix).ok();
 
     let created = run(micromamba)

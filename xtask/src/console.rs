@@ -1,6 +1,6 @@
-//! The web console in `console/`: builds its bundle, checks its sources, and tests it in a browser.
+//! Builds, lints and browser-tests the web console in `console/`.
 //!
-//! The bundle is committed, so that a build of the node needs no Node.js.
+//! The bundle is committed, so that building the node does not require Node.js.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ use crate::server::{Kind, ServerOptions};
 use crate::shell::{Run, find, run};
 use crate::workspace::{Key, Workspace, fill_once};
 
-/// The files of `console/dist`.
+/// The files in `console/dist`.
 const BUNDLE: [&str; 2] = ["main.js", "main.css"];
 
-/// Writes the files of the bundle that have changed. Touching the others would make cargo compile
-/// the node again.
+/// Builds the bundle and writes only the files that have changed. Touching unchanged files would
+/// make cargo recompile the node.
 pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
     for (path, content) in outdated(workspace, step)? {
         std::fs::write(&path, content).with_context(|| format!("write {}", path.display()))?;
@@ -25,8 +25,8 @@ pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// Runs the type checker, the linter and the formatter, and fails if the committed bundle is not
-/// that of the sources.
+/// Runs the type checker, the linter and the formatter, and fails if the committed bundle does not
+/// match the sources.
 pub(crate) fn check(workspace: &Workspace, step: &Step) -> Result<()> {
     script(workspace, step, "check")?.logged(step.log())?;
     let is_current = outdated(workspace, step)?.is_empty();
@@ -34,10 +34,12 @@ pub(crate) fn check(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// The files of the bundle that differ from what the sources give, each with its new content.
+/// Builds the bundle, and returns the path and new contents of each committed file that differs
+/// from the build output.
 fn outdated(workspace: &Workspace, step: &Step) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     let built = workspace.cache.join("console-bundle");
     script(workspace, step, "build")?.env("OUTDIR", &built).logged(step.log())?;
+
     let mut outdated = Vec::new();
     for name in BUNDLE {
         let content =
@@ -50,7 +52,7 @@ fn outdated(workspace: &Workspace, step: &Step) -> Result<Vec<(PathBuf, Vec<u8>)
     Ok(outdated)
 }
 
-/// Runs the tests in Chromium. They save pictures in `screenshots`.
+/// Runs the console's tests in Chromium. The tests save screenshots in the `screenshots` directory.
 pub(crate) fn test(
     workspace: &Workspace,
     step: &Step,
@@ -63,8 +65,8 @@ pub(crate) fn test(
     libtest::run_to_end(tests, step, read_tap)
 }
 
-/// Opens the site of the manual in Chromium, with the browser driver of the console. The tests save
-/// pictures in `screenshots`.
+/// Tests the manual's website in Chromium, using the console's browser driver. The tests save
+/// screenshots in the `screenshots` directory.
 pub(crate) fn test_manual(
     workspace: &Workspace,
     step: &Step,
@@ -76,7 +78,7 @@ pub(crate) fn test_manual(
     libtest::run_to_end(tests.env("SITE", site).env("SCREENSHOTS", screenshots), step, read_tap)
 }
 
-/// What measures how much open consoles delay writes.
+/// Prepares the benchmark that measures how much open consoles delay writes.
 pub(crate) fn benchmark(
     workspace: &Workspace,
     step: &Step,
@@ -99,16 +101,17 @@ fn with_cluster(
     Ok(script.env("FIRST_PORT", servers.free_ports(&ports)?.to_string()))
 }
 
-/// A script of `package.json`, once the locked packages are installed.
+/// Installs the locked npm packages if necessary, and prepares a command that runs a script from
+/// `package.json`.
 fn script(workspace: &Workspace, step: &Step, name: &str) -> Result<Run> {
     let folder = folder(workspace);
     let lock = std::fs::read(folder.join("package-lock.json")).context("read package-lock.json")?;
-    // `npm ci` empties `node_modules`, so a mark of other packages does not stay.
-    let mark = folder.join("node_modules").join(format!(".{}", Key::default().add(lock).short()));
-    fill_once(&mark, || {
+    // `npm ci` empties `node_modules`, which also removes the marker of any previous lock file.
+    let marker = folder.join("node_modules").join(format!(".{}", Key::default().add(lock).short()));
+    fill_once(&marker, || {
         let install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
         run("npm").dir(&folder).args(install).logged(step.log())?;
-        std::fs::create_dir_all(&mark).with_context(|| format!("make {}", mark.display()))
+        std::fs::create_dir_all(&marker).with_context(|| format!("make {}", marker.display()))
     })?;
     Ok(run("npm").dir(&folder).args(["run", "--silent", name]))
 }
@@ -117,14 +120,16 @@ fn folder(workspace: &Workspace) -> PathBuf {
     workspace.root.join("console")
 }
 
-/// Counts the results in the Test Anything Protocol.
+/// Counts the test results in Test Anything Protocol (TAP) output.
 fn read_tap(log: &str) -> Tests {
     let failed = log.lines().filter_map(|line| line.strip_prefix("not ok ")?.split_once(" - "));
     let failures: Vec<_> =
         failed.map(|(_, name)| Failure::new(format!("console: {name}"), "")).collect();
+
     let ok = log.lines().filter_map(|line| line.strip_prefix("ok ")?.split_once(" - "));
     let (skipped, passed): (Vec<_>, Vec<_>) =
         ok.map(|(_, name)| format!("console: {name}")).partition(|name| name.contains(" # SKIP"));
+
     Tests {
         passed: passed.len(),
         failed: failures.len(),

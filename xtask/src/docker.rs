@@ -1,4 +1,4 @@
-//! Uses the Docker daemon of the machine, or starts one.
+//! Uses the host's Docker daemon, or starts a daemon if none is running.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -11,17 +11,17 @@ use crate::progress::Step;
 use crate::shell::{Run, find, is_root, run, tail_of_file};
 use crate::workspace::Workspace;
 
-/// How long a daemon may take until it answers.
+/// How long to wait for a daemon to start responding.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The wrapper that takes away the capabilities that the machine does not have.
+/// A `runc` wrapper that drops the capabilities that the host does not have.
 const CAPPED_RUNC: &str = include_str!("../runc-capped");
 
 pub(crate) fn docker() -> Run {
     run("docker")
 }
 
-/// Makes sure that a daemon answers.
+/// Ensures that a Docker daemon is running and responds.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     if docker_answers() {
         step.note(if daemon_pid(workspace).is_some() {
@@ -31,35 +31,41 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
         });
         return Ok(());
     }
+
     if !is_root() {
         bail!(
             "no Docker daemon answers. Start one (for example: sudo systemctl start docker) and \
              make sure that you may use it (sudo usermod -aG docker $USER, then log in again)"
         );
     }
+
     if Path::new("/run/systemd/system").is_dir() {
         run("systemctl").args(["start", "docker"]).logged(step.log())?;
         step.note("started by systemd");
         return wait_until_it_answers(&PathBuf::from("/var/log/syslog"));
     }
+
     start(workspace)?;
     step.note("started on the default socket");
     Ok(())
 }
 
-/// Starts a daemon on the default socket. It stays when this process ends.
+/// Starts a daemon on the default socket. The daemon keeps running after this process exits.
 fn start(workspace: &Workspace) -> Result<()> {
     let dockerd = find("dockerd").context("dockerd is not installed")?;
     remove_stale_bridges()?;
+
     let dir = workspace.cache.join("docker");
     let mut daemon = run(dockerd)
         .arg("--data-root")
         .arg(dir.join("data"))
         .arg("--pidfile")
         .arg(pid_file(workspace))
-        // Only networks that are asked for: the default bridge would claim a subnet of its own.
+        // Disable the default bridge, which would claim a subnet of its own. Networks are only
+        // created on request.
         .args(["--host", "unix:///var/run/docker.sock", "--bridge", "none"])
         .args(["--log-level", "warn"]);
+
     if !Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
         daemon = daemon.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]);
     }
@@ -72,6 +78,7 @@ fn start(workspace: &Workspace) -> Result<()> {
             .arg(format!("capped={}", wrapper.display()))
             .args(["--default-runtime", "capped"]);
     }
+
     let log = workspace.log("dockerd");
     daemon.detached(&log)?;
     wait_until_it_answers(&log)
@@ -93,9 +100,9 @@ fn wait_until_it_answers(log: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Ends the daemon that [`ensure`] started, if it did, and waits until it is gone.
+/// Stops the daemon that [`ensure`] started, if any, and waits for it to exit.
 ///
-/// Returns whether there was one.
+/// Returns whether such a daemon was running.
 pub(crate) fn stop(workspace: &Workspace) -> Result<bool> {
     let Some(pid) = daemon_pid(workspace) else { return Ok(false) };
     run("kill").arg(pid.to_string()).quiet()?;
@@ -110,7 +117,7 @@ pub(crate) fn stop(workspace: &Workspace) -> Result<bool> {
     Ok(true)
 }
 
-/// The process of the daemon that we started, if it lives.
+/// Returns the process ID of the daemon that we started, if it is still running.
 fn daemon_pid(workspace: &Workspace) -> Option<u32> {
     let pid = std::fs::read_to_string(pid_file(workspace)).ok()?.trim().parse().ok()?;
     let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
@@ -121,9 +128,10 @@ fn pid_file(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("docker/dockerd.pid")
 }
 
-/// A bridge that a dead daemon left keeps its subnet and takes the traffic of the next one.
+/// Removes the bridges that a dead daemon left behind. Such a bridge keeps its subnet and captures
+/// the next daemon's traffic.
 ///
-/// Only called while no daemon runs.
+/// Must only be called while no daemon is running.
 fn remove_stale_bridges() -> Result<()> {
     let links = run("ip").args(["-brief", "link", "show", "type", "bridge"]).output()?;
     for bridge in stale_bridges(&links) {
@@ -132,16 +140,22 @@ fn remove_stale_bridges() -> Result<()> {
     Ok(())
 }
 
-/// The bridges that carry a name as Docker gives it: `br-` and 12 hexadecimal digits.
+/// Returns the bridges whose names follow Docker's pattern: `br-` followed by 12 hexadecimal
+/// digits.
 fn stale_bridges(links: &str) -> Vec<&str> {
-    let dockers = |name: &&str| {
+    let is_docker_bridge = |name: &&str| {
         name.strip_prefix("br-")
             .is_some_and(|id| id.len() == 12 && id.bytes().all(|b| b.is_ascii_hexdigit()))
     };
-    links.lines().filter_map(|line| line.split_whitespace().next()).filter(dockers).collect()
+    links
+        .lines()
+        .filter_map(|line| line.split_whitespace().next())
+        .filter(is_docker_bridge)
+        .collect()
 }
 
-/// Whether this machine withholds a capability that a privileged container would be given.
+/// Returns whether the host withholds any capability that a privileged container would normally
+/// get.
 fn lacks_capabilities() -> Result<bool> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let last: u32 = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap")?.trim().parse()?;

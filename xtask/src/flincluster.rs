@@ -1,4 +1,4 @@
-//! Applies and updates the FlinCluster of `examples/flincluster.yaml`.
+//! Applies and updates the FlinCluster in `examples/flincluster.yaml`.
 
 use std::time::{Duration, Instant};
 
@@ -10,19 +10,21 @@ use crate::progress::Step;
 use crate::shell::Run;
 use crate::workspace::Workspace;
 
-/// Its namespace and name in the example.
+/// The namespace of the example cluster.
 pub(crate) const NAMESPACE: &str = "flin";
+
+/// The name of the example cluster.
 pub(crate) const NAME: &str = "demo";
-/// The example itself.
+/// The path of the example manifest.
 const EXAMPLE: &str = "examples/flincluster.yaml";
-/// How long it may take until it serves.
+/// How long to wait for the cluster to become available.
 const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn flin(workspace: &Workspace) -> Run {
     kubectl(workspace).args(["--namespace", NAMESPACE])
 }
 
-/// kubectl in the namespace of the operator.
+/// Prepares a kubectl command in the operator's namespace.
 fn operator(workspace: &Workspace) -> Run {
     kubectl(workspace).args(["--namespace", chart::NAMESPACE])
 }
@@ -31,12 +33,13 @@ fn operator_log(workspace: &Workspace) -> String {
     ask(operator(workspace).args(["logs", "deployment/flin-operator", "--tail=20"]))
 }
 
-/// The output of a command, or its error: part of a message about something else that failed.
+/// Returns the output of a command, or its error message if it fails. Used to add diagnostics to
+/// another error.
 fn ask(question: Run) -> String {
     question.output().unwrap_or_else(|error| error.to_string())
 }
 
-/// Applies the example, which brings its namespace.
+/// Applies the example manifest, which also creates its namespace.
 pub(crate) fn apply(workspace: &Workspace, step: &Step) -> Result<()> {
     kubectl(workspace)
         .args(["apply", "--filename"])
@@ -44,7 +47,7 @@ pub(crate) fn apply(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// Waits until the cluster is available. The error of a timeout has statuses and logs.
+/// Waits until the cluster is available. On timeout, the error includes resource statuses and logs.
 pub(crate) fn wait_available(workspace: &Workspace, step: &Step) -> Result<()> {
     let resource = format!("flincluster/{NAME}");
     let waited = flin(workspace)
@@ -52,6 +55,7 @@ pub(crate) fn wait_available(workspace: &Workspace, step: &Step) -> Result<()> {
         .arg(format!("--timeout={}s", AVAILABLE_TIMEOUT.as_secs()))
         .logged(step.log());
     let Err(error) = waited else { return Ok(()) };
+
     let pods = ask(flin(workspace).args([
         "get",
         "flinclusters,pods,persistentvolumeclaims",
@@ -64,19 +68,19 @@ pub(crate) fn wait_available(workspace: &Workspace, step: &Step) -> Result<()> {
     bail!("{error}\n\n{pods}\n\n{described}\n\noperator:\n{operator}\n\n{NAME}-0:\n{node}")
 }
 
-/// The password that the operator made for clients.
+/// Returns the client password that the operator generated.
 pub(crate) fn client_password(workspace: &Workspace) -> Result<String> {
     let template = r#"go-template={{index .data "client-password" | base64decode}}"#;
     flin(workspace).args(["get", "secret", &format!("{NAME}-auth"), "-o", template]).output()
 }
 
-/// The certificates of the CAs that clients must trust.
+/// Returns the CA certificates that clients must trust.
 pub(crate) fn ca_certificates(workspace: &Workspace) -> Result<String> {
     let template = r#"go-template={{index .data "ca.crt" | base64decode}}"#;
     flin(workspace).args(["get", "secret", &format!("{NAME}-ca"), "-o", template]).output()
 }
 
-/// Restarts the operator, after its image changed under the same name.
+/// Restarts the operator, so that it picks up a new image with the same name.
 pub(crate) fn restart_operator(workspace: &Workspace, step: &Step) -> Result<()> {
     operator(workspace)
         .args(["rollout", "restart", "deployment/flin-operator"])
@@ -89,7 +93,8 @@ pub(crate) fn restart_operator(workspace: &Workspace, step: &Step) -> Result<()>
     bail!("{error}\n\n{pods}\n\n{}", operator_log(workspace))
 }
 
-/// Restarts the nodes one after the other, each when the one before is ready.
+/// Restarts the nodes one at a time, waiting for each node to become ready before restarting the
+/// next.
 pub(crate) fn restart_nodes(workspace: &Workspace, step: &Step) -> Result<()> {
     let selector = format!("flin.io/cluster={NAME}");
     let pods =
@@ -105,7 +110,8 @@ pub(crate) fn restart_nodes(workspace: &Workspace, step: &Step) -> Result<()> {
 fn wait_ready(workspace: &Workspace, step: &Step, pod: &str) -> Result<()> {
     let deadline = Instant::now() + AVAILABLE_TIMEOUT;
     loop {
-        // Right after its end the pod does not exist yet, which kubectl would not wait for.
+        // kubectl does not wait for a pod that has not been recreated yet, so retry until the
+        // deadline.
         let ready = flin(workspace)
             .args(["wait", "--for=condition=Ready", pod, "--timeout=20s"])
             .logged(step.log());

@@ -1,4 +1,4 @@
-//! Generated files that are committed: the CRDs, and pages of the documentation.
+//! Writes and checks the generated files that are committed: the CRDs and some documentation pages.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-/// A committed file and what prints it: a program of the workspace, and its arguments.
+/// A committed file, along with the workspace binary and arguments that print its contents.
 struct Generated {
     file: &'static str,
     program: &'static str,
@@ -32,10 +32,10 @@ const FILES: [Generated; 5] = [
     Generated { file: "docs/reference/cli.md", program: "flin", arguments: &["manual"] },
 ];
 
-/// The programs among them.
+/// The binaries that must be built to generate the files.
 const PROGRAMS: [&str; 3] = ["flin-crds", "flin-node", "flin"];
 
-/// Writes the files.
+/// Regenerates the files, and writes those that have changed.
 pub(crate) fn write(workspace: &Workspace, step: &Step) -> Result<()> {
     cargo::build(workspace, step, &PROGRAMS)?;
     for generated in &FILES {
@@ -50,7 +50,7 @@ pub(crate) fn write(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// Fails if a committed file is not what would be written.
+/// Fails if a committed file is out of date.
 pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<()> {
     cargo::build(workspace, step, &PROGRAMS)?;
     for generated in &FILES {

@@ -1,5 +1,5 @@
-//! kind, helm and a NATS server: built from their Go modules once, then kept. Helm comes from
-//! conda-forge if possible.
+//! Builds kind, helm and a NATS server from their Go modules, and caches the binaries. Helm is
+//! installed from conda-forge instead if possible.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -12,14 +12,14 @@ use crate::shell::{Run, find, run};
 use crate::versions::Versions;
 use crate::workspace::Workspace;
 
-/// What every program is built with: each package is named when it is compiled, and nothing is kept
-/// for debuggers.
+/// The flags for every Go build. They print each package's name as it is compiled, and omit debug
+/// information.
 pub(crate) const GO_FLAGS: [&str; 3] = ["-v", "-trimpath", "-gcflags=all=-dwarf=false"];
 
-/// The same for programs that are installed, without their tables of symbols.
+/// The flags for `go install`, which also strip the symbol tables.
 const INSTALL_FLAGS: [&str; 4] = [GO_FLAGS[0], GO_FLAGS[1], GO_FLAGS[2], "-ldflags=-s -w"];
 
-/// `go` with our build cache and without cgo.
+/// Prepares a `go` command that uses our build cache and disables cgo.
 pub(crate) fn go(workspace: &Workspace) -> Run {
     run(find("go").unwrap_or_else(|| "go".into()))
         .env("GOCACHE", go_cache(workspace))
@@ -30,7 +30,7 @@ fn go_cache(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("go-build")
 }
 
-/// Builds the program whose source is in the folder `source`.
+/// Builds the Go package in the directory `source` into the binary `program`.
 pub(crate) fn build(
     workspace: &Workspace,
     source: &Path,
@@ -41,13 +41,13 @@ pub(crate) fn build(
     build.arg(".").logged(step.log())
 }
 
-/// Makes sure of kind in the pinned version.
+/// Ensures that the pinned version of kind is installed.
 pub(crate) fn ensure_kind(workspace: &Workspace, step: &Step) -> Result<()> {
     let version = Versions::read(workspace)?.kind;
     install(workspace, step, "kind", &format!("sigs.k8s.io/kind@v{version}"))
 }
 
-/// Installs helm from conda-forge, or else compiles it.
+/// Installs helm from conda-forge, and falls back to compiling it.
 pub(crate) fn ensure_helm(workspace: &Workspace, step: &Step) -> Result<()> {
     if try_helm_without_compiling(workspace, step)? {
         return Ok(());
@@ -55,7 +55,8 @@ pub(crate) fn ensure_helm(workspace: &Workspace, step: &Step) -> Result<()> {
     install(workspace, step, "helm", &helm_module(workspace)?)
 }
 
-/// Provides helm if it was compiled before or conda-forge has it. Returns whether that worked.
+/// Makes helm available if it has already been compiled or can be installed from conda-forge.
+/// Returns whether helm is available.
 pub(crate) fn try_helm_without_compiling(workspace: &Workspace, step: &Step) -> Result<bool> {
     if is_installed(workspace, "helm", &helm_module(workspace)?) {
         step.note("cached");
@@ -77,8 +78,8 @@ fn helm_module(workspace: &Workspace) -> Result<String> {
     Ok(format!("helm.sh/helm/v4/cmd/helm@v{}", Versions::read(workspace)?.helm))
 }
 
-/// Puts a script in helm's place that builds helm when it is first called: that takes minutes, and
-/// many never need it.
+/// Installs a placeholder script that builds helm on first use. The build takes minutes, and many
+/// users never need helm.
 pub(crate) fn offer_helm(workspace: &Workspace) -> Result<()> {
     // A link to a deleted installation may be in the way.
     let program = workspace.tool("helm");
@@ -113,7 +114,7 @@ fn helm_script(workspace: &Workspace, go: &Path) -> Result<String> {
     ))
 }
 
-/// Makes sure of the NATS server in the pinned version, and says where it is.
+/// Ensures that the pinned version of the NATS server is installed, and returns its path.
 pub(crate) fn ensure_nats(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let version = Versions::read(workspace)?.nats;
     let module = format!("github.com/nats-io/nats-server/v2@v{version}");
@@ -121,13 +122,13 @@ pub(crate) fn ensure_nats(workspace: &Workspace, step: &Step) -> Result<PathBuf>
     Ok(workspace.tool("nats-server"))
 }
 
-/// Installs one program unless it is there in this version.
+/// Installs a binary from a Go module, unless that version is already installed.
 fn install(workspace: &Workspace, step: &Step, name: &str, module: &str) -> Result<()> {
     if is_installed(workspace, name, module) {
         step.note("cached");
         return Ok(());
     }
-    // Go replaces only what it has built itself.
+    // Remove the old file first, because Go only overwrites files that it built itself.
     std::fs::remove_file(workspace.tool(name)).ok();
     go(workspace)
         .env("GOBIN", workspace.cache.join("bin"))
@@ -144,12 +145,14 @@ fn is_installed(workspace: &Workspace, name: &str, module: &str) -> bool {
     workspace.tool(name).is_file() && installed.is_ok_and(|installed| installed == module)
 }
 
-/// The file beside a program that says which module and version it was built from.
+/// Returns the path of the file, next to a binary, that records which module and version the binary
+/// was built from.
 fn version_file(workspace: &Workspace, name: &str) -> PathBuf {
     workspace.tool(&format!(".{name}.version"))
 }
 
-/// `kubectl`: the user's own, else the one that came with the cluster.
+/// Returns the path of `kubectl`. Prefers the copy taken from the cluster if there is one, and
+/// falls back to the user's own.
 pub(crate) fn kubectl_program(workspace: &Workspace) -> PathBuf {
     let own = workspace.tool("kubectl");
     if own.is_file() { own } else { find("kubectl").unwrap_or(own) }
@@ -166,6 +169,7 @@ mod tests {
         std::fs::create_dir_all(cache.join("bin")).unwrap();
         std::fs::create_dir_all(cache.join("log")).unwrap();
         let has_helm = || is_installed(&workspace, "helm", &helm_module(&workspace).unwrap());
+
         let write = |path: &Path, script: &str| {
             std::fs::write(path, script).unwrap();
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
@@ -178,11 +182,13 @@ mod tests {
         );
         write(&workspace.tool("helm"), &helm_script(&workspace, &go).unwrap());
         assert!(!has_helm());
+
         let call = || run(workspace.tool("helm")).args(["install", "a b"]).output().unwrap();
-        let said = [call(), call()];
+        let outputs = [call(), call()];
         let is_built = has_helm();
         std::fs::remove_dir_all(&cache).unwrap();
-        assert_eq!(said, ["helm install a b", "helm install a b"]);
+
+        assert_eq!(outputs, ["helm install a b", "helm install a b"]);
         assert!(is_built);
     }
 }

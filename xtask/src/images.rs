@@ -1,8 +1,9 @@
-//! The container images of Flin, made from the programs built here: no base image is pulled.
+//! Builds Flin's container images from locally built binaries, without pulling a base image.
 //!
-//! An image is a program, the shared libraries it links and the few files the C library reads; that
-//! of a node also has `flin`, for people who look inside. It has no shell and no other user than an
-//! unprivileged one. `images/` holds Dockerfiles that do the same for someone with a registry.
+//! An image contains a binary, the shared libraries that it links, and the few files that the C
+//! library reads. The node image also contains `flin`, for use with `kubectl exec`. Images have no
+//! shell and run as an unprivileged user. `images/` contains equivalent Dockerfiles for users who
+//! have access to a registry.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -20,63 +21,64 @@ use crate::workspace::{Key, Workspace};
 /// The user that every image runs as.
 const USER: &str = "65532:65532";
 
-/// The label that says what an image was made from.
+/// The label that records the key (content hash) of an image's inputs.
 const LABEL: &str = "flin.io/made-from";
 
-/// Where programs are in an image: on its search path.
+/// The directory that holds an image's binaries. It is on the image's `PATH`.
 const PROGRAMS_DIR: &str = "/usr/local/bin";
 
-/// The public CAs, by which backups verify an object store.
+/// The bundle of public CA certificates, which backups use to verify an object store.
 const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// A program and how its image runs it.
+/// A binary, and the command that its image runs it with.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Program {
     pub(crate) name: &'static str,
     command: &'static [&'static str],
-    /// Other programs that the image has for `kubectl exec`.
+    /// Additional binaries that the image contains for use with `kubectl exec`.
     beside: &'static [&'static str],
 }
 
-/// A node of Flin.
+/// The Flin node.
 pub(crate) const NODE: Program =
     Program { name: "flin-node", command: &["server"], beside: &["flin"] };
 /// The operator.
 pub(crate) const OPERATOR: Program = Program { name: "flin-operator", command: &[], beside: &[] };
-/// What end-to-end tests and benchmarks run inside the cluster.
+/// The binary that end-to-end tests and benchmarks run inside the cluster.
 pub(crate) const E2E: Program = Program { name: "flin-e2e", command: &[], beside: &[] };
 
 impl Program {
-    /// The name of its image, with the tag.
+    /// Returns the image name, tagged with the workspace version.
     pub(crate) fn image(&self, workspace: &Workspace) -> String {
         self.image_of(&workspace.version)
     }
 
-    /// The name of its image in another version.
+    /// Returns the image name, tagged with `version`.
     pub(crate) fn image_of(&self, version: &str) -> String {
         format!("{}:{version}", self.name)
     }
 
-    /// How its image runs it.
+    /// Returns the image's runtime configuration.
     pub(crate) fn config(&self) -> Config {
         let cmd = self.command.iter().map(|&word| word.to_owned()).collect();
         Config { user: USER.to_owned(), cmd, ..running(self.name) }
     }
 
-    /// The same with no other program in its image.
+    /// Returns a copy whose image contains no additional binaries.
     pub(crate) fn alone(self) -> Self {
         Self { beside: &[], ..self }
     }
 
-    /// The names of all programs in its image.
+    /// Returns the names of all binaries in the image.
     pub(crate) fn programs(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.beside.iter().copied())
     }
 }
 
-/// Makes the image of a program in `folder` and gives it to Docker, unless Docker has just that.
+/// Builds the image for `program` from the binaries in `folder` and loads it into Docker, unless
+/// Docker already has an identical image.
 ///
-/// Returns the key of what the image is made from.
+/// Returns the key of the image's inputs.
 pub(crate) fn ensure(
     workspace: &Workspace,
     step: &Step,
@@ -88,7 +90,8 @@ pub(crate) fn ensure(
     build(workspace, step, &binaries, image, program.config())
 }
 
-/// Makes an image of programs; a label in Docker remembers what it was made from.
+/// Builds an image from `binaries` and loads it into Docker. The key of its inputs is stored in an
+/// image label, so that an unchanged image is not rebuilt.
 pub(crate) fn build(
     workspace: &Workspace,
     step: &Step,
@@ -106,7 +109,8 @@ pub(crate) fn build(
         .add(include_str!("images.rs"))
         .add(include_str!("archive.rs"))
         .short();
-    let known = docker()
+
+    let existing_key = docker()
         .args([
             "image",
             "inspect",
@@ -115,10 +119,11 @@ pub(crate) fn build(
             name,
         ])
         .output();
-    if known.is_ok_and(|known| known == key) {
+    if existing_key.is_ok_and(|existing_key| existing_key == key) {
         step.note(format!("{name} is unchanged"));
         return Ok(key);
     }
+
     let work = workspace.cache.join("images").join(name.replace(':', "-"));
     std::fs::remove_dir_all(&work).ok();
     let layer = layer(&work, binaries, Architecture::HOST)?;
@@ -128,6 +133,7 @@ pub(crate) fn build(
     archive::write(&parts, &[Image { names: vec![name.to_owned()], layer, config }])?;
     let file = work.join("image.tar");
     run("tar").arg("-C").arg(&parts).arg("-cf").arg(&file).arg(".").quiet()?;
+
     docker().args(["load", "--input"]).arg(&file).logged(step.log())?;
     remove_nameless();
     step.note(format!("{name} is new, {} MB", file.metadata()?.len() / 1_000_000));
@@ -135,7 +141,8 @@ pub(crate) fn build(
     Ok(key)
 }
 
-/// Packs the file system of an image in the folder `work`, and returns the tar file.
+/// Assembles an image's file system in the directory `work`, packs it, and returns the path of the
+/// tar file.
 pub(crate) fn layer(
     work: &Path,
     binaries: &[PathBuf],
@@ -151,7 +158,8 @@ pub(crate) fn layer(
     Ok(layer)
 }
 
-/// What every program finds: a place for temporary files, trusted CAs and what the C library reads.
+/// Creates the files that every image contains: a temporary directory, the trusted CA certificates,
+/// and the files that the C library reads.
 fn furnish(root: &Path) -> Result<()> {
     let etc = root.join("etc");
     let tmp = root.join("tmp");
@@ -167,11 +175,12 @@ fn furnish(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A program with the libraries that it links.
+/// Copies a binary and the libraries that it links into the image.
 fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
     let name = binary.file_name().context("a program has a name")?;
     let place = inside(root, PROGRAMS_DIR).join(name);
-    // Names of functions stay for backtraces; line tables would be most of the image.
+    // Keep function names for backtraces, but strip the line tables, which would make up most of
+    // the image.
     run(architecture.tool("strip"))
         .args(["--strip-debug", "-o"])
         .arg(&place)
@@ -196,12 +205,12 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
     Ok(())
 }
 
-/// Where an absolute path of the image is made.
+/// Maps an absolute path in the image to its location under `root`.
 fn inside(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
 }
 
-/// How the image of another project's program runs it.
+/// Returns the runtime configuration for the image of a third-party binary.
 pub(crate) fn peer_config(program: &str) -> Config {
     Config { user: USER.to_owned(), ..running(program) }
 }
@@ -210,26 +219,26 @@ fn running(program: &str) -> Config {
     Config::running(&[&format!("{PROGRAMS_DIR}/{program}")])
 }
 
-/// Removes the images made here from Docker.
+/// Removes the named images from Docker.
 pub(crate) fn remove(names: &[String]) {
     for name in names {
         docker().args(["image", "rm", "--force", name]).succeeds();
     }
 }
 
-/// Removes images made here that lost their name to a newer one.
+/// Removes our dangling images, whose names have been taken over by newer builds.
 pub(crate) fn remove_nameless() {
     let ours = format!("label={LABEL}");
     docker().args(["image", "prune", "--force", "--filter", &ours]).succeeds();
 }
 
-/// All images in Docker with the given name, whatever their tag.
+/// Returns all images in Docker that have the given name, with any tag.
 pub(crate) fn all_tags(name: &str) -> Vec<String> {
-    let said = docker()
+    let output = docker()
         .args(["image", "ls", "--filter", &format!("reference={name}"), "--format"])
         .arg("{{.Repository}}:{{.Tag}}")
         .output();
-    said.unwrap_or_default().lines().map(str::to_owned).collect()
+    output.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -251,7 +260,7 @@ mod tests {
     fn every_program_of_an_image_is_executable_and_finds_its_libraries() {
         let root = std::env::temp_dir().join(format!("flin-images-{}", std::process::id()));
         furnish(&root).unwrap();
-        // Linked like ours: of a program that every machine with a shell has.
+        // Every host has `/bin/sh`, and it is linked the same way as our binaries.
         put(&root, Path::new("/bin/sh"), Architecture::HOST).unwrap();
         let mode = root.join("usr/local/bin/sh").metadata().unwrap().permissions().mode();
         let linked = parse_ldd(&run("ldd").arg("/bin/sh").output().unwrap_or_default());

@@ -1,4 +1,5 @@
-//! Whether pods and Services of the kind cluster have IPv4 addresses, or only IPv6 addresses.
+//! Configures the kind cluster to give its pods and Services either IPv4 addresses or only IPv6
+//! addresses.
 
 use anyhow::{Result, bail};
 
@@ -10,7 +11,7 @@ pub(crate) enum IpFamily {
 }
 
 impl IpFamily {
-    /// What `FLIN_IP_FAMILY` asks for.
+    /// Returns the family selected by `FLIN_IP_FAMILY`.
     pub(crate) fn chosen() -> Result<Self> {
         let choice = std::env::var("FLIN_IP_FAMILY").unwrap_or_default();
         match choice.to_lowercase().as_str() {
@@ -20,7 +21,7 @@ impl IpFamily {
         }
     }
 
-    /// The address of this machine at which the NodePorts of the example are.
+    /// Returns the host address where the example's NodePorts are reachable.
     pub(crate) fn loopback(self) -> std::net::IpAddr {
         match self {
             Self::V4 => std::net::Ipv4Addr::LOCALHOST.into(),
@@ -28,7 +29,7 @@ impl IpFamily {
         }
     }
 
-    /// Adapts the text of `kind-config.yaml`.
+    /// Adapts the contents of `kind-config.yaml` to this IP family.
     pub(crate) fn kind_config(self, config: &str) -> String {
         match self {
             Self::V4 => config.to_owned(),

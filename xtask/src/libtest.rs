@@ -1,9 +1,9 @@
-//! Runs tests and counts their results, from the output of Rust's test harness or of our end-to-end
-//! scenarios.
+//! Runs tests and counts their results by parsing the output of Rust's test harness or of our
+//! end-to-end scenarios.
 //!
-//! The harness cannot skip a test that has begun. So a test that lacks a server or a permission
-//! panics with `SKIPPED: reason`, and is counted as skipped here. Such tests are also marked as
-//! ignored, so that a plain `cargo test` does not run them.
+//! The harness cannot skip a test once it has started. A test that lacks a server or a permission
+//! therefore panics with `SKIPPED: reason`, and this module counts it as skipped. Such tests are
+//! also marked as ignored, so that a plain `cargo test` does not run them.
 
 use std::fmt;
 use std::ops::AddAssign;
@@ -14,32 +14,34 @@ use anyhow::Result;
 use crate::progress::{Step, error_chain};
 use crate::shell::Run;
 
-/// A test program without output for this long hangs. It is killed, so that the other stages can
-/// run.
+/// A test binary that prints nothing for this long is considered hung. It is killed so that the
+/// other stages can run.
 const SILENCE: Duration = Duration::from_secs(600);
 
-/// The same for a program that gets only idle time. The stage `fuzz` leaves none for 20 minutes.
+/// The silence timeout for a test binary that only gets idle CPU time. The `fuzz` stage leaves no
+/// idle time for 20 minutes.
 const SILENCE_WHEN_IDLE: Duration = Duration::from_secs(3_600);
 
-/// How the message of a skipped test begins.
+/// The prefix of a skipped test's panic message.
 const SKIPPED: &str = "SKIPPED: ";
 
-/// How the reason of an ignored test begins if the long tier runs it.
+/// The prefix of the `#[ignore]` reason of tests that run in the long tier.
 const LONG: &str = "long: ";
 
-/// How many tests did what, and which of them failed.
+/// The results of a test run: counts by outcome, and details of the failures.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tests {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
     pub(crate) failures: Vec<Failure>,
-    /// The name and the reason of each test that could not run.
+    /// The name of each test that could not run, along with the reason.
     pub(crate) skipped: Vec<String>,
-    /// How many programs reported a result. With none, nothing ran, whatever the counts are.
+    /// The number of test binaries that reported a result. If it is 0, nothing ran, regardless of
+    /// the other counts.
     pub(crate) programs: usize,
-    /// How many tests were left out because they have passed on this commit before.
+    /// The number of tests that were not run because they have already passed on this commit.
     pub(crate) passed_earlier: usize,
-    /// The units of a stage that were left out because the time was up.
+    /// The units of a stage that were not started because the time limit was reached.
     pub(crate) not_begun: Vec<String>,
 }
 
@@ -47,7 +49,7 @@ pub(crate) struct Tests {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) name: String,
-    /// What it said: the location and message of a panic, or an error. It may be long, or empty.
+    /// The location and message of the test's panic, or its error. May be long or empty.
     pub(crate) cause: String,
 }
 
@@ -58,12 +60,12 @@ impl Failure {
 }
 
 impl Tests {
-    /// The result of a program that counts as one test.
+    /// Returns the result of a successful command that counts as a single test.
     pub(crate) fn one_passed() -> Self {
         Self { passed: 1, programs: 1, ..Self::default() }
     }
 
-    /// Whether something ran, and nothing has failed, was skipped or is left.
+    /// Returns whether some tests ran, and none failed, were skipped or remain to be run.
     pub(crate) fn have_all_passed(&self) -> bool {
         self.programs > 0
             && self.failed == 0
@@ -100,7 +102,7 @@ impl fmt::Display for Tests {
     }
 }
 
-/// Adds up the results of all programs in a log.
+/// Sums the results of all test binaries in a log.
 pub(crate) fn read(log: &str) -> Tests {
     let mut tests = Tests::default();
     for line in log.lines() {
@@ -113,12 +115,14 @@ pub(crate) fn read(log: &str) -> Tests {
         }
     }
 
-    // Tests of different programs can have the same name.
+    // Search each binary's output separately, because tests in different binaries can have the same
+    // name.
     for program in log.split("test result: ") {
         let names = program.lines().filter_map(|line| failure(line.trim()));
         tests.failures.extend(names.map(|name| Failure::new(name, cause(program, name))));
     }
 
+    // The harness reports skipped tests as failures, so reclassify them.
     for (name, reason) in skips(log) {
         if let Some(at) = tests.failures.iter().position(|failure| failure.name == name) {
             tests.failures.remove(at);
@@ -129,13 +133,14 @@ pub(crate) fn read(log: &str) -> Tests {
     tests
 }
 
-/// Why the test `name` failed, from the output of its program.
+/// Extracts the reason why the test `name` failed from the output of its test binary.
 fn cause(program: &str, name: &str) -> String {
-    // The last panic of its thread has ended the test; a property test panics for each input that
-    // it shrinks. An example in a comment, or a test that returns an error, has only its output.
+    // Use the last panic on the test's thread, because a property test panics for each input that
+    // it shrinks. A doc test or a test that returns an error has no such panic, so use its captured
+    // output instead.
     let panic = program.rsplit_once(&format!("thread '{name}' "));
     let output = program.split_once(&format!("---- {name} stdout ----"));
-    let said = match (panic, output) {
+    let details = match (panic, output) {
         (Some((_, panic)), _) => &panic[panic.find("panicked at ").unwrap_or(0)..],
         (None, Some((_, output))) => output,
         (None, None) => "",
@@ -146,11 +151,11 @@ fn cause(program: &str, name: &str) -> String {
         starts.iter().any(|start| line.starts_with(start))
             || (line.starts_with("test ") && line.contains(" ... "))
     };
-    let lines: Vec<_> = said.lines().take_while(|line| !is_of_harness(line)).collect();
+    let lines: Vec<_> = details.lines().take_while(|line| !is_of_harness(line)).collect();
     lines.join("\n").trim().to_owned()
 }
 
-/// The names and reasons of the tests that panicked with [`SKIPPED`].
+/// Returns the name and reason of each test that panicked with [`SKIPPED`].
 fn skips(log: &str) -> impl Iterator<Item = (&str, &str)> {
     log.lines().zip(log.lines().skip(1)).filter_map(|(panic, message)| {
         let (name, _) = panic.strip_prefix("thread '")?.split_once('\'')?;
@@ -158,22 +163,22 @@ fn skips(log: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The name and the reason in a line like `test soak ... ignored, long: three minutes`.
+/// Parses the name and reason from a line like `test soak ... ignored, long: three minutes`.
 fn ignored(line: &str) -> Option<(&str, &str)> {
     let (name, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
     Some((name, reason.strip_prefix(", ").unwrap_or("it is ignored without a reason")))
 }
 
-/// Adds a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in
-/// 0.01s`.
+/// Adds the counts from a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out;
+/// finished in 0.01s` to `tests`.
 fn add_result(tests: &mut Tests, result: &str) {
     tests.programs += 1;
     let counts = result.split_once(". ").map_or(result, |(_, counts)| counts);
     for part in counts.split(';') {
         let mut words = part.split_whitespace();
-        let (Some(count), Some(what)) = (words.next(), words.next()) else { continue };
+        let (Some(count), Some(outcome)) = (words.next(), words.next()) else { continue };
         let Ok(count) = count.parse::<usize>() else { continue };
-        match what {
+        match outcome {
             "passed" => tests.passed += count,
             "failed" => tests.failed += count,
             _ => {}
@@ -181,13 +186,13 @@ fn add_result(tests: &mut Tests, result: &str) {
     }
 }
 
-/// The name in a line like `test apply::expired_key_is_absent ... FAILED`.
+/// Parses the test name from a line like `test apply::expired_key_is_absent ... FAILED`.
 fn failure(line: &str) -> Option<&str> {
     let (name, verdict) = line.strip_prefix("test ")?.rsplit_once(" ... ")?;
     verdict.starts_with("FAILED").then_some(name)
 }
 
-/// The tests that began, were slow enough to be mentioned, and never ended.
+/// Returns the tests that the harness reported as slow and that never finished.
 pub(crate) fn unfinished(log: &str) -> Vec<&str> {
     let slow = log.lines().filter_map(|line| {
         line.strip_prefix("test ")?.split_once(" has been running for over ").map(|(name, _)| name)
@@ -196,25 +201,24 @@ pub(crate) fn unfinished(log: &str) -> Vec<&str> {
     slow.filter(|name| !ended(name)).collect()
 }
 
-/// What failed tests printed themselves, as the harness repeats it after the last of them. Empty
-/// when none failed.
+/// Returns the captured output of the failed tests, which the harness prints at the end of the run.
+/// The result is empty if no test failed.
 pub(crate) fn failure_output(log: &str) -> String {
-    let mut said = String::new();
-    let mut within = false;
+    let mut output = String::new();
+    let mut in_failures = false;
     for line in log.lines() {
-        // A list of the failed names, which ends the part, is headed by the same word.
+        // The section ends with a list of the failed tests, which also has the heading `failures:`.
         if line == "failures:" || line.starts_with("test result: ") {
-            within = line == "failures:" && !within;
-        } else if within {
-            said.push_str(line);
-            said.push('\n');
+            in_failures = line == "failures:" && !in_failures;
+        } else if in_failures {
+            output.push_str(line);
+            output.push('\n');
         }
     }
-    said.trim().to_owned()
+    output.trim().to_owned()
 }
 
-/// Reads what `flin-e2e run` prints: a line for each scenario, `ok      install    2.1 s  ...`.
-/// The error of a failed one follows its line, indented.
+/// Parses the output of `flin-e2e run`, which has one line per scenario, such as `ok      install    2.1 s  ...`. A failed scenario's error follows on indented lines.
 pub(crate) fn read_scenarios(log: &str) -> Tests {
     let mut tests = Tests::default();
     let mut lines = log.lines();
@@ -228,26 +232,28 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
         } else if let Some(rest) = line.strip_prefix("FAILED  ") {
             tests.failed += 1;
             let name = rest.split("  ").next().unwrap_or(rest);
-            let error: Vec<_> = lines.clone().map_while(|it| it.strip_prefix("        ")).collect();
+            let error: Vec<_> =
+                lines.clone().map_while(|line| line.strip_prefix("        ")).collect();
             tests
                 .failures
                 .push(Failure::new(format!("scenario {}", name.trim()), error.join("\n")));
         }
     }
+
     tests.programs = usize::from(tests.passed + tests.failed + tests.skipped.len() > 0);
     tests
 }
 
-/// Compiles and runs tests with cargo, and counts the results. Each test program gets the arguments
-/// `harness`.
+/// Compiles and runs tests with cargo, and counts the results. The `harness` arguments are passed
+/// to each test binary.
 ///
-/// The timeout without output does not apply to the compiler, which may print nothing for longer
-/// than any test.
+/// The silence timeout does not apply to the compiler, which may print nothing for longer than any
+/// test.
 pub(crate) fn run(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
     run_to_end(compile(tests, harness, step)?, step, read)
 }
 
-/// As [`run`], but the tests get only the processor time that nothing else wants.
+/// Runs tests like [`run`], but gives them only idle CPU time.
 pub(crate) fn run_when_idle(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
     let tests = compile(tests, harness, step)?.when_idle();
     run_and_count(tests.silence(SILENCE_WHEN_IDLE), step, read)
@@ -259,35 +265,37 @@ fn compile(tests: Run, harness: &[&str], step: &Step) -> Result<Run> {
     Ok(tests.args(["--no-fail-fast", "--"]).args(harness))
 }
 
-/// Runs a test program, and counts the results in its output with `read`.
+/// Runs a test command, and counts the results by parsing its output with `read`.
 pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
     run_and_count(tests.silence(SILENCE), step, read)
 }
 
 fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
     let start = step.log_len();
-    let ended = tests.logged(step.log());
+    let result = tests.logged(step.log());
     let log = step.log_from(start)?;
     let counts = read(&log);
-    // Failed tests make the program fail too; without any, something else went wrong.
-    match ended {
+
+    // Failed tests make the command fail too. If it failed without any failed test, something else
+    // went wrong.
+    match result {
         Err(_) if counts.failed == 0 && only_skips_failed(&log) => Ok(counts),
         Err(error) if counts.failed == 0 => Err(match unfinished(&log)[..] {
             [] => error,
             ref names => error.context(format!("not ended: {}", names.join(", "))),
         }),
-        // The caller prints the names of the failed tests; their output is printed here.
+        // The caller prints the names of the failed tests, so only print their output here.
         Err(error) => {
-            let said = failure_output(&log);
-            println!("{}", if said.is_empty() { error_chain(&error) } else { said });
+            let output = failure_output(&log);
+            println!("{}", if output.is_empty() { error_chain(&error) } else { output });
             Ok(counts)
         }
         Ok(()) => Ok(counts),
     }
 }
 
-/// Whether skipped tests explain the failure of cargo: no program has crashed or hung before it
-/// printed its results.
+/// Returns whether cargo failed only because of skipped tests, meaning that no test binary crashed
+/// or hung before printing its results.
 fn only_skips_failed(log: &str) -> bool {
     let count = |start: &str| log.lines().filter(|line| line.trim().starts_with(start)).count();
     let failed_programs = count("error: test failed") + count("error: doctest failed");
@@ -366,7 +374,7 @@ test result: FAILED. 0 passed; 3 failed
 
     #[test]
     fn each_failure_has_its_own_panic_or_error() {
-        // This program runs with `--nocapture`.
+        // The output of a second test binary, which runs with `--nocapture`.
         let other = "thread 'a' (3) panicked at src/other.rs:4:5:\ntoo late\ntest a ... FAILED\n";
         let assertion = "assertion `left == right` failed\n  left: 1\n right: 2";
         let expected = [

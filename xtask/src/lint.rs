@@ -1,4 +1,4 @@
-//! Checks that read the sources and run none of them: format, clippy, dependencies and workflows.
+//! Static checks: formatting, clippy, dependencies and workflows.
 
 use anyhow::Result;
 
@@ -13,7 +13,7 @@ const WORKFLOWS: &str = ".github/workflows";
 
 pub(crate) fn format(workspace: &Workspace, step: &Step) -> Result<()> {
     run("cargo").dir(&workspace.root).args(["fmt", "--all", "--check"]).logged(step.log())?;
-    // The fuzz targets are a workspace of their own.
+    // The fuzz targets are in a separate workspace.
     let fuzz = workspace.root.join("testing/fuzz");
     run("cargo").dir(fuzz).args(["fmt", "--check"]).logged(step.log())
 }
@@ -24,7 +24,7 @@ pub(crate) fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// Checks licences, sources and duplicate versions of the dependencies against `deny.toml`.
+/// Checks the dependencies' licences, sources and duplicate versions against `deny.toml`.
 pub(crate) fn dependencies(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let check = ["--locked", "check", "--deny", "warnings", "licenses", "bans", "sources"];
     with_linter(workspace, step, "cargo-deny", check)
@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
 
-    /// What a workflow does can then be repeated on any machine.
+    /// This ensures that everything a workflow does can be reproduced on any host.
     #[test]
     fn workflows_run_nothing_but_xtask() {
         let files = files_below(&Workspace::open().unwrap().root.join(WORKFLOWS)).unwrap();

@@ -1,8 +1,8 @@
-//! Records which images the nodes of the cluster have, and which pods may run an older one of the
-//! same name.
+//! Records which images are loaded into the cluster's nodes, and which pods may be running an older
+//! image with the same name.
 //!
-//! Images keep their names when their content changes, so Kubernetes does not see that pods are out
-//! of date. This remembers it across a run that was ended half way.
+//! Images keep their names when their content changes, so Kubernetes cannot tell that pods are out
+//! of date. The record preserves this information even if a run is interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,13 +15,13 @@ use crate::workspace::Workspace;
 /// The record, kept in the cache as JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Loaded {
-    /// By the image's name, the key of what it was made from.
+    /// The key (content hash) of each image's inputs, by image name.
     keys: BTreeMap<String, String>,
-    /// Images that were replaced while pods may have run them.
+    /// The images that were replaced while pods may have been running them.
     outdated: BTreeSet<String>,
 }
 
-/// Records that the nodes get these images, by name and key.
+/// Records that the given images, as pairs of name and key, are being loaded into the nodes.
 pub(crate) fn record(workspace: &Workspace, images: &[(String, String)]) -> Result<()> {
     let mut record = read(workspace);
     for (name, key) in images {
@@ -32,19 +32,19 @@ pub(crate) fn record(workspace: &Workspace, images: &[(String, String)]) -> Resu
     write(workspace, &record)
 }
 
-/// Whether pods may run an older image under this name.
+/// Returns whether pods may be running an older version of the image `name`.
 pub(crate) fn is_outdated(workspace: &Workspace, name: &str) -> bool {
     read(workspace).outdated.contains(name)
 }
 
-/// Notes that no pod runs an older image under this name any more.
+/// Records that no pod is still running an older version of the image `name`.
 pub(crate) fn is_current_now(workspace: &Workspace, name: &str) -> Result<()> {
     let mut record = read(workspace);
     record.outdated.remove(name);
     write(workspace, &record)
 }
 
-/// Forgets all images, because the nodes are new or gone.
+/// Clears the record. Called when the nodes are recreated or deleted.
 pub(crate) fn forget(workspace: &Workspace) -> Result<()> {
     write(workspace, &Loaded::default())
 }

@@ -50,7 +50,7 @@ use clap::{Parser, Subcommand};
 
 use crate::workspace::{BuildMode, Workspace};
 
-/// Build Flin, run it, test it.
+/// Build, run and test Flin.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask", version)]
 struct Arguments {
@@ -60,44 +60,44 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a kind cluster with the operator and a Flin cluster in it, or update it
+    /// Create or update a kind cluster that runs the operator and a Flin cluster
     Up(command::up::Options),
-    /// Remove what `up` created
+    /// Remove everything that `up` created
     Down(command::down::Options),
-    /// Run the tests, end-to-end ones in the kind cluster included
+    /// Run the tests, including the end-to-end tests in the kind cluster
     Test(command::test::Options),
     /// Run a Flin cluster on loopback, without Kubernetes
     Dev(command::dev::Options),
-    /// Run client libraries of five languages against Flin and a Redis
+    /// Run client libraries for five languages against Flin and Redis
     Clients(command::clients::Options),
-    /// Run frameworks such as Celery and Sidekiq against Flin and a Redis
+    /// Run frameworks such as Celery and Sidekiq against Flin and Redis
     Frameworks(command::frameworks::Options),
-    /// Build the web console, and test it in a browser
+    /// Build the web console and test it in a browser
     Console(command::console::Options),
-    /// Build the manual as a site with search, in target/site
+    /// Build the manual as a searchable site in target/site
     Docs(command::docs::Options),
-    /// Run a program while a new server runs
+    /// Start a fresh server and run a command while it is up
     #[command(hide = true)]
     WithServer(command::with_server::Options),
     /// Run benchmarks of Flin and its peers, in the kind cluster or on loopback
     Bench(command::bench::Options),
     /// Run the fuzz targets of all decoders
     Fuzz(command::fuzz::Options),
-    /// Simulate whole clusters under faults, one for each seed
+    /// Simulate whole clusters under faults, one cluster per seed
     Sim(command::sim::Options),
-    /// Check the rules that no compiler checks
+    /// Check the project rules that the compiler does not enforce
     Tidy(command::tidy::Options),
-    /// Write the files that are generated: the console's bundle, the resource definition, the
-    /// chart's snapshots
+    /// Write the generated files: the console bundle, the resource definition and the chart
+    /// snapshots
     Generate,
     /// Build the container images
     Images,
     /// Test the chart's alerts and dashboards with Prometheus
     Monitoring(server::ServerOptions),
-    /// Write the chart, the images and their SBOMs as files to publish
+    /// Write the chart, the images and their SBOMs to files for publishing
     Package(command::package::Options),
-    /// After a release: keep samples of what it stores, test upgrades from it, and begin the next
-    /// version
+    /// After a release, save samples of its stored data, add it to the upgrade tests, and start the
+    /// next version
     RecordRelease(command::record_release::Options),
 }
 

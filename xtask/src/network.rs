@@ -1,8 +1,9 @@
-//! Isolates a cluster of our own node image: no traffic from it may leave the machine.
+//! Isolates a cluster that runs our own node image, so that none of its traffic can leave the host.
 //!
-//! Private networks that the machine has no route to become unreachable (its resolver excepted),
-//! traffic of containers is not forwarded, and pods have no default route (in the node image's
-//! entrypoint). With kind's public node image none of this is done.
+//! Private networks that the host has no specific route to become unreachable (except for the
+//! host's DNS resolver), container traffic is not forwarded, and the node image's entrypoint leaves
+//! pods without a default route. None of this applies to clusters that run kind's public node
+//! image.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -14,14 +15,14 @@ use crate::ip_family::IpFamily;
 use crate::shell::{is_root, run};
 use crate::workspace::Workspace;
 
-/// The networks that private machines use.
+/// The private IPv4 address ranges.
 const PRIVATE: [&str; 3] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
-/// The network of kind, by the name that kind looks for.
+/// The name of the Docker network that kind expects.
 const NETWORK: &str = "kind";
-/// Its IPv6 addresses, as kind would choose them.
+/// The network's IPv6 subnet, which is the same one that kind would choose.
 const IPV6_SUBNET: &str = "fc00:f853:ccd:e793::/64";
 
-/// Isolates the cluster and creates the Docker network. Does nothing when that is done.
+/// Isolates the cluster and creates the Docker network. Calling it again has no effect.
 pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
     if !is_root() {
         bail!(
@@ -30,8 +31,10 @@ pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
              pulled"
         );
     }
+
     block_private_routes(workspace)?;
     block_forwarding(workspace)?;
+
     let family = IpFamily::chosen()?;
     make_network(family)?;
     if docker().args(["network", "inspect", "--format", "{{.EnableIPv6}}", NETWORK]).output()?
@@ -46,9 +49,10 @@ pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Removes the rules that [`isolate`] put up, and the network.
+/// Removes the Docker network and the rules that [`isolate`] added.
 pub(crate) fn remove_isolation(workspace: &Workspace) -> Result<()> {
     docker().args(["network", "rm", NETWORK]).succeeds();
+
     let record = record(workspace);
     let Ok(lines) = std::fs::read_to_string(&record) else { return Ok(()) };
     for line in lines.lines() {
@@ -67,6 +71,7 @@ pub(crate) fn remove_isolation(workspace: &Workspace) -> Result<()> {
             _ => bail!("{} holds a line that was not written here: {line}", record.display()),
         }
     }
+
     std::fs::remove_file(&record).with_context(|| format!("remove {}", record.display()))
 }
 
@@ -75,7 +80,7 @@ fn block_private_routes(workspace: &Workspace) -> Result<()> {
     let resolvers = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     if let Some(gateway) = word_after(&gateway, "via") {
         for resolver in private_resolvers(&resolvers) {
-            // A resolver on a network that the machine is part of has its route already.
+            // A resolver on a directly connected network already has its own route.
             let found = run("ip").args(["route", "get", &resolver.to_string()]).output()?;
             if word_after(&found, "via") == Some(gateway) {
                 add_route(workspace, &format!("{resolver}/32 via {gateway}"))?;
@@ -85,7 +90,7 @@ fn block_private_routes(workspace: &Workspace) -> Result<()> {
     PRIVATE.iter().try_for_each(|net| add_route(workspace, &format!("unreachable {net}")))
 }
 
-/// Adds a route unless there is one for exactly this destination, and remembers it.
+/// Adds and records a route, unless a route to exactly this destination already exists.
 fn add_route(workspace: &Workspace, route: &str) -> Result<()> {
     let words: Vec<&str> = route.split(' ').collect();
     let destination = if words[0] == "unreachable" { words[1] } else { words[0] };
@@ -107,7 +112,8 @@ fn block_forwarding(workspace: &Workspace) -> Result<()> {
     remember(workspace, &format!("reject {device}"))
 }
 
-/// Docker has no chain for IPv6, and forwards everything.
+/// Blocks IPv6 forwarding in the `FORWARD` chain, because Docker has no chain for IPv6 and forwards
+/// everything.
 fn block_ipv6_forwarding(workspace: &Workspace) -> Result<()> {
     let rule = ["FORWARD", "-s", "fc00::/7", "!", "-o", "br-+", "-j", "REJECT"];
     if run("ip6tables").arg("-C").args(rule).succeeds() {
@@ -117,31 +123,34 @@ fn block_ipv6_forwarding(workspace: &Workspace) -> Result<()> {
     remember(workspace, &format!("reject6 {}", rule.join(" ")))
 }
 
-/// Docker would pick a subnet itself, but it refuses subnets that have a route.
+/// Creates the Docker network with an explicit subnet. Docker would normally pick a subnet, but it
+/// rejects subnets that already have a route.
 fn make_network(family: IpFamily) -> Result<()> {
     if docker().args(["network", "inspect", NETWORK]).succeeds() {
         return Ok(());
     }
+
     let ipv6: &[&str] = match family {
         IpFamily::V4 => &[],
         IpFamily::V6 => &["--ipv6", "--subnet", IPV6_SUBNET],
     };
-    let mut last = None;
-    for second in 18..32 {
-        let made = docker()
+
+    let mut last_error = None;
+    for second_octet in 18..32 {
+        let result = docker()
             .args(["network", "create", "--driver", "bridge"])
-            .args(["--subnet", &format!("172.{second}.0.0/16")])
+            .args(["--subnet", &format!("172.{second_octet}.0.0/16")])
             .args(ipv6)
             .args(["--opt", "com.docker.network.bridge.enable_ip_masquerade=false"])
             .args(["--opt", "com.docker.network.driver.mtu=1500"])
             .arg(NETWORK)
             .quiet();
-        match made {
+        match result {
             Ok(()) => return Ok(()),
-            Err(error) => last = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
-    Err(last.context("no subnet was tried")?.context("make the Docker network of kind"))
+    Err(last_error.context("no subnet was tried")?.context("make the Docker network of kind"))
 }
 
 fn record(workspace: &Workspace) -> PathBuf {
@@ -163,7 +172,7 @@ fn word_after<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     text.split_whitespace().skip_while(|w| *w != word).nth(1)
 }
 
-/// The name servers of `resolv.conf` that live in a private network.
+/// Returns the name servers in `resolv.conf` that have a private address.
 fn private_resolvers(resolv_conf: &str) -> Vec<Ipv4Addr> {
     resolv_conf
         .lines()

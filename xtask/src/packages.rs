@@ -1,4 +1,4 @@
-//! Checks and installs what the machine needs: Debian packages, and Go.
+//! Checks for and installs the host's prerequisites: Debian packages and Go.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,17 +9,17 @@ use anyhow::{Result, bail};
 use crate::progress::Step;
 use crate::shell::{find, is_root, run};
 
-/// The oldest Go that fetches by itself the release that a module asks for.
+/// The oldest Go version that automatically downloads the toolchain that a module requires.
 const GO_OLDEST: (u32, u32) = (1, 21);
 
-/// A program or library, and the Debian package that has it.
+/// A required tool or library, and the Debian package that provides it.
 struct Requirement {
     present: fn() -> bool,
     package: &'static str,
     purpose: &'static str,
 }
 
-/// What every build needs.
+/// The requirements of every build.
 const BUILD: &[Requirement] = &[
     Requirement {
         present: || find("c++").is_some() && find("strip").is_some() && find("make").is_some(),
@@ -48,7 +48,7 @@ const BUILD: &[Requirement] = &[
     },
 ];
 
-/// What a kind cluster also needs.
+/// The additional requirements of a kind cluster.
 const CLUSTER: &[Requirement] = &[
     Requirement {
         present: || find("docker").is_some() && (docker_answers() || find("dockerd").is_some()),
@@ -78,7 +78,7 @@ const CLUSTER: &[Requirement] = &[
     },
 ];
 
-/// What tests also need.
+/// The additional requirements of the tests.
 const TEST: &[Requirement] = &[
     Requirement {
         present: || find("strace").is_some(),
@@ -92,14 +92,14 @@ const TEST: &[Requirement] = &[
     },
 ];
 
-/// The Redis that tests and benchmarks compare Flin with.
+/// The Redis server that tests and benchmarks compare Flin with.
 const PEERS: &[Requirement] = &[Requirement {
     present: || redis_server().is_some(),
     package: "redis-tools",
     purpose: "comparing Flin with Redis",
 }];
 
-/// What RabbitMQ and Kafka need.
+/// The requirements of RabbitMQ and Kafka.
 const MESSAGING: &[Requirement] = &[
     Requirement {
         present: || find("epmd").is_some(),
@@ -114,7 +114,8 @@ const MESSAGING: &[Requirement] = &[
     Requirement { present: || find("mvn").is_some(), package: "maven", purpose: "fetching Kafka" },
 ];
 
-/// What client libraries of other languages need, each from the package manager of its language.
+/// The requirements of client libraries in other languages. Each library is installed with its
+/// language's package manager.
 const CLIENTS: &[Requirement] = &[
     Requirement {
         present: || find("redis-cli").is_some(),
@@ -138,20 +139,20 @@ const CLIENTS: &[Requirement] = &[
     },
 ];
 
-/// What the sources of the console and client libraries for JavaScript need.
+/// The requirements of the console's sources and the JavaScript client libraries.
 const NODE_JS: &[Requirement] = &[
     Requirement { present: || find("node").is_some(), package: "nodejs", purpose: "JavaScript" },
     Requirement { present: || find("npm").is_some(), package: "npm", purpose: "JavaScript" },
 ];
 
-/// What the tests of the console and the manual also need.
+/// The additional requirements of the console's and the manual's tests.
 const BROWSER: &[Requirement] = &[Requirement {
     present: || find("chromium").is_some(),
     package: "chromium",
     purpose: "testing the console and the manual",
 }];
 
-/// What frameworks also need.
+/// The additional requirements of the framework tests.
 const FRAMEWORKS: &[Requirement] = &[
     Requirement {
         present: || find("sidekiq").is_some(),
@@ -180,33 +181,34 @@ const FRAMEWORKS: &[Requirement] = &[
     },
 ];
 
-/// What a command does, which decides what it needs.
+/// The kind of work that a command does, which determines its requirements. Every purpose includes
+/// `Build`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Compile and test, nothing else.
+    /// Only compile and test Rust code.
     Build,
-    /// Also bundle the console.
+    /// Bundle the console.
     Generate,
-    /// Also test the console.
+    /// Test the console.
     Console,
-    /// Also test the manual.
+    /// Test the manual.
     Docs,
-    /// Also run the servers of others, to compare with.
+    /// Run third-party servers for comparison.
     Compare,
-    /// Also RabbitMQ and Kafka.
+    /// Run third-party servers for comparison, including RabbitMQ and Kafka.
     CompareMessaging,
-    /// Also run client libraries of other languages, against Flin and a Redis.
+    /// Run client libraries in other languages against Flin and Redis.
     Clients,
-    /// Also run frameworks.
+    /// Run frameworks on top of the client libraries.
     Frameworks,
-    /// Also make a kind cluster.
+    /// Create a kind cluster.
     Cluster,
-    /// Also run every test.
+    /// Run every test.
     Test,
 }
 
-/// Makes sure that everything for `purpose` is there: installs it as root, else says what to
-/// install.
+/// Ensures that all requirements for `purpose` are present. When running as root, installs the
+/// missing packages. Otherwise, tells the user what to install.
 pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
     if !matches!(
         purpose,
@@ -214,6 +216,7 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
     ) {
         ensure_go()?;
     }
+
     let requirements: &[&[Requirement]] = match purpose {
         Purpose::Build => &[BUILD],
         Purpose::Generate => &[BUILD, NODE_JS],
@@ -226,6 +229,7 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
         Purpose::Cluster => &[BUILD, CLUSTER],
         Purpose::Test => &[BUILD, CLUSTER, PEERS, NODE_JS, CLIENTS, FRAMEWORKS, BROWSER, TEST],
     };
+
     let requirements = requirements.iter().copied().flatten();
     let missing: Vec<&Requirement> =
         requirements.filter(|requirement| !(requirement.present)()).collect();
@@ -233,21 +237,26 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
         step.note("nothing is missing");
         return Ok(());
     }
+
     let packages: BTreeSet<&str> = missing.iter().map(|requirement| requirement.package).collect();
     let packages: Vec<&str> = packages.into_iter().collect();
     if !is_root() || find("apt-get").is_none() {
-        let purposes: String =
-            missing.iter().map(|n| format!("\n  {:<16} {}", n.package, n.purpose)).collect();
+        let purposes: String = missing
+            .iter()
+            .map(|requirement| format!("\n  {:<16} {}", requirement.package, requirement.purpose))
+            .collect();
         bail!(
             "this machine lacks what follows (names of Debian's packages):{purposes}\n\
              install it, for example with: sudo apt-get install {}",
             packages.join(" ")
         );
     }
+
     install(step, &packages)?;
     if !has_cgroups() && find("cgroupfs-mount").is_some() {
         run("cgroupfs-mount").logged(step.log())?;
     }
+
     if let Some(requirement) = missing.iter().find(|requirement| !(requirement.present)()) {
         bail!(
             "{} was installed but does not bring what is needed ({})",
@@ -267,7 +276,7 @@ fn install(step: &Step, packages: &[&str]) -> Result<()> {
             .timeout(Duration::from_secs(1200))
     };
     let install = || get().args(["install", "-y", "--no-install-recommends"]).args(packages);
-    // The lists of packages may be absent or old: ask for new ones only if the first try fails.
+    // The package lists may be missing or stale, but only update them if the first attempt fails.
     if install().logged(step.log()).is_ok() {
         return Ok(());
     }
@@ -276,7 +285,7 @@ fn install(step: &Step, packages: &[&str]) -> Result<()> {
 }
 
 fn ensure_go() -> Result<()> {
-    let said = match find("go") {
+    let output = match find("go") {
         Some(go) => run(go).arg("version").output()?,
         None => bail!(
             "Go is missing: kind, helm, the cluster's programs and a client are built from their \
@@ -285,13 +294,13 @@ fn ensure_go() -> Result<()> {
             GO_OLDEST.1
         ),
     };
-    match go_version(&said) {
+    match go_version(&output) {
         Some(version) if version >= GO_OLDEST => Ok(()),
-        _ => bail!("Go {}.{} or newer is needed; here is: {said}", GO_OLDEST.0, GO_OLDEST.1),
+        _ => bail!("Go {}.{} or newer is needed; here is: {output}", GO_OLDEST.0, GO_OLDEST.1),
     }
 }
 
-/// Reads the answer of `go version`: `go version go1.26.8 linux/amd64`.
+/// Parses the output of `go version`, such as `go version go1.26.8 linux/amd64`.
 fn go_version(said: &str) -> Option<(u32, u32)> {
     let mut numbers = said.split_whitespace().nth(2)?.strip_prefix("go")?.split('.');
     let major = numbers.next()?.parse().ok()?;
@@ -299,14 +308,14 @@ fn go_version(said: &str) -> Option<(u32, u32)> {
     Some((major, minor.parse().ok()?))
 }
 
-/// The program of a Redis server, which does what the name says that it is started by. Debian keeps
-/// it in the tools, under a name by which it checks dumps; the package redis-server adds its own
-/// name and a service that would be started.
+/// Finds the Redis server binary, whose behavior depends on the name that it is invoked by. Debian
+/// ships it in `redis-tools` as `redis-check-rdb`. The `redis-server` package only adds the usual
+/// name, along with a service that would start automatically.
 pub(crate) fn redis_server() -> Option<PathBuf> {
     find("redis-server").or_else(|| find("redis-check-rdb"))
 }
 
-/// Whether a Docker daemon answers where the client looks for one.
+/// Returns whether the Docker client can reach a daemon.
 pub(crate) fn docker_answers() -> bool {
     run("docker").arg("info").timeout(Duration::from_secs(10)).succeeds()
 }
@@ -316,7 +325,8 @@ fn has_libclang() -> bool {
         return true;
     }
     let folders = |parent: &str| std::fs::read_dir(parent).into_iter().flatten().flatten();
-    let llvm = folders("/usr/lib").filter(|e| e.file_name().to_string_lossy().starts_with("llvm-"));
+    let llvm = folders("/usr/lib")
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("llvm-"));
     llvm.map(|entry| entry.path().join("lib"))
         .chain(
             [

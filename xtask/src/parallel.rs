@@ -1,8 +1,8 @@
-//! Runs jobs at the same time.
+//! Runs jobs concurrently.
 
 use std::sync::Mutex;
 
-/// The number of processors.
+/// Returns the number of CPU cores.
 pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
@@ -19,8 +19,8 @@ pub(crate) fn join<A: Send, B>(
     })
 }
 
-/// Calls `act` for all jobs in their order, as many at a time as there are processors. Returns each
-/// job with its result, in that order.
+/// Calls `act` for each job, starting the jobs in order and running one per CPU core at a time.
+/// Returns each job with its result, in the original order.
 pub(crate) fn on_each_core<J: Sync, T: Send>(
     jobs: &[J],
     act: impl Fn(&J) -> T + Sync,
@@ -28,19 +28,21 @@ pub(crate) fn on_each_core<J: Sync, T: Send>(
     let waiting = Mutex::new(jobs.iter().enumerate());
     let done = Mutex::new(Vec::new());
     let next = || waiting.lock().ok()?.next();
+
     std::thread::scope(|scope| {
         for _ in 0..cores() {
             scope.spawn(|| {
-                while let Some((number, job)) = next() {
+                while let Some((index, job)) = next() {
                     let result = act(job);
                     if let Ok(mut done) = done.lock() {
-                        done.push((number, (job, result)));
+                        done.push((index, (job, result)));
                     }
                 }
             });
         }
     });
+
     let mut done = done.into_inner().unwrap_or_default();
-    done.sort_by_key(|(number, _)| *number);
-    done.into_iter().map(|(_, ended)| ended).collect()
+    done.sort_by_key(|(index, _)| *index);
+    done.into_iter().map(|(_, entry)| entry).collect()
 }

@@ -1,4 +1,4 @@
-//! Compares the linearizability checker with porcupine, a Go module, on the same histories.
+//! Cross-checks our linearizability checker against porcupine, a checker written in Go.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,10 +10,11 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-/// How many histories are compared.
+/// The number of histories to compare.
 const HISTORIES: u32 = 3_000;
 
-/// Checks the same histories with both. It counts as one test that all results agree.
+/// Runs both checkers on the same histories. This counts as one test, which passes if all their
+/// results agree.
 pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let judge = workspace.tool("porcupine-judge");
     go(workspace)
@@ -24,12 +25,14 @@ pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<Tests> {
         .arg(&judge)
         .arg(".")
         .logged(step.log())?;
+
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs());
     let histories = workspace.binary("examples/histories");
     let histories = histories.display();
     let judge = judge.display();
-    let both = format!("'{histories}' --seed {seed} --count {HISTORIES} | '{judge}'");
-    run("sh").args(["-c", &both]).logged(step.log())?;
+    let pipeline = format!("'{histories}' --seed {seed} --count {HISTORIES} | '{judge}'");
+    run("sh").args(["-c", &pipeline]).logged(step.log())?;
+
     step.note(format!("{HISTORIES} histories from seed {seed}, no disagreement"));
     Ok(Tests { programs: 1, passed: 1, ..Tests::default() })
 }

@@ -1,8 +1,8 @@
-//! A process and everything that it has started.
+//! Finds all descendants of a process.
 
 use std::collections::BTreeMap;
 
-/// The process itself and its descendants.
+/// Returns the IDs of `process` and all its descendants.
 pub(crate) fn with_descendants(process: u32) -> Vec<u32> {
     members(process, &parents())
 }
@@ -11,13 +11,15 @@ fn members(process: u32, parents: &BTreeMap<u32, u32>) -> Vec<u32> {
     let mut members = vec![process];
     let mut next = 0;
     while let Some(parent) = members.get(next).copied() {
-        members.extend(parents.iter().filter(|(_, its)| **its == parent).map(|(child, _)| *child));
+        members.extend(
+            parents.iter().filter(|(_, parent_id)| **parent_id == parent).map(|(child, _)| *child),
+        );
         next += 1;
     }
     members
 }
 
-/// The parent of every process of this machine.
+/// Maps the ID of every process on the host to its parent's ID.
 fn parents() -> BTreeMap<u32, u32> {
     let Ok(processes) = std::fs::read_dir("/proc") else { return BTreeMap::new() };
     let parent = |entry: std::fs::DirEntry| {
@@ -28,7 +30,8 @@ fn parents() -> BTreeMap<u32, u32> {
     processes.flatten().filter_map(parent).collect()
 }
 
-/// The second field behind the name, which is in brackets and may itself hold anything.
+/// Parses the parent ID from `/proc/<pid>/stat`. It is the second field after the process name,
+/// which is in parentheses and may contain any character.
 fn parent_in(stat: &str) -> Option<u32> {
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_whitespace().nth(1)?.parse().ok()

@@ -1,5 +1,5 @@
-//! Test programs in other languages: installs their pinned dependencies into the cache, compiles
-//! them and runs them.
+//! Builds and runs test programs written in other languages, and installs their pinned dependencies
+//! into the cache.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{Key, Workspace, files_below, fill_once, remove_older};
 
-/// The language of a program.
+/// The language of a test program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Language {
     Go,
@@ -43,9 +43,9 @@ pub(crate) struct Programs<'a> {
     workspace: &'a Workspace,
     language: Language,
     source: PathBuf,
-    /// The group's folder in the cache.
+    /// The group's directory in the cache.
     cache: PathBuf,
-    /// Dependencies and compiled code.
+    /// The directory that holds the dependencies and compiled code.
     installed: PathBuf,
 }
 
@@ -63,7 +63,8 @@ impl<'a> Programs<'a> {
         Ok(Self { workspace, language, source, cache, installed })
     }
 
-    /// Makes the programs ready to run. Returns whether that took any work.
+    /// Installs the dependencies and compiles the programs. Returns false if they were already
+    /// cached.
     pub(crate) fn install(&self, step: &Step) -> Result<bool> {
         let is_new = fill_once(&self.installed, || match self.language {
             Language::Go => gotools::build(self.workspace, &self.source, &self.installed, step),
@@ -71,7 +72,7 @@ impl<'a> Programs<'a> {
             Language::Node => self.install_node(step),
             Language::Python => self.install_python(step),
             Language::Rust => self.install_rust(step),
-            // Their libraries are Debian packages.
+            // The PHP and Ruby libraries come from Debian packages.
             Language::Php | Language::Ruby => Ok(()),
         });
         let is_new = is_new.with_context(|| format!("install {}", self.source.display()))?;
@@ -79,17 +80,18 @@ impl<'a> Programs<'a> {
         Ok(is_new)
     }
 
-    /// Where Node.js finds their packages.
+    /// Returns the directory that contains the programs' Node.js packages.
     pub(crate) fn node_modules(&self) -> PathBuf {
         self.installed.join("node_modules")
     }
 
-    /// Runs a script, a Java class, or the executable of a Go module or a Rust package.
+    /// Prepares a command that runs a script, a Java class, or the executable of a Go module or
+    /// Rust package.
     pub(crate) fn command(&self, name: &str) -> Run {
         let script = self.source.join(name);
         match self.language {
             Language::Go => run(self.installed.join(name)),
-            // The programs run for seconds, so a quick start matters most.
+            // The programs only run for seconds, so optimize for startup time.
             Language::Java => run("java")
                 .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
                 .arg(format!("{0}/classes:{0}/jars/*", self.installed.display()))
@@ -102,12 +104,12 @@ impl<'a> Programs<'a> {
         }
     }
 
-    /// Python, with the installed packages and their commands.
+    /// Prepares a Python command that can use the installed packages and their executables.
     pub(crate) fn python(&self) -> Run {
         self.with_python_packages(run("python3"))
     }
 
-    /// Lets any Python that `command` starts find the installed packages.
+    /// Makes the installed packages available to any Python interpreter that `command` starts.
     pub(crate) fn with_python_packages(&self, command: Run) -> Run {
         let packages = self.installed.join("packages");
         let path = std::env::var("PATH").unwrap_or_default();
@@ -142,7 +144,7 @@ impl<'a> Programs<'a> {
         let jars = self.installed.join("jars");
         fetch_jars(&self.source, &jars, step)?;
         let mut sources = files_below(&self.source)?;
-        sources.retain(|file| file.extension().is_some_and(|end| end == "java"));
+        sources.retain(|file| file.extension().is_some_and(|extension| extension == "java"));
         run("javac")
             .arg("-d")
             .arg(self.installed.join("classes"))
@@ -153,7 +155,7 @@ impl<'a> Programs<'a> {
     }
 
     fn install_rust(&self, step: &Step) -> Result<()> {
-        // The target folder outlives changes: cargo knows what to compile again.
+        // Keep the target directory across source changes, since cargo knows what to recompile.
         cargo_without_rocksdb(self.workspace)
             .dir(&self.source)
             .env("CARGO_TARGET_DIR", self.cache.join("target"))
@@ -162,12 +164,12 @@ impl<'a> Programs<'a> {
     }
 }
 
-/// A command of pip.
+/// Prepares a pip command.
 pub(crate) fn pip(command: &str) -> Run {
     run("python3").args(["-m", "pip", command, "--quiet", "--disable-pip-version-check"])
 }
 
-/// Fetches everything that the `pom.xml` in `source` names.
+/// Downloads all dependencies listed in the `pom.xml` in `source` into `jars`.
 pub(crate) fn fetch_jars(source: &Path, jars: &Path, step: &Step) -> Result<()> {
     run("mvn")
         .args(["--batch-mode", "--no-transfer-progress", "--file"])

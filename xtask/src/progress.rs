@@ -1,4 +1,4 @@
-//! Prints each step with its time when it ends, and one line of progress while steps run.
+//! Prints each step and its duration when it finishes, and a progress line while steps are running.
 
 use std::io::{IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
@@ -14,16 +14,16 @@ use crate::workspace::Workspace;
 /// How often the progress line is redrawn on a terminal.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often the progress line is printed to a file or a pipe, where it cannot be replaced.
+/// How often the progress line is printed to a file or a pipe, where it cannot be redrawn.
 const PRINT_INTERVAL: Duration = Duration::from_secs(120);
 
-/// The number of characters of a log that the progress line shows for each step.
+/// The maximum number of log characters that the progress line shows for each step.
 const EXCERPT_CHARS_MAX: usize = 60;
 
 /// The escape sequence that erases the current line of a terminal.
 const ERASE_LINE: &str = "\r\x1b[K";
 
-/// The steps of a run. Steps may run in parallel.
+/// Tracks the steps of a run, which may execute in parallel.
 #[derive(Debug)]
 pub(crate) struct Progress {
     started: Instant,
@@ -33,7 +33,7 @@ pub(crate) struct Progress {
     running: Mutex<Vec<RunningStep>>,
 }
 
-/// What the progress line shows of a step.
+/// The information about a step that the progress line shows.
 #[derive(Debug)]
 struct RunningStep {
     name: String,
@@ -49,44 +49,44 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// Where programs run by this step write.
+    /// Returns the log file that the step's commands write to.
     pub(crate) fn log(&self) -> &Path {
         &self.log
     }
 
-    /// A concurrent branch of this step, whose log has the suffix `name`.
+    /// Creates a concurrent branch of this step, with its own log file that has the suffix `name`.
     pub(crate) fn branch(&self, name: &str) -> Self {
         let log = self.log.with_extension(format!("{name}.log"));
         std::fs::remove_file(&log).ok();
         Self { log, note: Mutex::default() }
     }
 
-    /// The length of the log, in bytes.
+    /// Returns the length of the log in bytes.
     pub(crate) fn log_len(&self) -> usize {
         self.log.metadata().map_or(0, |log| log.len() as usize)
     }
 
-    /// What the log has gained since it had the length `start`.
+    /// Returns the contents of the log from byte offset `start` onwards.
     pub(crate) fn log_from(&self, start: usize) -> Result<String> {
         let log =
             std::fs::read(&self.log).with_context(|| format!("read {}", self.log.display()))?;
         Ok(String::from_utf8_lossy(log.get(start..).unwrap_or_default()).into_owned())
     }
 
-    /// Appends whole lines to the log, from any thread.
+    /// Appends whole lines to the log. Can be called from any thread.
     pub(crate) fn append(&self, lines: &str) -> Result<()> {
         let file = std::fs::File::options().create(true).append(true).open(&self.log);
         let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
         written.with_context(|| format!("write {}", self.log.display()))
     }
 
-    /// Tells the user immediately about the `consequence` of an error that the step survives.
+    /// Immediately warns the user about a non-fatal error and its `consequence`.
     pub(crate) fn warn(&self, error: &anyhow::Error, consequence: &str) {
         println!("          {consequence}: {error}.");
         self.append(&format!("{}\n", error_chain(error))).ok();
     }
 
-    /// Adds a note that is printed when the step ends.
+    /// Sets the note that is printed when the step finishes.
     pub(crate) fn note(&self, words: impl Into<String>) {
         if let Ok(mut note) = self.note.lock() {
             *note = words.into();
@@ -104,28 +104,32 @@ impl Progress {
         }
     }
 
-    /// Runs one step and prints its name, time and note.
+    /// Runs one step and prints its name, duration and note.
     pub(crate) fn step<T>(&self, name: &str, act: impl FnOnce(&Step) -> Result<T>) -> Result<T> {
         let file = name.replace(|c: char| !c.is_ascii_alphanumeric(), "-").to_lowercase();
         let log = self.log_dir.join(format!("{file}.log"));
         std::fs::remove_file(&log).ok();
         let step = Step { log, note: Mutex::default() };
+
         let started = Instant::now();
         let result = self.with_progress_line(name, &step, || act(&step));
-        let took = started.elapsed();
+        let elapsed = started.elapsed();
+
         let note = step.note.lock().map(|note| note.clone()).unwrap_or_default();
         let note = if note.is_empty() { note } else { format!("  ({note})") };
-        let mark = if result.is_ok() { self.paint("32", "ok") } else { self.paint("31", "FAILED") };
-        println!("{:>8}  {mark} {name}{note}", format_duration(took));
+        let status =
+            if result.is_ok() { self.paint("32", "ok") } else { self.paint("31", "FAILED") };
+        println!("{:>8}  {status} {name}{note}", format_duration(elapsed));
         if let Err(error) = &result {
-            // The whole error is printed when all steps have ended, which may be minutes later.
-            let why = error.to_string();
-            println!("          {}", why.lines().next().unwrap_or_default());
+            // Print the first line right away. The full error is only printed once all steps have
+            // finished, which may be minutes later.
+            let message = error.to_string();
+            println!("          {}", message.lines().next().unwrap_or_default());
         }
         result
     }
 
-    /// Since the start of the run.
+    /// Returns the time since the run started.
     pub(crate) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
@@ -161,12 +165,12 @@ impl Progress {
             return println!("{line}");
         }
 
-        // Wrapping is turned off, so that the line stays one row on a narrow terminal. Its last
-        // column then shows the last character, which is a space.
+        // Disable line wrapping, so that the line takes up a single row on a narrow terminal. The
+        // last column then shows the last character written, so end the line with a space.
         let mut stdout = std::io::stdout().lock();
         write!(stdout, "\x1b[?7l{line} \x1b[?7h").and_then(|()| stdout.flush()).ok();
 
-        // This stays in the buffer, and erases the line just before anything else is printed.
+        // Don't flush this. It stays in the buffer and erases the line just before the next output.
         write!(stdout, "{ERASE_LINE}").ok();
     }
 
@@ -179,7 +183,8 @@ impl Progress {
     }
 }
 
-/// The time of the oldest step, and the name of each step with the last line of its log.
+/// Formats the progress line: the oldest step's elapsed time, followed by each step's name and last
+/// log line.
 fn progress_line(running: &[RunningStep]) -> String {
     let describe = |step: &RunningStep| {
         let last_line = shell::last_line(&step.log).unwrap_or_default();
@@ -192,7 +197,7 @@ fn progress_line(running: &[RunningStep]) -> String {
     format!("{:>8}  .. {}", format_duration(elapsed), steps.join(" | "))
 }
 
-/// A duration for people: `0.4s`, `37s`, `12m31s`, `1h02m`.
+/// Formats a duration for display: `0.4s`, `37s`, `12m31s`, `1h02m`.
 pub(crate) fn format_duration(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
@@ -203,7 +208,7 @@ pub(crate) fn format_duration(time: Duration) -> String {
     }
 }
 
-/// An error with its causes, without the stack trace.
+/// Formats an error with its causes, but without the stack trace.
 pub(crate) fn error_chain(error: &anyhow::Error) -> String {
     error.chain().map(ToString::to_string).collect::<Vec<_>>().join("\nbecause: ")
 }

@@ -1,9 +1,8 @@
-//! Records which tests have passed on a commit, so that the long tier can continue where it
-//! stopped.
+//! Records which tests have passed on a commit, so that the long tier can resume where it stopped.
 //!
-//! A *unit* is a stage, such as `clients`, or a piece of one, such as `scenarios/rollout`. The
-//! file `passed/<commit>-<profile>.json` in the cache has the units that have passed. It is
-//! replaced by a rename after each unit, so a kill loses only the units that are running.
+//! A *unit* is a stage, such as `clients`, or a piece of a stage, such as `scenarios/rollout`. The
+//! file `passed/<commit>-<profile>.json` in the cache lists the units that have passed. It is
+//! atomically replaced after each unit, so killing a run only loses the units that are in progress.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,47 +19,49 @@ use crate::progress::error_chain;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-/// The number of tests of each unit that has passed.
+/// The number of tests in each unit that has passed, by unit name.
 type Passed = BTreeMap<String, usize>;
 
-/// The record of the commit that a run tests.
+/// The test record of the commit under test.
 #[derive(Debug)]
 pub(crate) struct Record {
     workspace: Workspace,
-    /// The sources when the run began, or why they are not those of a commit.
+    /// The state of the sources when the run started, or the reason why they do not match a commit.
     sources: Result<Sources>,
-    /// Stays set if a change is undone, because the build may have seen the change.
+    /// Whether the working tree changed during the run. Stays set even if the change is reverted,
+    /// because the build may have picked it up.
     has_changed: AtomicBool,
     passed: Mutex<Passed>,
-    /// Whether units that have passed are skipped.
+    /// Whether to skip units that have already passed.
     resumes: bool,
     started: Instant,
-    /// No unit begins later than this after the start.
+    /// The time after `started` beyond which no new unit is started.
     stop_after: Option<Duration>,
 }
 
-/// The units of one stage. The default runs every unit and records none.
+/// Runs and records the units of one stage. The default value runs every unit and records nothing.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Units<'a> {
     record: Option<&'a Record>,
     stage: &'a str,
-    /// The units that the run is limited to, of all stages.
+    /// The units, across all stages, that the run is limited to.
     chosen: Option<&'a [String]>,
 }
 
-/// A clean working tree.
+/// The state of a clean working tree.
 #[derive(Debug, PartialEq, Eq)]
 struct Sources {
     commit: String,
-    /// When each file was written. This shows a change that was made and undone during one unit.
+    /// The modification time of each file. This detects a change that was made and reverted while a
+    /// single unit was running.
     modified: Vec<Option<SystemTime>>,
 }
 
 impl Record {
-    /// Opens the record for a run that adds to it, and skips nothing.
+    /// Opens the record for a run that records its results but skips nothing.
     pub(crate) fn open(workspace: &Workspace) -> Self {
         let sources = Sources::read(&workspace.root);
-        let text = sources.as_ref().ok().and_then(|it| fs::read(path(workspace, it)).ok());
+        let text = sources.as_ref().ok().and_then(|clean| fs::read(path(workspace, clean)).ok());
         let passed = text.and_then(|text| serde_json::from_slice(&text).ok());
 
         Self {
@@ -74,7 +75,8 @@ impl Record {
         }
     }
 
-    /// Opens it for a run that skips what has passed, and begins no unit later than `stop_after`.
+    /// Opens the record for a run that skips units that have already passed, and starts no new unit
+    /// once `stop_after` has elapsed.
     pub(crate) fn resume(workspace: &Workspace, stop_after: Option<Duration>) -> Self {
         Self { resumes: true, stop_after, ..Self::open(workspace) }
     }
@@ -83,7 +85,7 @@ impl Record {
         Units { record: Some(self), stage, chosen: None }
     }
 
-    /// The number of tests of a unit that this run skips, because it has passed.
+    /// Returns the number of tests in `unit` if this run skips it because it has already passed.
     pub(crate) fn passed_earlier(&self, unit: &str) -> Option<usize> {
         self.passed().get(unit).copied().filter(|_| self.resumes)
     }
@@ -92,7 +94,8 @@ impl Record {
         self.stop_after.is_some_and(|time| self.started.elapsed() >= time)
     }
 
-    /// Forgets that these units have passed, with the units in them and the stages around them.
+    /// Removes the given units from the record, along with the units that they contain and the
+    /// stages that contain them.
     pub(crate) fn forget(&self, units: &[impl AsRef<str>]) -> Result<()> {
         let mut passed = self.passed();
         for unit in units.iter().map(AsRef::as_ref) {
@@ -102,13 +105,13 @@ impl Record {
         self.save(&passed)
     }
 
-    /// Whether a unit has passed, on its own or with its stage.
+    /// Returns whether a unit has passed, either on its own or as part of its stage.
     pub(crate) fn has_passed(&self, unit: &str) -> bool {
         let passed = self.passed();
         passed.contains_key(unit) || passed.contains_key(stage_of(unit))
     }
 
-    /// What a run that resumes says first.
+    /// Returns the message to print at the start of a resuming run.
     pub(crate) fn introduction(&self) -> String {
         match &self.sources {
             Ok(sources) => format!("What has passed on commit {} is skipped.", sources.short()),
@@ -116,7 +119,8 @@ impl Record {
         }
     }
 
-    /// What it says last: that the whole tier has passed, or which parts are `left`.
+    /// Returns the message to print at the end of the run: either that the whole tier has passed,
+    /// or which parts are `left`.
     pub(crate) fn conclusion(&self, left: &[&str]) -> String {
         let commit = match &self.sources {
             Ok(sources) => sources.short(),
@@ -134,8 +138,8 @@ impl Record {
         format!("Parts that have not passed on commit {commit}: {}.{remark}", left.join(", "))
     }
 
-    /// Records how a unit has ended. A unit that has passed before and fails now is left again, and
-    /// so is its stage.
+    /// Records a unit's result. If a unit that passed earlier fails, both the unit and its stage
+    /// must be run again.
     fn update(&self, unit: &str, result: &Result<Tests>) {
         if !self.tests_the_commit() {
             return;
@@ -149,13 +153,13 @@ impl Record {
             _ => passed.remove(unit).or(passed.remove(stage_of(unit))),
         };
 
-        // The result of the tests stands without the record.
+        // Failing to save the record does not invalidate the test result.
         if let Err(error) = self.save(&passed) {
             println!("          {unit} is not recorded: {error:#}");
         }
     }
 
-    /// Whether the working tree has been that of the commit since the run began.
+    /// Returns whether the working tree has matched the commit ever since the run started.
     fn tests_the_commit(&self) -> bool {
         let Ok(sources) = &self.sources else { return false };
 
@@ -180,7 +184,7 @@ impl Record {
 }
 
 impl<'a> Units<'a> {
-    /// Leaves out all units but the `chosen` ones, if there is such a choice.
+    /// Restricts the run to the `chosen` units, if given.
     pub(crate) fn limited_to(self, chosen: Option<&'a [String]>) -> Self {
         Self { chosen, ..self }
     }
@@ -190,8 +194,8 @@ impl<'a> Units<'a> {
         self.chosen.is_none_or(|chosen| chosen.iter().any(is_match))
     }
 
-    /// Runs one unit, unless it was not chosen, has passed earlier, or the time is up. An error
-    /// counts as a failed test, so that the next unit can run.
+    /// Runs one unit, unless it was not chosen, it has already passed, or the time limit has been
+    /// reached. An error counts as a failed test, so that the next unit can run.
     pub(crate) fn run(self, name: &str, act: impl FnOnce() -> Result<Tests>) -> Tests {
         let unit = format!("{}/{name}", self.stage);
         if !self.includes(&unit) {
@@ -219,7 +223,7 @@ impl<'a> Units<'a> {
         })
     }
 
-    /// Records how the stage has ended if it ran as a whole, and returns `result`.
+    /// Records the stage's result if the whole stage was run, and returns `result`.
     pub(crate) fn finish(self, result: Result<Tests>) -> Result<Tests> {
         if let Some(record) = self.record.filter(|_| self.includes(self.stage)) {
             record.update(self.stage, &result);
@@ -229,9 +233,9 @@ impl<'a> Units<'a> {
 }
 
 impl Sources {
-    /// Fails unless the working tree is clean.
+    /// Reads the state of the working tree. Fails unless it is clean.
     fn read(root: &Path) -> Result<Self> {
-        // Without the lock on the index, a `git commit` at the same time does not fail.
+        // Don't lock the index, so that a concurrent `git commit` does not fail.
         let git = || run("git").dir(root).arg("--no-optional-locks");
         let commit = git().args(["rev-parse", "HEAD"]).output().context("git names no commit")?;
 
@@ -255,12 +259,13 @@ fn path(workspace: &Workspace, sources: &Sources) -> PathBuf {
     workspace.cache.join("passed").join(name)
 }
 
-/// The stage that a unit belongs to.
+/// Returns the stage that a unit belongs to.
 pub(crate) fn stage_of(unit: &str) -> &str {
     unit.split_once('/').map_or(unit, |(stage, _)| stage)
 }
 
-/// Leaves the old or the new content in the file, whenever this process ends.
+/// Atomically replaces a file, so that it has either the old or the new content even if this
+/// process is killed.
 fn replace_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
     fs::create_dir_all(path.parent().unwrap_or(path))?;
     let unfinished = path.with_extension("unfinished");
@@ -277,7 +282,7 @@ mod tests {
     use super::*;
     use crate::workspace::BuildMode;
 
-    /// A repository with one commit, and a cache.
+    /// A temporary repository with one commit, and a cache directory.
     struct Checkout(Workspace);
 
     impl Checkout {
@@ -299,7 +304,7 @@ mod tests {
 
         fn git(&self, arguments: &[&str]) {
             let git = run("git").dir(&self.0.root).env("GIT_CONFIG_GLOBAL", "/dev/null");
-            // A hook that runs the tests has variables that name the real repository.
+            // When a Git hook runs the tests, these variables point to the real repository.
             let git = git.without_env("GIT_DIR").without_env("GIT_INDEX_FILE");
             let author = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
             git.args(author).args(arguments).quiet().unwrap();
@@ -329,7 +334,7 @@ mod tests {
         Ok(Tests { passed: 3, programs: 1, ..Tests::default() })
     }
 
-    /// Whether a unit of the stage `soak` runs. It passes if it does.
+    /// Returns whether the given unit of the `soak` stage gets run. If it runs, it passes.
     fn runs(record: &Record, unit: &str) -> bool {
         record.units("soak").run(unit, pass).passed > 0
     }
@@ -392,8 +397,8 @@ mod tests {
 
         checkout.write("new", "");
         let dirty = checkout.resume();
-        let said = "Nothing is recorded or skipped: the working tree is not clean (?? new).";
-        assert_eq!(dirty.introduction(), said);
+        let expected = "Nothing is recorded or skipped: the working tree is not clean (?? new).";
+        assert_eq!(dirty.introduction(), expected);
         assert!(runs(&dirty, "1"));
 
         fs::remove_file(checkout.0.root.join("new")).unwrap();

@@ -1,5 +1,5 @@
-//! The released versions and their programs, which tests run beside those of this version. They are
-//! built once and kept.
+//! Lists the released versions and builds their binaries, which tests run alongside the current
+//! version. Each binary is built once and cached.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,17 @@ use crate::rocksdb::{self, Library};
 use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
-/// The file that lists the releases, from the root.
+/// The file that lists the releases, relative to the repository root.
 const LIST: &str = "releases.toml";
 
-/// The programs that tests of nodes need.
+/// The binaries that the node tests need.
 pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
 
-/// The variable that names the folder with a folder for each release. Nodes would refuse one that
-/// begins with `FLIN_`.
+/// The environment variable that points to the releases directory, which has a subdirectory for
+/// each release. The name avoids the `FLIN_` prefix, because nodes would reject it.
 pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 
-/// The profile of releases in tests, see [`profile_for_tests`].
+/// The cargo profile that releases are built with for tests. See [`profile_for_tests`].
 const PROFILE: &str = "local";
 
 /// A released version.
@@ -33,13 +33,14 @@ const PROFILE: &str = "local";
 #[serde(deny_unknown_fields)]
 pub(crate) struct Release {
     pub(crate) version: String,
-    /// What it was built from.
+    /// The commit that the release was built from.
     pub(crate) commit: String,
-    /// The newest format of a data directory that it writes, which is its feature level.
+    /// The newest data directory format that the release writes, which is also its feature level.
     pub(crate) format: u32,
-    /// The format of its backups, if it has backups.
+    /// The release's backup format, if it supports backups.
     pub(crate) backup_format: Option<u32>,
-    /// The release that its clusters need before a rolling upgrade to this version.
+    /// The intermediate release that clusters on this release must upgrade to before a rolling
+    /// upgrade to the current version.
     pub(crate) upgrades_through: Option<String>,
 }
 
@@ -49,25 +50,25 @@ struct ReleaseList {
 }
 
 impl Release {
-    /// The folder of its programs, whether or not they are there yet.
+    /// Returns the directory of the release's binaries, whether or not they have been built.
     fn folder(&self, workspace: &Workspace) -> PathBuf {
         folder(workspace).join(&self.version)
     }
 }
 
-/// Where tests and scenarios find the programs and charts of releases.
+/// Returns the directory where tests and scenarios find the binaries and charts of releases.
 pub(crate) fn folder(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("released")
 }
 
-/// All releases, the last one at the end.
+/// Returns all releases, oldest first.
 pub(crate) fn list(workspace: &Workspace) -> Result<Vec<Release>> {
     let list: ReleaseList =
         toml::from_str(&read_list(workspace)?).with_context(|| format!("understand {LIST}"))?;
     Ok(list.release)
 }
 
-/// Adds a release to the end of the list.
+/// Appends a release to the list.
 pub(crate) fn append(workspace: &Workspace, release: &Release) -> Result<()> {
     let entry = toml::to_string(&ReleaseList { release: vec![release.clone()] })?;
     let text = format!("{}\n{entry}", read_list(workspace)?);
@@ -78,20 +79,20 @@ fn read_list(workspace: &Workspace) -> Result<String> {
     std::fs::read_to_string(workspace.root.join(LIST)).with_context(|| format!("read {LIST}"))
 }
 
-/// The numbers of a version, by which versions are ordered.
+/// Parses a version into its three numbers, which determine the version order.
 pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
     let numbers: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
     let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
     numbers.with_context(|| format!("{version} is not a version of three numbers"))
 }
 
-/// Builds the programs of the last release, if they are not there yet.
+/// Builds the latest release's binaries, unless they are cached.
 pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
     ensure_programs(workspace, step, list(workspace)?.pop().as_slice(), &PROGRAMS)
 }
 
-/// Builds the node of the last release as that was shipped, if it is not there yet. Returns its
-/// folder.
+/// Builds the latest release's node binary with the profile that it shipped with, unless it is
+/// cached. Returns the binary's directory.
 pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let last = list(workspace)?.pop().context("there is no release")?;
     let folder = last.folder(workspace).join(OPTIMIZED);
@@ -104,15 +105,18 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
     Ok(folder)
 }
 
-/// Extracts the chart of each release, and brings the node and the operator into the cluster: those
-/// of `all` releases, or of those that allow a rolling upgrade. Each takes minutes to build.
+/// Extracts each release's chart, and loads node and operator images into the cluster.
+///
+/// Each image takes minutes to build, so unless `all` is set, only the releases that support a
+/// rolling upgrade are loaded.
 pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Result<()> {
     let mut releases = list(workspace)?;
     for release in &releases {
         extract_source(workspace, step, release, &release.folder(workspace).join("source"))?;
     }
+
     releases.retain(|release| all || release.upgrades_through.is_none());
-    // No scenario runs the `flin` of a release.
+    // No scenario runs a release's `flin` binary.
     let programs = [NODE.alone(), OPERATOR];
     ensure_programs(workspace, step, &releases, &programs.map(|program| program.name))?;
 
@@ -138,7 +142,7 @@ fn ensure_programs(
     for release in releases {
         let folder = release.folder(workspace);
 
-        // A program also counts as missing if the shared library that it links has been deleted.
+        // A binary also counts as missing if the shared library that it links has been deleted.
         let starts = |name: &str| run(folder.join(name)).arg("--help").succeeds();
         let missing: Vec<_> = programs.iter().copied().filter(|name| !starts(name)).collect();
         if !missing.is_empty() {
@@ -152,19 +156,19 @@ fn ensure_programs(
     Ok(())
 }
 
-/// The sources of a release in the cache, while they are compiled.
+/// A temporary checkout of a release's sources in the cache, used to compile the release.
 pub(crate) struct Checkout {
-    /// Has the sources, and whatever is made of them.
+    /// The working directory, which contains the sources and all build output.
     pub(crate) work: PathBuf,
     /// The root of the release's workspace.
     pub(crate) source: PathBuf,
-    /// Where its programs are kept.
+    /// The directory where the release's binaries are cached.
     programs: PathBuf,
     cargo: Run,
 }
 
 impl Checkout {
-    /// Writes the sources, in place of an earlier checkout.
+    /// Extracts a release's sources, replacing any earlier checkout.
     pub(crate) fn extract(workspace: &Workspace, step: &Step, release: &Release) -> Result<Self> {
         let work = folder(workspace).join("build");
         std::fs::remove_dir_all(&work).ok();
@@ -176,7 +180,7 @@ impl Checkout {
         std::fs::write(&profile, profile_for_tests(workspace, &lock)?)
             .with_context(|| format!("write {}", profile.display()))?;
 
-        // The build directory is shared, so that the third-party crates are compiled once for both
+        // Share the build directory, so that third-party crates are compiled only once for both
         // versions.
         let mut cargo = cargo_without_rocksdb(workspace)
             .dir(&source)
@@ -192,14 +196,14 @@ impl Checkout {
         Ok(Self { work, source, programs: release.folder(workspace), cargo })
     }
 
-    /// Builds programs, and keeps them for tests.
+    /// Builds the given binaries, and caches them for tests.
     pub(crate) fn build(&self, step: &Step, programs: &[&str]) -> Result<()> {
         let bins = programs.iter().flat_map(|program| ["--bin", program]);
         self.cargo_for_tests("build").args(EXAMPLE).args(bins).logged(step.log())?;
         self.keep(PROFILE, programs, &self.programs)
     }
 
-    /// Copies programs that were built with `profile` to `folder`.
+    /// Copies binaries that were built with `profile` to `folder`.
     fn keep(&self, profile: &str, programs: &[&str], folder: &Path) -> Result<()> {
         std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
         for program in programs {
@@ -212,7 +216,7 @@ impl Checkout {
         Ok(())
     }
 
-    /// `cargo test` of the integration tests with this name. It uses the crates that
+    /// Prepares a `cargo test` command for the integration test `name`. It reuses the crates that
     /// [`Checkout::build`] has compiled.
     pub(crate) fn cargo_test(&self, name: &str) -> Run {
         self.cargo_for_tests("test").args(["--test", name])
@@ -228,11 +232,12 @@ impl Checkout {
     }
 }
 
-/// A cargo configuration that defines the profile `local` for a release with this `lock` file.
+/// Returns a cargo configuration that defines the `local` profile for a release with the given
+/// `lock` file.
 ///
 /// Third-party crates keep the settings of `local`, so that their builds are reused. The release's
 /// own crates are not optimized, because no test depends on their speed. Like the released
-/// programs, they have no debug assertions and no overflow checks.
+/// binaries, they have no debug assertions or overflow checks.
 fn profile_for_tests(workspace: &Workspace, lock: &str) -> Result<String> {
     let mut local: toml::Table = workspace.manifest_value(&["profile", PROFILE])?;
 
@@ -254,12 +259,12 @@ fn profile_for_tests(workspace: &Workspace, lock: &str) -> Result<String> {
     Ok(toml::to_string(&BTreeMap::from([("profile", BTreeMap::from([(PROFILE, local)]))]))?)
 }
 
-/// Git in the repository.
+/// Prepares a git command that runs in the repository.
 pub(crate) fn git(workspace: &Workspace) -> Run {
     run("git").arg("-C").arg(&workspace.root)
 }
 
-/// Writes the files of the release's commit to the folder `source`.
+/// Extracts the files of the release's commit into the directory `source`.
 fn extract_source(
     workspace: &Workspace,
     step: &Step,
@@ -272,11 +277,14 @@ fn extract_source(
         "the repository does not have the commit {commit} of version {version}; if it is a shallow \
          clone, run `git fetch --unshallow`"
     );
+
     std::fs::create_dir_all(source).with_context(|| format!("make {}", source.display()))?;
     let archive = source.with_extension("tar");
     let export = git(workspace).args(["archive", "--format=tar", "--output"]);
     export.arg(&archive).arg(commit).quiet()?;
-    // With the present time: cargo would take sources of the commit's time for compiled already.
+
+    // Extract with the current time (`-m`). With the commit's timestamps, cargo would assume that
+    // the sources have already been compiled.
     run("tar").arg("-C").arg(source).arg("-xmf").arg(&archive).logged(step.log())
 }
 

@@ -1,5 +1,5 @@
-//! The servers that client libraries and frameworks connect to, on loopback: a Redis and a Redis
-//! Cluster, or Flin.
+//! Runs the servers that client libraries and frameworks connect to on the loopback interface:
+//! either a standalone Redis and a Redis Cluster, or Flin.
 
 use std::fs;
 use std::net::TcpListener;
@@ -17,13 +17,13 @@ use crate::rocksdb;
 use crate::shell::{kill_tree, run, tail_of_file};
 use crate::workspace::Workspace;
 
-/// How long a server may take until it answers.
+/// How long to wait for a server to start responding.
 const START_TIME: Duration = Duration::from_secs(90);
 
-/// How long the nodes may take to spread their data.
+/// How long to wait for the nodes to rebalance their data.
 const BALANCE_TIME: Duration = Duration::from_secs(180);
 
-/// The addresses of a node of Flin, by their distance from its first port.
+/// The address flags of a Flin node, each with its offset from the node's first port.
 const NODE_ADDRESSES: [(&str, u16); 7] = [
     ("resp", 0),
     ("grpc", 1),
@@ -34,11 +34,12 @@ const NODE_ADDRESSES: [(&str, u16); 7] = [
     ("advertised-client", 4),
 ];
 
-/// Below the ports of outgoing connections, and away from well-known servers.
+/// The start of the port range for servers. The range is below the ephemeral ports and avoids
+/// well-known ports.
 const FIRST_PORT: u16 = 21_000;
 const LAST_PORT: u16 = 32_000;
 
-/// What kind of server.
+/// The kind of server to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Kind {
     Redis,
@@ -54,19 +55,19 @@ impl Kind {
     }
 }
 
-/// Which program is tested as Flin, and where servers listen.
+/// Options that select the Flin binary to test and the ports that servers listen on.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct ServerOptions {
-    /// Test this flin-node instead of building one
+    /// Test this flin-node binary instead of building one
     #[arg(long, value_name = "PATH", value_parser = |path: &str| std::path::absolute(path))]
     node: Option<PathBuf>,
-    /// The servers take free ports from this one on [default: 21000]
+    /// The lowest port to try when choosing free ports for the servers [default: 21000]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..i64::from(LAST_PORT)))]
     first_port: Option<u16>,
 }
 
 impl ServerOptions {
-    /// Builds the program of this kind of server, if it needs that.
+    /// Builds the binaries for this kind of server, if it needs any.
     pub(crate) fn build(&self, workspace: &Workspace, step: &Step, kind: Kind) -> Result<()> {
         if kind == Kind::Redis || self.node.is_some() {
             return Ok(());
@@ -75,7 +76,7 @@ impl ServerOptions {
         cargo::build(workspace, step, &["flin-node", "flin"])
     }
 
-    /// A port from which on those at these offsets are free.
+    /// Returns a base port such that the ports at all `offsets` from it are free.
     pub(crate) fn free_ports(&self, offsets: &[u16]) -> Result<u16> {
         free_ports(self.first_port.unwrap_or(FIRST_PORT), offsets)
     }
@@ -85,23 +86,23 @@ impl ServerOptions {
     }
 }
 
-/// Servers that run, until this is dropped.
+/// A set of running server processes, which are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     processes: Vec<Child>,
     log: PathBuf,
-    /// The port for clients without support for Redis Cluster.
+    /// The port for clients that do not support Redis Cluster.
     pub(crate) port: u16,
-    /// The same on a second node, if there is one.
+    /// The equivalent of `port` on a second node, if there is one.
     pub(crate) other_port: u16,
-    /// The port for clients of Redis Cluster.
+    /// The port for Redis Cluster clients.
     cluster: u16,
-    /// The ports on which `FLUSHALL` has to be called to remove every key.
+    /// The ports that must receive `FLUSHALL` to remove every key.
     flush_ports: Vec<u16>,
 }
 
 impl Server {
-    /// Starts servers without data, and returns when all are ready.
+    /// Starts empty servers, and waits until they are all ready.
     pub(crate) fn start(
         workspace: &Workspace,
         kind: Kind,
@@ -120,25 +121,28 @@ impl Server {
         format!("127.0.0.1:{}", if mode == "cluster" { self.cluster } else { self.port })
     }
 
-    /// Sends clients to the second and third node of Flin, because the first one leads.
+    /// Points clients at the second and third Flin nodes, because the first node is the leader.
     pub(crate) fn use_followers(&mut self) {
         (self.port, self.other_port) = (self.port + 10, self.other_port + 10);
     }
 
-    /// Kills the first node of Flin with `SIGKILL` while it leads partitions, and waits until all
-    /// have a leader again.
+    /// Kills the first Flin node with `SIGKILL` while it leads partitions, and waits until every
+    /// partition has a leader again.
     pub(crate) fn kill_leader(&self) -> Result<()> {
         let leader = self.cluster - 4;
         wait_until(self.cluster, &["cluster", "nodes"], leads_partitions, &self.log)?;
+
         let info = ask(leader, &["info", "server"])?;
         let process = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
         kill_tree(process.context("INFO lacks `process_id`")?);
         ensure!(ask(leader, &["ping"]).is_err(), "the killed node still replies");
-        // Counting keys takes the leader of every partition.
+
+        // `DBSIZE` only succeeds once every partition has a leader.
         wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
     }
 
-    /// Adds three nodes of `program` to Flin, and waits until no replica is left to move.
+    /// Adds three nodes running `program` to the Flin cluster, and waits until all replica moves
+    /// have finished.
     pub(crate) fn scale_up(&mut self, program: &Path) -> Result<()> {
         let data = self.log.with_file_name("nodes");
         let first = self.cluster - 4;
@@ -185,7 +189,7 @@ impl Server {
     pub(crate) fn flush_all(&self) -> Result<()> {
         self.flush_ports.iter().try_for_each(|port| match ask(*port, &["flushall"])?.as_str() {
             "OK" => Ok(()),
-            refused => bail!("remove all keys: {refused}"),
+            reply => bail!("remove all keys: {reply}"),
         })
     }
 }
@@ -200,11 +204,12 @@ impl Drop for Server {
 }
 
 fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
-    // Debian's program acts as the server when it is called by this name.
+    // Debian's binary only runs as a server when it is invoked by this name.
     let program = data.join("redis-server");
     let installed = packages::redis_server().context("a Redis server was there a moment ago")?;
     symlink(&installed, &program).with_context(|| format!("link {}", installed.display()))?;
-    // For each member its own port and that of the cluster's bus.
+
+    // Reserve a client port for each server, and a cluster bus port for each cluster member.
     let first = free_ports(lowest_port, &[0, 1, 2, 3, 11, 12, 13])?;
     let cluster = [first + 1, first + 2, first + 3];
     let mut server = Server {
@@ -215,6 +220,7 @@ fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
         cluster: cluster[0],
         flush_ports: Vec::new(),
     };
+
     for port in [first, cluster[0], cluster[1], cluster[2]] {
         let dir = data.join(port.to_string());
         fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
@@ -233,9 +239,11 @@ fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
         server.processes.push(member.background(&dir.join("log"))?);
         server.flush_ports.push(port);
     }
+
     for port in &server.flush_ports {
         wait_for(*port, &["ping"], "PONG", &data.join(port.to_string()).join("log"))?;
     }
+
     let members = cluster.map(|port| format!("127.0.0.1:{port}"));
     run("redis-cli").args(["--cluster", "create"]).args(members).arg("--cluster-yes").quiet()?;
     for port in cluster {
@@ -250,15 +258,16 @@ fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
 }
 
 fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
-    // Up to six nodes with five ports each, the next one's ten higher.
+    // Reserve five ports for each of up to six nodes, with the nodes' base ports ten apart.
     let offsets: Vec<_> = (0..6).flat_map(|node| 10 * node..10 * node + 5).collect();
     let first = free_ports(lowest_port, &offsets)?;
+
     let log = data.join("log");
     let process = run(program)
         .args(["dev", "--nodes", "3", "--base-port", &first.to_string(), "--data"])
         .arg(data.join("nodes"))
         .arg("--")
-        // A suite may have this in its environment.
+        // A test suite can pass extra node flags through its environment.
         .args(std::env::var("NODE_FLAGS").unwrap_or_default().split_whitespace())
         .background(&log)?;
     let server = Server {
@@ -269,6 +278,7 @@ fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
         cluster: first + 4,
         flush_ports: vec![first],
     };
+
     for node in [first, first + 10, first + 20] {
         wait_for(node, &["--no-raw", "del", "ready"], "(integer)", &log)?;
         wait_for(node + 4, &["cluster", "info"], "cluster_state:ok", &log)?;
@@ -276,7 +286,7 @@ fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
     Ok(server)
 }
 
-/// A port from which on all these others are free too.
+/// Finds a base port, starting at `lowest`, such that the ports at all `offsets` from it are free.
 fn free_ports(lowest: u16, offsets: &[u16]) -> Result<u16> {
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut candidates = (lowest..LAST_PORT).step_by(50);
@@ -284,16 +294,17 @@ fn free_ports(lowest: u16, offsets: &[u16]) -> Result<u16> {
     found.context("no free ports on loopback")
 }
 
-/// What `redis-cli` prints for a `command`.
+/// Runs `command` with `redis-cli` and returns the output.
 pub(crate) fn ask(port: u16, command: &[&str]) -> Result<String> {
     run("redis-cli").args(["-p", &port.to_string()]).args(command).output()
 }
 
 fn wait_for(port: u16, command: &[&str], answer: &str, log: &Path) -> Result<()> {
-    wait_until(port, command, |said| said.contains(answer), log)
+    wait_until(port, command, |reply| reply.contains(answer), log)
 }
 
-/// Whether a node's own line of `CLUSTER NODES` has slots, which follow its eight other fields.
+/// Returns whether the node's own line in `CLUSTER NODES` lists any slots. The slots follow eight
+/// other fields.
 fn leads_partitions(nodes: &str) -> bool {
     nodes.lines().any(|line| line.contains("myself") && line.split_whitespace().count() > 8)
 }
@@ -306,13 +317,13 @@ fn wait_until(
 ) -> Result<()> {
     let deadline = Instant::now() + START_TIME;
     loop {
-        let said = ask(port, command);
-        if said.as_ref().is_ok_and(|said| is_ready(said)) {
+        let reply = ask(port, command);
+        if reply.as_ref().is_ok_and(|reply| is_ready(reply)) {
             return Ok(());
         }
         if Instant::now() > deadline {
-            let said = said.unwrap_or_else(|error| error.to_string());
-            bail!("the server on port {port} is not ready: {said}\n{}", tail_of_file(log));
+            let reply = reply.unwrap_or_else(|error| error.to_string());
+            bail!("the server on port {port} is not ready: {reply}\n{}", tail_of_file(log));
         }
         std::thread::sleep(Duration::from_millis(50));
     }

@@ -1,4 +1,4 @@
-//! Runs other programs. Their output is kept, and an error shows the last lines of it.
+//! Runs external commands. Their output is captured, and errors include its last lines.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;
@@ -13,12 +13,12 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use crate::process_tree;
 
-/// How many of a failed program's last lines are shown.
+/// The number of trailing output lines to show when a command fails.
 const TAIL_LINES: usize = 30;
-/// How much of a log's end is read to find them.
+/// The number of bytes to read from the end of a log to find its last lines.
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// A command line with its environment.
+/// A builder for a command line and its environment.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
     program: OsString,
@@ -30,7 +30,7 @@ pub(crate) struct Run {
     silence: Option<Duration>,
 }
 
-/// Starts the description of a run of `program`.
+/// Starts building a command that runs `program`.
 pub(crate) fn run(program: impl AsRef<OsStr>) -> Run {
     Run {
         program: program.as_ref().to_owned(),
@@ -63,7 +63,7 @@ impl Run {
         self
     }
 
-    /// Keeps the program from seeing this variable of our own environment.
+    /// Removes a variable from the environment that the command inherits.
     pub(crate) fn without_env(mut self, name: impl AsRef<OsStr>) -> Self {
         self.without_env.push(name.as_ref().to_owned());
         self
@@ -74,56 +74,57 @@ impl Run {
         self
     }
 
-    /// Lets everything else on the machine go first.
+    /// Runs the command at low CPU priority.
     pub(crate) fn low_priority(self) -> Self {
         self.through(run("nice"))
     }
 
-    /// Gives the program only the processor time that nothing else wants.
+    /// Runs the command only when the CPU is otherwise idle.
     pub(crate) fn when_idle(self) -> Self {
         self.through(run("chrt").args(["--idle", "0"]))
     }
 
-    /// Lets `launcher` start the program, whose command line becomes its last arguments.
+    /// Runs the command through `launcher`, by appending the command line to the launcher's
+    /// arguments.
     pub(crate) fn through(self, launcher: Self) -> Self {
         let Self { program, args, .. } = launcher.arg(&self.program).args(&self.args);
         Self { program, args, ..self }
     }
 
-    /// Kills the program, and fails, when it has not ended after `timeout`.
+    /// Kills the command and fails if it is still running after `timeout`.
     pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Kills the program with all that it started, and fails, when it has added nothing to its log
-    /// for so long.
+    /// Kills the command and its descendants, and fails, if it writes nothing to its log for the
+    /// given duration.
     pub(crate) fn silence(mut self, silence: Duration) -> Self {
         self.silence = Some(silence);
         self
     }
 
-    /// What the program writes to its standard output, without the white space around it.
+    /// Runs the command and returns its standard output, trimmed of surrounding whitespace.
     pub(crate) fn output(self) -> Result<String> {
         let ended = self.capture()?;
         if ended.status.success() {
             return Ok(ended.out.trim().to_owned());
         }
-        let said = if ended.err.trim().is_empty() { &ended.out } else { &ended.err };
-        bail!("{self} ended with {}\n{}", ended.status, tail(said, TAIL_LINES))
+        let output = if ended.err.trim().is_empty() { &ended.out } else { &ended.err };
+        bail!("{self} ended with {}\n{}", ended.status, tail(output, TAIL_LINES))
     }
 
-    /// Runs the program; its output is shown only if it fails.
+    /// Runs the command, and only shows its output if it fails.
     pub(crate) fn quiet(self) -> Result<()> {
         self.output().map(drop)
     }
 
-    /// Whether the program succeeds. Prints nothing.
+    /// Runs the command without printing anything, and returns whether it succeeded.
     pub(crate) fn succeeds(self) -> bool {
         self.capture().is_ok_and(|ended| ended.status.success())
     }
 
-    /// Runs the program and appends its output to the file `log`.
+    /// Runs the command and appends its output to the file `log`.
     pub(crate) fn logged(self, log: &Path) -> Result<()> {
         let status = self.status_logged(log)?;
         if status.success() {
@@ -132,7 +133,7 @@ impl Run {
         bail!("{self} ended with {status}; the end of {}:\n{}", log.display(), tail_of_file(log))
     }
 
-    /// As [`Run::logged`], returning the exit status.
+    /// Runs the command like [`Run::logged`], but returns the exit status.
     pub(crate) fn status_logged(&self, log: &Path) -> Result<ExitStatus> {
         if let Some(dir) = log.parent() {
             std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
@@ -143,20 +144,21 @@ impl Run {
             .open(log)
             .with_context(|| format!("open {}", log.display()))?;
         writeln!(file, "$ {self}")?;
+
         let mut command = self.command();
         command.stdout(file.try_clone()?).stderr(file);
         let mut child = self.spawn(command)?;
         self.wait(&mut child, Some(log))
     }
 
-    /// Runs the program on the terminal of the user.
+    /// Runs the command with its output on the user's terminal.
     pub(crate) fn shown(self) -> Result<()> {
         let mut child = self.spawn(self.command())?;
         let status = self.wait(&mut child, None)?;
         if status.success() { Ok(()) } else { bail!("{self} ended with {status}") }
     }
 
-    /// Starts the program in a session of its own, so that it outlives this one.
+    /// Starts the command in its own session, so that it outlives this process.
     pub(crate) fn detached(self, log: &Path) -> Result<()> {
         let file = File::create(log).with_context(|| format!("create {}", log.display()))?;
         let mut session = run("setsid").arg("--fork").arg(&self.program).args(&self.args);
@@ -168,7 +170,7 @@ impl Run {
         Ok(())
     }
 
-    /// Starts the program in the background.
+    /// Starts the command in the background.
     pub(crate) fn background(self, log: &Path) -> Result<Child> {
         let file = File::create(log).with_context(|| format!("create {}", log.display()))?;
         let mut command = self.command();
@@ -176,7 +178,7 @@ impl Run {
         self.spawn(command)
     }
 
-    /// Replaces this process by the program. Returns only if that fails.
+    /// Replaces this process with the command. Only returns if that fails.
     pub(crate) fn replace(self) -> anyhow::Error {
         let error = self.command().exec();
         anyhow!(error).context(format!("start {self}"))
@@ -212,12 +214,13 @@ impl Run {
         Ok(Ended { status, out: text(out), err: text(err) })
     }
 
-    /// Waits until the program ends, or is ended because it takes too long or is too long silent in
-    /// `log`.
+    /// Waits for the child process to exit. Kills it if it exceeds its timeout or writes nothing to
+    /// `log` for too long.
     fn wait(&self, child: &mut Child, log: Option<&Path>) -> Result<ExitStatus> {
         if self.timeout.is_none() && self.silence.is_none() {
             return child.wait().with_context(|| format!("wait for {self}"));
         }
+
         let size = || log.and_then(|log| log.metadata().ok()).map_or(0, |meta| meta.len());
         let began = Instant::now();
         let mut size_seen = size();
@@ -227,23 +230,27 @@ impl Run {
             if let Some(status) = child.try_wait()? {
                 return Ok(status);
             }
-            let now = size();
-            if now != size_seen {
-                (size_seen, changed_at) = (now, Instant::now());
+
+            let current_size = size();
+            if current_size != size_seen {
+                (size_seen, changed_at) = (current_size, Instant::now());
             }
+
             let over = |limit: Option<Duration>, since: Instant| {
                 limit.filter(|limit| since.elapsed() >= *limit).map(|limit| limit.as_secs())
             };
             let reason = over(self.timeout, began)
                 .map(|seconds| format!("was still running after {seconds} s"))
                 .or_else(|| {
-                    over(self.silence, changed_at).map(|s| format!("said nothing for {s} s"))
+                    over(self.silence, changed_at)
+                        .map(|seconds| format!("said nothing for {seconds} s"))
                 });
             if let Some(reason) = reason {
                 kill_tree(child.id());
                 child.wait().ok();
                 bail!("{self} {reason}");
             }
+
             std::thread::sleep(pause);
             pause = (pause * 2).min(Duration::from_millis(100));
         }
@@ -257,7 +264,8 @@ impl std::fmt::Display for Run {
         for arg in &self.args {
             let _ = write!(line, " {}", arg.to_string_lossy());
         }
-        // Secrets are never arguments, but some arguments are whole documents.
+        // Truncate the line, because some arguments are whole documents. Arguments never contain
+        // secrets.
         match line.char_indices().nth(200) {
             Some((end, _)) => write!(f, "`{}...`", &line[..end]),
             None => write!(f, "`{line}`"),
@@ -285,13 +293,13 @@ fn read_in_background(mut pipe: impl Read + Send + 'static) -> std::thread::Join
     })
 }
 
-/// The last `lines` lines of `text`.
+/// Returns the last `lines` lines of `text`.
 pub(crate) fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.trim_end().lines().collect();
     all[all.len().saturating_sub(lines)..].join("\n")
 }
 
-/// The last lines of a log, or why there are none.
+/// Returns the last lines of a log, or the reason why it cannot be read.
 pub(crate) fn tail_of_file(path: &Path) -> String {
     end_of_file(path).map_or_else(
         |error| format!("({} cannot be read: {error})", path.display()),
@@ -299,7 +307,7 @@ pub(crate) fn tail_of_file(path: &Path) -> String {
     )
 }
 
-/// The last line of a log that is not empty.
+/// Returns the last non-empty line of a log.
 pub(crate) fn last_line(path: &Path) -> Option<String> {
     let text = end_of_file(path).ok()?;
     text.lines().rev().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
@@ -315,9 +323,9 @@ fn end_of_file(path: &Path) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Where `program` is found on the search path.
+/// Looks up `program` on the `PATH`.
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    // An ordinary user's path leaves out the folders of the administrator's programs.
+    // Also search the `sbin` directories, which are not on an ordinary user's `PATH`.
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
         .chain(["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from))
@@ -325,7 +333,7 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// Whether this process runs as root.
+/// Returns whether this process is running as root.
 pub(crate) fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata("/proc/self").is_ok_and(|meta| meta.uid() == 0)
@@ -367,10 +375,12 @@ mod tests {
         let script = "sleep 60 & echo $!; wait";
         let error = run("sh").args(["-c", script]).silence(silence).logged(&log).unwrap_err();
         assert!(error.to_string().contains("said nothing"), "{error}");
-        let said = last_line(&log).unwrap();
+
+        let pid = last_line(&log).unwrap();
         std::fs::remove_file(&log).unwrap();
-        // The kernel ends it asynchronously, and it may stay a zombie.
-        let stat = || std::fs::read_to_string(format!("/proc/{said}/stat")).unwrap_or_default();
+
+        // The kernel kills the process asynchronously, and it may remain as a zombie.
+        let stat = || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let lives = |stat: &str| !stat.is_empty() && !stat.contains(") Z ");
         let deadline = Instant::now() + Duration::from_secs(60);
         while lives(&stat()) {

@@ -1,5 +1,5 @@
-//! The results of a test run. A failed stage does not stop the next one; a table at the end has all
-//! results.
+//! Runs the stages of a test run and collects their results. A failed stage does not stop later
+//! stages, and all results are shown in a table at the end.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -11,22 +11,25 @@ use anyhow::{Result, ensure};
 use crate::libtest::Tests;
 use crate::progress::{Progress, Step, error_chain, format_duration};
 
-/// The summary says why for so many failed tests, and only names the others.
+/// The maximum number of failed tests whose cause the summary shows. Further failures are only
+/// listed by name.
 const CAUSES_MAX: usize = 10;
-/// How much of each cause it shows.
+/// The maximum number of lines to show for each cause.
 const CAUSE_LINES_MAX: usize = 10;
+
+/// The maximum number of characters to show for each cause.
 const CAUSE_CHARS_MAX: usize = 1_500;
 
-/// How a stage ended.
+/// The outcome of a stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Outcome {
     Passed,
-    /// It was left out, because it has passed on this commit before.
+    /// The stage was skipped, because it has already passed on this commit.
     PassedEarlier,
     Failed,
-    /// The time was up before it began, or before some of its units did.
+    /// The time limit was reached before the stage, or some of its units, could start.
     Stopped,
-    /// Another stage has failed, for this reason.
+    /// The stage could not run because another stage failed. Contains the reason.
     NotRun(String),
 }
 
@@ -36,7 +39,7 @@ impl Outcome {
     }
 }
 
-/// One line of the table.
+/// A row of the summary table.
 #[derive(Debug, Clone)]
 struct Row {
     name: String,
@@ -45,7 +48,7 @@ struct Row {
     outcome: Outcome,
 }
 
-/// All stages so far. Stages may run in parallel.
+/// The results of all stages so far. Stages may run in parallel.
 #[derive(Debug)]
 pub(crate) struct Stages<'a> {
     progress: &'a Progress,
@@ -58,19 +61,19 @@ impl<'a> Stages<'a> {
         Self { progress, denies_skips: false, rows: Mutex::default() }
     }
 
-    /// Whether a skipped test fails its stage.
+    /// Sets whether a skipped test fails its stage.
     pub(crate) fn denying_skips(self, denies_skips: bool) -> Self {
         Self { denies_skips, ..self }
     }
 
-    /// Runs a stage that holds no tests. Returns whether it passed.
+    /// Runs a stage that contains no tests. Returns whether it passed.
     pub(crate) fn check(&self, name: &str, act: impl FnOnce(&Step) -> Result<()>) -> bool {
         let started = Instant::now();
         let result = self.progress.step(name, act);
         self.record(name, started, None, result)
     }
 
-    /// Runs a stage of tests. It fails if a test does, or if none ran.
+    /// Runs a test stage. The stage fails if any test fails, or if no tests ran.
     pub(crate) fn tests(&self, name: &str, act: impl FnOnce(&Step) -> Result<Tests>) -> bool {
         let started = Instant::now();
         let mut counted = None;
@@ -101,14 +104,14 @@ impl<'a> Stages<'a> {
         self.leave_out(name, None, Outcome::NotRun(why.to_owned()));
     }
 
-    /// Records a stage that has passed before, with the number of its tests.
+    /// Records a stage that passed in an earlier run, with its number of tests.
     pub(crate) fn passed_earlier(&self, name: &str, passed_earlier: usize) {
         println!("          -- {name}: passed earlier");
         let tests = (passed_earlier > 0).then(|| Tests { passed_earlier, ..Tests::default() });
         self.leave_out(name, tests, Outcome::PassedEarlier);
     }
 
-    /// Records a stage that does not begin because the time is up.
+    /// Records a stage that is not started because the time limit was reached.
     pub(crate) fn stopped(&self, name: &str) {
         self.leave_out(name, None, Outcome::Stopped);
     }
@@ -146,11 +149,12 @@ impl<'a> Stages<'a> {
     ) -> bool {
         let passed = result.is_ok();
         if let Err(error) = result {
-            // The step has printed the first line.
+            // The step has already printed the first line.
             if let Some((_, rest)) = error_chain(&error).split_once('\n') {
                 println!("{}", indented(rest));
             }
         }
+
         let outcome = match &tests {
             _ if !passed => Outcome::Failed,
             Some(tests) if !tests.not_begun.is_empty() => Outcome::Stopped,
@@ -168,7 +172,8 @@ impl<'a> Stages<'a> {
         self.rows().iter().all(|row| row.outcome.has_passed())
     }
 
-    /// The table of stages, the skipped and failed tests with their causes, and the totals.
+    /// Formats the summary: the table of stages, the skipped and failed tests with their causes,
+    /// and the totals.
     fn summary(&self, command: &str) -> String {
         let rows = self.rows();
         let mut text = table(&rows);
@@ -176,9 +181,9 @@ impl<'a> Stages<'a> {
         let mut all = Tests::default();
         rows.iter().filter_map(|row| row.tests.as_ref()).for_each(|tests| all += tests);
         text.extend(all.skipped.iter().map(|test| format!("skipped: {test}\n")));
-        for (number, failure) in all.failures.iter().enumerate() {
+        for (index, failure) in all.failures.iter().enumerate() {
             let _ = writeln!(text, "failed: {}", failure.name);
-            if number < CAUSES_MAX {
+            if index < CAUSES_MAX {
                 text += &excerpt(&failure.cause);
             }
         }
@@ -219,13 +224,14 @@ fn table(rows: &[Row]) -> String {
             0 => String::new(),
             skipped => format!(", {skipped} skipped"),
         };
+
         let took = format_duration(*took);
         let _ = writeln!(text, "{name:<width$}  {took:>7}  {count:>6}  {result}{skipped}");
     }
     text
 }
 
-/// The beginning of the cause of a failure, indented.
+/// Returns the beginning of a failure's cause, indented.
 fn excerpt(cause: &str) -> String {
     let lines: Vec<_> = cause.lines().filter(|line| !line.trim().is_empty()).collect();
     let whole = lines.join("\n");
@@ -266,6 +272,7 @@ mod tests {
             Ok(Tests { passed: 3, failed: 1, programs: 1, failures, ..Tests::default() })
         });
         stages.not_run("scenarios", "no cluster");
+
         let summary = stages.summary("test");
         let failure = "failed: a::b\n    panicked at a.rs:1:5:\n    no leader\n\n3 stages in ";
         assert!(summary.contains(failure), "{summary}");

@@ -1,11 +1,11 @@
-//! The versions of everything that the cluster is made of, from `e2e/nodeimage/versions.toml`.
+//! Reads the pinned versions of the cluster's components from `e2e/nodeimage/versions.toml`.
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
 use crate::workspace::Workspace;
 
-/// What is pinned, and to what.
+/// The pinned version of each component.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Versions {
@@ -17,7 +17,8 @@ pub(crate) struct Versions {
     pub(crate) debian: Debian,
 }
 
-/// The versions that come from conda-forge, which can be older than those that are compiled.
+/// The versions to install from conda-forge, which can be older than the versions compiled from
+/// source.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Prebuilt {
@@ -42,7 +43,7 @@ impl Versions {
     }
 }
 
-/// The version of a module that the Go module of the node image requires, without its `v`.
+/// Returns the version of `module` that the node image's `go.mod` requires, without the `v` prefix.
 pub(crate) fn go_module(workspace: &Workspace, module: &str) -> Result<String> {
     let path = workspace.root.join("e2e/nodeimage/gomod/go.mod");
     let text =

@@ -1,4 +1,4 @@
-//! The folders of the repository and of the cache.
+//! Locates the repository and the cache, and manages directories in the cache.
 
 use std::fs::File;
 use std::os::unix::fs::symlink;
@@ -11,14 +11,14 @@ use sha2::{Digest, Sha256};
 /// The file that marks a directory in the cache as complete.
 const COMPLETE: &str = "complete";
 
-/// The checkout and its cache folder.
+/// The repository checkout and its cache directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Workspace {
-    /// The folder of the workspace's `Cargo.toml`.
+    /// The directory that contains the workspace's `Cargo.toml`.
     pub(crate) root: PathBuf,
-    /// `$FLIN_CACHE_DIR`, or `~/.cache/flin`.
+    /// The cache directory: `$FLIN_CACHE_DIR`, or `~/.cache/flin` by default.
     pub(crate) cache: PathBuf,
-    /// The version that all packages share; also the tag of the images.
+    /// The version that all packages share, which is also the image tag.
     pub(crate) version: String,
     pub(crate) mode: BuildMode,
 }
@@ -26,18 +26,17 @@ pub(crate) struct Workspace {
 /// How tests and tools are built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BuildMode {
-    /// With the profile `local`, and with RocksDB and Kubernetes from conda-forge if they are
-    /// available.
+    /// Uses the `local` profile, and RocksDB and Kubernetes from conda-forge if they are available.
     Local,
-    /// The same for nodes that people may benchmark: fully optimized, without debug assertions and
-    /// overflow checks.
+    /// Like `Local`, but fully optimized and without debug assertions or overflow checks. Used for
+    /// nodes that users may benchmark.
     FullSpeed,
-    /// With the profile `release`, and without the RocksDB and Kubernetes of conda-forge.
+    /// Uses the `release` profile, and does not use RocksDB or Kubernetes from conda-forge.
     Release,
 }
 
 impl BuildMode {
-    /// The name of cargo's profile, and of its directory.
+    /// Returns the name of the cargo profile, which is also the name of its output directory.
     pub(crate) fn profile(self) -> &'static str {
         match self {
             Self::Local | Self::FullSpeed => "local",
@@ -47,13 +46,15 @@ impl BuildMode {
 }
 
 impl Workspace {
-    /// Finds both folders and makes those of the cache that others rely on.
+    /// Locates the repository and the cache, and creates the cache subdirectories that other code
+    /// relies on.
     pub(crate) fn open() -> Result<Self> {
-        // At run time: the build may be shared by several checkouts. Without cargo the one it was
-        // built in.
+        // Look up the path at run time, because several checkouts may share this build. When not
+        // run by cargo, fall back to the checkout that xtask was built in.
         let package = std::env::var_os("CARGO_MANIFEST_DIR");
         let package = package.unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
         let root = Path::new(&package).parent().context("xtask has no parent folder")?.to_owned();
+
         let cache = match std::env::var_os("FLIN_CACHE_DIR").filter(|dir| !dir.is_empty()) {
             Some(dir) => std::path::absolute(dir)?,
             None => std::env::home_dir()
@@ -69,12 +70,12 @@ impl Workspace {
         Ok(Self { root, cache, version, mode: BuildMode::Local })
     }
 
-    /// The same checkout and cache with another build mode.
+    /// Returns a copy of the workspace with a different build mode.
     pub(crate) fn in_mode(&self, mode: BuildMode) -> Self {
         Self { mode, ..self.clone() }
     }
 
-    /// The value at this `path` of keys in the workspace's `Cargo.toml`.
+    /// Returns the value at the given key `path` in the workspace's `Cargo.toml`.
     pub(crate) fn manifest_value<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T> {
         let manifest = std::fs::read_to_string(self.root.join("Cargo.toml"))?;
         let manifest = toml::Value::Table(toml::from_str(&manifest).context("read Cargo.toml")?);
@@ -84,36 +85,37 @@ impl Workspace {
         Ok(value.clone().try_into()?)
     }
 
-    /// The one `CARGO_TARGET_DIR` of all builds except that of `xtask` itself.
+    /// Returns the `CARGO_TARGET_DIR` shared by all builds except the build of `xtask` itself.
     pub(crate) fn target(&self) -> PathBuf {
         self.cache.join("target")
     }
 
-    /// A program of this workspace, as tests and tools build it.
+    /// Returns the path of a workspace binary, as built for tests and tools.
     pub(crate) fn binary(&self, name: &str) -> PathBuf {
         self.target().join(self.mode.profile()).join(name)
     }
 
-    /// A program that was fetched or built for our use: kind, helm, kubectl.
+    /// Returns the path of an external tool that xtask downloads or builds, such as kind, helm or
+    /// kubectl.
     pub(crate) fn tool(&self, name: &str) -> PathBuf {
         self.cache.join("bin").join(name)
     }
 
-    /// Makes `program` available as the tool `name`, in place of an earlier one.
+    /// Makes `program` available as the tool `name`, replacing any existing tool of that name.
     pub(crate) fn link_tool(&self, name: &str, program: &Path) -> Result<()> {
         let link = self.tool(name);
         std::fs::remove_file(&link).ok();
         symlink(program, &link).with_context(|| format!("link {}", link.display()))
     }
 
-    /// The log of a step. It starts empty in every run.
+    /// Returns the path of a step's log, which starts out empty in every run.
     pub(crate) fn log(&self, name: &str) -> PathBuf {
         self.cache.join("log").join(format!("{name}.log"))
     }
 
-    /// Waits until no other `cargo xtask` runs, and locks others out.
+    /// Takes an exclusive lock, waiting for any other `cargo xtask` process to release it.
     ///
-    /// The lock ends with the returned value or with this process.
+    /// The lock is released when the returned file is dropped or this process exits.
     pub(crate) fn lock(&self) -> Result<File> {
         let path = self.cache.join("xtask.lock");
         let file = File::options()
@@ -130,8 +132,8 @@ impl Workspace {
     }
 }
 
-/// Every file below `dir`, in a stable order, as absolute paths. Packages that npm has installed
-/// are left out.
+/// Returns the absolute paths of all files under `dir`, in sorted order. Skips packages installed
+/// by npm.
 pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![dir.to_owned()];
@@ -148,16 +150,18 @@ pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
             }
         }
     }
+
     files.sort();
     Ok(files)
 }
 
-/// A short name for a set of inputs: equal inputs, equal key.
+/// A hash of a set of inputs, used as a short cache key. Equal inputs produce equal keys.
 #[derive(Default)]
 pub(crate) struct Key(Sha256);
 
 impl Key {
-    /// Adds one input. Lengths are part of the key, so that inputs cannot run into each other.
+    /// Adds one input. Its length is hashed too, so that the boundaries between inputs are
+    /// unambiguous.
     pub(crate) fn add(mut self, bytes: impl AsRef<[u8]>) -> Self {
         let bytes = bytes.as_ref();
         self.0.update((bytes.len() as u64).to_be_bytes());
@@ -165,7 +169,7 @@ impl Key {
         self
     }
 
-    /// Adds every file below `dir`, by name and content.
+    /// Adds the name and contents of every file under `dir`.
     pub(crate) fn add_files(mut self, dir: &Path) -> Result<Self> {
         for file in files_below(dir)? {
             let name = file.strip_prefix(dir).unwrap_or(&file).to_string_lossy().into_owned();
@@ -175,14 +179,14 @@ impl Key {
         Ok(self)
     }
 
-    /// The first 12 hexadecimal digits.
+    /// Returns the first 12 hexadecimal digits of the hash.
     pub(crate) fn short(self) -> String {
         hex::encode(self.0.finalize())[..12].to_owned()
     }
 }
 
-/// Fills a folder, from the start again if that was not completed before. Returns whether that took
-/// any work.
+/// Populates a directory by calling `fill`, unless it is already complete. An incomplete directory
+/// is emptied first. Returns whether `fill` was called.
 pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Result<bool> {
     if is_filled(folder) {
         return Ok(false);
@@ -196,17 +200,19 @@ pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Res
     Ok(true)
 }
 
-/// Whether [`fill_once`] has completed a directory.
+/// Returns whether [`fill_once`] has finished populating a directory.
 pub(crate) fn is_filled(folder: &Path) -> bool {
     folder.join(COMPLETE).is_file()
 }
 
-/// Removes what older inputs left: entries of `dir` named `prefix...` except `keep`.
+/// Removes stale cache entries: all entries of `dir` whose names start with `prefix`, except for
+/// `keep`.
 pub(crate) fn remove_older(dir: &Path, prefix: &str, keep: &Path) -> Result<()> {
     for entry in std::fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))? {
         let path = entry?.path();
-        let named = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix));
-        if !named || path == keep {
+        let has_prefix =
+            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix));
+        if !has_prefix || path == keep {
             continue;
         }
         if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) }

@@ -11,7 +11,7 @@ runs:
       with:
         toolchain: ${{ inputs.rust }}
         components: clippy, rustfmt
-    # Older versions of cargo reject this line. Only plain cargo needs it.
+    # Older versions of cargo reject the `include` line, which only plain cargo needs.
     - if: inputs.rust < 1.94
       shell: bash
       run: sed -i '/^include = /d' .cargo/config.toml
@@ -22,7 +22,7 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
-    # What takes long to build and rarely changes.
+    # Cache the artifacts that are slow to build and rarely change.
     - uses: actions/cache@v4
       with:
         path: |

@@ -16,28 +16,32 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ include "flin.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end -}}
 
-{{- /* A version can have a "+", and be longer than a label. */ -}}
+{{- /*
+A version can contain "+" and exceed the length limit, neither of which a label value allows.
+*/ -}}
 {{- define "flin.labelValue" -}}
 {{- . | replace "+" "_" | trunc 63 | trimAll "-_." | quote -}}
 {{- end -}}
 
-{{- /* The watched namespaces, separated by commas; empty for all. */ -}}
+{{- /*
+The watched namespaces, separated by commas. Empty if the operator watches all namespaces.
+*/ -}}
 {{- define "flin.namespaces" -}}
 {{- append (.Values.watchNamespaces | default list) .Values.watchNamespace | compact | uniq | join "," -}}
 {{- end -}}
 
-{{- /* The rights of the operator in the namespaces that it watches. */ -}}
+{{- /* The operator's permissions in the namespaces that it watches. */ -}}
 {{- define "flin.rules" -}}
 # The resources that the operator reconciles, and their status.
 - apiGroups: [flin.io]
   resources: [flinclusters]
-  # The patch writes the annotation with the id of the cluster.
+  # The operator patches a FlinCluster to annotate it with the cluster id.
   verbs: [get, list, watch, patch]
 - apiGroups: [flin.io]
   resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
-  # The patch adds and removes the finalizer.
+  # The operator patches these resources to add and remove its finalizer.
   verbs: [get, list, watch, patch]
-# The backups of a schedule.
+# The backups that the operator manages for a schedule.
 - apiGroups: [flin.io]
   resources: [flinbackups]
   verbs: [create, delete]
@@ -50,11 +54,12 @@ helm.sh/chart: {{ include "flin.labelValue" (printf "%s-%s" .Chart.Name .Chart.V
     - flinbackups/status
     - flinbackupschedules/status
   verbs: [update, patch]
-# OpenShift requires this right to create an object that blocks the deletion of its owner.
+# OpenShift requires this permission to create an object that blocks the deletion of its owner.
 - apiGroups: [flin.io]
   resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
   verbs: [update]
-# The objects that it creates for a FlinCluster. OpenShift lets only those change the owner of an object who may delete it.
+# The objects that the operator creates for a FlinCluster. OpenShift requires the delete permission
+# to change an object's owner.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
@@ -69,18 +74,19 @@ helm.sh/chart: {{ include "flin.labelValue" (printf "%s-%s" .Chart.Name .Chart.V
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]
-# The Secrets with passwords and keys, which it reads by name.
+# The Secrets with passwords and keys, which the operator reads by name.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, update, delete]
-# The pods, which it deletes to restart nodes and creates only in dry runs, and their volume claims.
+# Pods and their volume claims. The operator deletes pods to restart nodes, and only creates them in
+# dry runs.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
-# Backups, restores and the log archive, whose progress is in the log of their pods.
+# The Jobs for backups, restores and the log archive, which report their progress in pod logs.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, delete]
@@ -90,7 +96,7 @@ helm.sh/chart: {{ include "flin.labelValue" (printf "%s-%s" .Chart.Name .Chart.V
 - apiGroups: [""]
   resources: [pods/log]
   verbs: [get]
-# Only events say why a Job gets no pod, or a pod no volume.
+# Events are the only way to find out why a Job has no pod, or why a pod has no volume.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

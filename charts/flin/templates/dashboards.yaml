@@ -1,4 +1,4 @@
-{{- /* A ConfigMap with Grafana's JSON for each file in monitoring/dashboards. */ -}}
+{{- /* Creates a ConfigMap with Grafana JSON for each file in monitoring/dashboards. */ -}}
 {{- if and (.Values.monitoring).enabled .Values.monitoring.dashboards.enabled }}
 {{- range $path, $_ := .Files.Glob "monitoring/dashboards/*.yaml" }}
 {{- $name := base $path | trimSuffix ".yaml" }}

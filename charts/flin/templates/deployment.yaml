@@ -20,7 +20,7 @@ spec:
     spec:
       serviceAccountName: {{ include "flin.name" . }}
       automountServiceAccountToken: true
-      # The variables for Services would look like settings.
+      # The environment variables that Kubernetes adds for Services would be mistaken for settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       {{- with .Values.priorityClassName }}
@@ -33,7 +33,7 @@ spec:
         {{- end }}
       {{- end }}
       securityContext:
-        # The user is that of the image, unless the platform assigns one, as OpenShift does.
+        # The pod runs as the image's user, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
@@ -50,7 +50,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # Nodes listen on IPv6 too if pods have such an address.
+            # Nodes also listen on IPv6 if pods have an IPv6 address.
             - name: POD_IPS
               valueFrom:
                 fieldRef:

@@ -1,4 +1,6 @@
-{{- /* Who may connect to the operator and to nodes. Outgoing connections are not limited. */ -}}
+{{- /*
+Restricts who may connect to the operator and the nodes. Outgoing connections are unrestricted.
+*/ -}}
 {{- if (.Values.networkPolicy).enabled -}}
 {{- $policy := .Values.networkPolicy -}}
 {{- $namespaces := $policy.namespaces | default (include "flin.namespaces" . | splitList "," | compact) -}}

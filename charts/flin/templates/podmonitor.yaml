@@ -1,4 +1,7 @@
-{{- /* The operator creates the PodMonitors of nodes: each must be in the namespace of its Secret. */ -}}
+{{- /*
+The operator creates the nodes' PodMonitors, because each must be in the same namespace as its
+Secret.
+*/ -}}
 {{- if (.Values.monitoring).enabled -}}
 {{- if not .Values.monitoring.alerts -}}
 {{- fail "the defaults of `monitoring` are missing: use --reset-then-reuse-values instead of --reuse-values" -}}
@@ -16,6 +19,6 @@ spec:
       {{- include "flin.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: http
-      # The label `namespace` is that of the resource, not that of the operator.
+      # Keep the resource's `namespace` label instead of replacing it with the operator's.
       honorLabels: true
 {{- end }}

@@ -8,14 +8,14 @@
 {{ include "flin.grant" (dict "root" . "suffix" "-lease" "namespace" .Release.Namespace "rules" (include "flin.leaseRules" .)) }}
 
 {{- define "flin.clusterRules" -}}
-# The zones of machines, and whether volumes can grow.
+# The operator reads the zones of Kubernetes nodes, and checks whether volumes can be expanded.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get]
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
-# Whether deletionProtection is enforced.
+# The operator checks whether deletionProtection is enforced.
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
   resourceNames: [protect-clusters.flin.io, protect-namespaces.flin.io]
@@ -23,7 +23,7 @@
 {{- end }}
 
 {{- define "flin.leaseRules" -}}
-# The lease, which the active operator holds.
+# The leader election Lease, which the active operator holds.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   resourceNames: [flin-operator{{ with .Values.operatorClass }}-{{ . }}{{ end }}]
@@ -33,7 +33,9 @@
   verbs: [create]
 {{- end }}
 
-{{- /* Gives the operator rights in a namespace, or everywhere if that is empty. */ -}}
+{{- /*
+Grants the operator's permissions in one namespace, or cluster-wide if the namespace is empty.
+*/ -}}
 {{- define "flin.grant" -}}
 {{- $kind := ternary "ClusterRole" "Role" (empty .namespace) -}}
 ---

@@ -1,4 +1,7 @@
-{{- /* Rights on Flin's resources for Kubernetes' own roles. `edit` includes `view`, and `admin` includes `edit`. */ -}}
+{{- /*
+Adds permissions for Flin's resources to the built-in Kubernetes roles. `edit` includes `view`, and
+`admin` includes `edit`.
+*/ -}}
 {{- if and .Values.crds.install (ne (.Values.rbac).aggregate false) }}
 {{- range $role, $verbs := dict "view" "get, list, watch" "edit" "create, update, patch, delete, deletecollection" }}
 ---

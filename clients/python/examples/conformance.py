@@ -1,4 +1,4 @@
-"""One process of the conformance test. `xtask/src/workers/conformance.rs` says what it has to do."""
+"""One process in the conformance test, as specified in `xtask/src/workers/conformance.rs`."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-/** Sends commands, and repeats them while the cluster elects a leader. */
+/** Sends commands, and retries them while the cluster elects a leader. */
 
 import { setTimeout } from "node:timers/promises";
 import type { Redis } from "ioredis";
@@ -6,12 +6,15 @@ import type { Redis } from "ioredis";
 export type Argument = string | number | Buffer;
 export type Report = (error: Error) => void;
 
-/** For how long a command is repeated, and the pause between two attempts. */
+/** How long to keep retrying a command, and the pause between attempts. */
 const PATIENCE_MS = 30_000;
 const PAUSE_MS = 200;
-/** A node answers within ten seconds, so after this time its machine is gone. */
+/** A node replies within ten seconds, so after this much silence its host must be down. */
 const SILENCE_MS = 15_000;
-/** How long one command waits for work. Whoever is stopped waits for its reply, and leaves no lease behind. */
+/**
+ * How long one blocking command waits for work. A stopping worker waits for the command's reply, so
+ * that it does not leave a leased message behind.
+ */
 export const WAIT_MS = 1000;
 
 export class Connection {
@@ -26,13 +29,19 @@ export class Connection {
     this.#redis.options.socketTimeout ??= SILENCE_MS;
   }
 
-  /** Lets `use` have another connection, for commands that wait. Those behind them would wait too. */
+  /**
+   * Calls `use` with a separate connection, so that its blocking commands do not delay other
+   * commands.
+   */
   async apart(use: (own: Connection) => Promise<void>): Promise<void> {
     const own = new Connection(this.#open, this.report);
     await use(own).finally(() => own.close());
   }
 
-  /** Sends a command that is safe to repeat. It gives up after a while, or else returns null once `until` aborts. */
+  /**
+   * Sends a command that is safe to retry. Retries stop after `PATIENCE_MS`. If `until` is given,
+   * they continue until that signal aborts instead, and the result is then null.
+   */
   async send<T>(name: string, words: Argument[], until?: AbortSignal): Promise<T | null> {
     const deadline = performance.now() + PATIENCE_MS;
     for (let isFirst = true; !until?.aborted; isFirst = false) {
@@ -48,7 +57,10 @@ export class Connection {
     return null;
   }
 
-  /** ioredis keeps a command for long while it connects. That must not hold up whoever is stopped. */
+  /**
+   * Sends a command once. ioredis can queue a command for a long time while it connects, which must
+   * not delay a worker that is stopping.
+   */
   #call(name: string, words: Argument[], until?: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const giveUp = () => until?.aborted && this.#redis.status !== "ready" && resolve(null);
@@ -69,12 +81,15 @@ function isTransient(error: Error): boolean {
   return error.name !== "ReplyError" || /^(TRYAGAIN|CLUSTERDOWN|LOADING|UNKNOWNOUTCOME) /.test(error.message);
 }
 
-/** Waits for so long, or until `signal` aborts. */
+/** Sleeps for `ms` milliseconds, or until `signal` aborts. */
 export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
   await setTimeout(ms, undefined, { signal }).catch(() => {});
 }
 
-/** Calls `run` with `signal`, or else with one that SIGTERM and SIGINT abort meanwhile. */
+/**
+ * Calls `run` with `signal`, or by default with a signal that SIGTERM and SIGINT abort during the
+ * call.
+ */
 export async function untilStopped(
   signal: AbortSignal | undefined,
   run: (stop: AbortSignal) => Promise<void>,
@@ -86,7 +101,7 @@ export async function untilStopped(
   await run(controller.signal).finally(() => process.off("SIGTERM", abort).off("SIGINT", abort));
 }
 
-/** Names and values in turn, as a map. */
+/** Converts a list of alternating names and values to a map. */
 export function toMap<T>(words: T[]): Map<string, T> {
   return new Map(words.flatMap((name, at) => (at % 2 ? [] : [[String(name), words[at + 1] as T]])));
 }

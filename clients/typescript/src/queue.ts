@@ -10,20 +10,20 @@ export interface Job {
   id: string;
   payload: Buffer;
   headers: Map<string, Buffer>;
-  /** How often it has been delivered, this time included. */
+  /** The number of times the message has been delivered, including this time. */
   deliveries: number;
-  /** For `Q.ACK` in a transaction or script of your own. */
+  /** Lets you call `Q.ACK` in your own transaction or script. */
   receipt: string;
-  /** Aborts if the lease has ended, so that another worker may have the message. */
+  /** Aborts when the lease has expired. Another worker may then have received the message. */
   lost: AbortSignal;
 }
 
 export interface PushOptions {
-  /** A message whose id the queue has seen lately is not added. */
+  /** A deduplication id. The message is not added if the queue has recently seen this id. */
   id?: string;
-  /** The messages of one group run one at a time, in order. */
+  /** The FIFO group. Messages in the same group run one at a time, in order. */
   group?: string;
-  /** From 0 to 9; the highest runs first. */
+  /** From 0 to 9. Messages with a higher priority run first. */
   priority?: number;
   delayMs?: number;
   ttlMs?: number;
@@ -31,11 +31,14 @@ export interface PushOptions {
 }
 
 export interface WorkOptions {
-  /** The most jobs at once; 1 by default. */
+  /** The maximum number of concurrent jobs. The default is 1. */
   concurrency?: number;
-  /** How long the jobs of a worker wait after it has died; 30 seconds by default. Jobs may take longer. */
+  /**
+   * How long a crashed worker's jobs wait before they are redelivered. The default is 30 seconds.
+   * Leases are renewed, so jobs may run for longer.
+   */
   leaseMs?: number;
-  /** Ends the worker, in place of SIGTERM and SIGINT. */
+  /** Stops the worker. If this is set, SIGTERM and SIGINT do not stop it. */
   signal?: AbortSignal;
 }
 
@@ -50,7 +53,10 @@ export class Queue {
     this.name = name;
   }
 
-  /** Adds a message once, also if a failover makes it send the message again, and returns its number. */
+  /**
+   * Adds a message and returns its number. The message is only added once, even if a failover
+   * forces a retry.
+   */
   async push(payload: string | Buffer, options: PushOptions = {}): Promise<string> {
     const { id = randomUUID(), group, priority, delayMs, ttlMs, headers = {} } = options;
     const given = Object.entries({ ID: id, GROUP: group, PRIORITY: priority, DELAY: delayMs, TTL: ttlMs });
@@ -59,16 +65,20 @@ export class Queue {
     return String(await this.#connection.send("Q.PUSH", [this.name, ...words, "VALUES", payload]));
   }
 
-  /** Removes a message that is ready, delayed or dead. After a failover, false may mean that it has. */
+  /**
+   * Removes a ready, delayed or dead message. After a failover, this may return false even though
+   * it removed the message.
+   */
   async remove(number: string): Promise<boolean> {
     return Number(await this.#connection.send("Q.REMOVE", [this.name, number])) > 0;
   }
 
   /**
-   * Calls `handle` for each message, and outlives failovers. The message is acknowledged if `handle` returns. If it
-   * throws, the message is given back and waits for the retry delay of the queue.
+   * Calls `handle` for each message, and keeps running through failovers. If `handle` returns, the
+   * message is acknowledged. If it throws, the message returns to the queue and is redelivered
+   * after the queue's retry delay.
    *
-   * It ends on SIGTERM or SIGINT, once the jobs that it has begun are done.
+   * On SIGTERM or SIGINT, the method finishes the running jobs and returns.
    */
   async work(handle: (job: Job) => unknown, options: WorkOptions = {}): Promise<void> {
     const { concurrency = 1, leaseMs = 30_000, signal } = options;

@@ -1,14 +1,17 @@
-/** Topics: the producer, and the member of a consumer group. */
+/** Topics: the producer and the consumer group member. */
 
 import { randomUUID } from "node:crypto";
 import { type Argument, type Connection, pause, toMap, untilStopped, WAIT_MS } from "./connection.js";
 
 const ENTRIES_AT_A_TIME = 100;
-/** The time between two heartbeats, between two commits of a busy shard, and between two tries of an entry. */
+/**
+ * The interval between heartbeats, between commits on a busy shard, and between retries of an
+ * entry.
+ */
 const HEARTBEAT_MS = 1000;
 
 export interface Entry {
-  /** The shard that has it. */
+  /** The shard that holds the entry. */
   stream: string;
   id: string;
   fields: Map<string, Buffer>;
@@ -18,7 +21,7 @@ type Handler = (entry: Entry) => unknown;
 
 export class Topic {
   readonly #connection: Connection;
-  /** A producer sends one entry after the other, so each running publication borrows one. */
+  /** A producer sends one entry at a time, so each concurrent publish borrows its own producer. */
   readonly #idleProducers: [name: string, sequence: number][] = [];
   readonly name: string;
 
@@ -27,7 +30,7 @@ export class Topic {
     this.name = name;
   }
 
-  /** Creates the topic, unless it exists. The limits are of each shard. */
+  /** Creates the topic if it does not exist. The limits apply to each shard. */
   async create(shards: number, { maxLength = 0, retentionMs = 0 } = {}): Promise<void> {
     await this.#connection.send("T.CREATE", [
       this.name,
@@ -39,7 +42,10 @@ export class Topic {
     ]);
   }
 
-  /** Adds an entry once, also if a failover makes it send the entry again. Await it to keep the order of a `key`. */
+  /**
+   * Adds an entry only once, even if a failover forces a retry. Await each call to keep entries
+   * with the same `key` in order.
+   */
   async publish(key: string, fields: Record<string, Argument>): Promise<void> {
     const [producer, sequence] = this.#idleProducers.pop() ?? [randomUUID(), 1];
     const words = [this.name, key, "ONCE", producer, sequence, ...Object.entries(fields).flat()];
@@ -49,22 +55,23 @@ export class Topic {
   }
 
   /**
-   * Calls `handle` for each entry of the shards that `group` gives this member, and outlives failovers. The entries
-   * of a shard come in order. If `handle` throws, it gets the same entry again a second later.
+   * Joins `group` and calls `handle` for each entry in this member's shards. The method keeps
+   * running through failovers, and handles each shard's entries in order. If `handle` throws, the
+   * same entry is retried one second later.
    *
-   * It ends on SIGTERM or SIGINT, or else with `signal`, and hands its shards over.
+   * When `signal` aborts, or by default on SIGTERM or SIGINT, it releases its shards and returns.
    */
   async consume(group: string, handle: Handler, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
     await untilStopped(signal, (stop) => new Member(this.#connection, [this.name, group], handle).run(stop));
   }
 }
 
-/** A shard, for as long as a member owns it. */
+/** The state of a shard while this member owns it. */
 interface Share {
   stream: string;
-  /** Its number and generation. */
+  /** The shard's number and generation. */
   lease: string[];
-  /** The last entry that is done. */
+  /** The id of the last processed entry. */
   position: string;
   ending: AbortController;
   isDone?: boolean;
@@ -72,7 +79,10 @@ interface Share {
 
 class Member {
   readonly #name = randomUUID();
-  /** One that is done stays while the group lists it: a reply may be older than its release. */
+  /**
+   * A finished share is kept while the group still lists it, because a T.JOIN reply may predate the
+   * share's release.
+   */
   readonly #shares = new Map<string, Share>();
   #failure: unknown;
 
@@ -88,7 +98,7 @@ class Member {
     } finally {
       for (const share of this.#shares.values()) share.ending.abort();
     }
-    // The session has to last until the last entry is done.
+    // Keep the session alive until the last entry has been processed.
     for (; [...this.#shares.values()].some((it) => !it.isDone); await pause(HEARTBEAT_MS / 4)) {
       await this.connection.send("T.JOIN", [...this.group, this.#name]);
     }
@@ -139,14 +149,14 @@ class Member {
         if (String(await own.send("T.COMMIT", [...this.group, ...lease, share.position], ending)) === "0")
           return;
       } else {
-        // The form of this reply differs between protocols, so it only tells when to read.
+        // The reply's format depends on the protocol, so XREAD is only used to wait for entries.
         await own.send("XREAD", ["COUNT", 1, "BLOCK", WAIT_MS, "STREAMS", stream, share.position], ending);
       }
     }
     await own.send("T.RELEASE", [...this.group, ...lease, share.position]);
   }
 
-  /** Handles the first entries, until it is time for a commit. */
+  /** Handles entries in order until it is time to commit. */
   async #process(share: Share, entries: [Buffer, Buffer[]][]): Promise<void> {
     const deadline = performance.now() + HEARTBEAT_MS;
     for (const [id, fields] of entries) {

@@ -1,4 +1,4 @@
-// The load over time: lines for the cluster, and a heat map of its partitions.
+// Charts of load over time: line charts for the cluster, and a heat map of its partitions.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { History, Step } from "../api";
@@ -18,7 +18,10 @@ export function WindowTabs({ route }: { route: Route }) {
   return <Tabs label="Time window" tabs={tabs} />;
 }
 
-/** The steps that are drawn: all that there are, but enough that a young node's few are no blocks. */
+/**
+ * Returns the number of columns to draw: one per step, but with a minimum, so that a recently
+ * started node's few steps are not stretched into wide blocks.
+ */
 function columnsOf(history: History): number {
   return Math.max(history.steps.length, history.stepsMax / 5);
 }
@@ -71,7 +74,7 @@ export function LineChart({ title, history, lines, format }: LineChartProps) {
   );
 }
 
-/** One row for each partition, or for several; one column for each step. */
+/** A heat map with one column per step, and one row per partition or range of partitions. */
 export function HeatMap({ history }: { history: History }) {
   const canvas = useRef<HTMLCanvasElement>(null);
   const [pointed, setPointed] = useState("");
@@ -83,7 +86,7 @@ export function HeatMap({ history }: { history: History }) {
     const context = canvas.current?.getContext("2d");
     if (!context) return;
     context.clearRect(0, 0, columns, rows);
-    // One colour with more and less opacity suits both colour schemes.
+    // A single colour with varying opacity works in both colour schemes.
     context.fillStyle = "#e8590c";
     steps.forEach((step, at) => {
       step.rows.forEach((rate, row) => {

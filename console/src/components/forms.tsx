@@ -1,4 +1,4 @@
-// Forms: those that change the URL, and dialogs that change data.
+// Forms that change the URL, and dialogs that change data.
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
@@ -34,7 +34,10 @@ export function Field({ label, name, initial, multiline, ...attributes }: FieldP
   );
 }
 
-/** A handler of `submit` that gets the values of the form. They are read as typed: `FormData` may change line ends. */
+/**
+ * Returns a `submit` handler that passes the form's values to `handle`. The values are read exactly
+ * as typed, because `FormData` may change line endings.
+ */
 export function withValues(handle: (values: Values) => void): (event: Event) => void {
   return (event) => {
     event.preventDefault();
@@ -43,7 +46,7 @@ export function withValues(handle: (values: Values) => void): (event: Event) => 
   };
 }
 
-/** One field that sets a parameter of the URL, and goes back to the first page. */
+/** A single field that sets a URL parameter and returns to the first page. */
 export function Filter({ route, label, name = "filter" }: { route: Route; label: string; name?: string }) {
   const submit = (values: Values) =>
     go(route.with({ [name]: values[name] || null, offset: null, from: null }));
@@ -55,7 +58,7 @@ export function Filter({ route, label, name = "filter" }: { route: Route; label:
   );
 }
 
-/** Runs an action at most once at a time, and keeps its error. */
+/** Runs an action, prevents concurrent runs, and stores the action's error. */
 export function useAction<Argument = void>(action: (argument: Argument) => Promise<unknown>) {
   const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({});
   const run = (argument: Argument) => {
@@ -71,10 +74,10 @@ export function useAction<Argument = void>(action: (argument: Argument) => Promi
 
 type DialogProps = {
   title: string;
-  /** The label of the button that does it. */
+  /** The label of the submit button. */
   action: string;
   isDestructive?: boolean;
-  /** The dialog stays open with the error if this fails. */
+  /** If this fails, the dialog stays open and shows the error. */
   onSubmit: (values: Values) => Promise<unknown>;
   children: ComponentChildren;
 };
@@ -92,7 +95,7 @@ export function DialogButton(props: DialogButtonProps) {
   );
 }
 
-/** A button that asks before it destroys what `noun` names. */
+/** A button that asks for confirmation before it destroys the item described by `noun`. */
 export function DestroyButton(props: Omit<DialogButtonProps, "action"> & { noun: string }) {
   return <DialogButton {...props} action={`${props.label} ${props.noun}`} isDestructive />;
 }

@@ -1,11 +1,11 @@
-// The parts that pages are made of.
+// The building blocks of pages.
 
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import type { Target } from "../api";
 import { Name } from "./text";
 
-/** The heading of a page, which is also the title of its tab. The children are its actions. */
+/** A page's heading, which also sets the browser tab's title. The children are page actions. */
 export function Heading(props: { title: string; detail?: ComponentChildren; children?: ComponentChildren }) {
   useEffect(() => {
     document.title = `${props.title} · Flin`;
@@ -23,7 +23,7 @@ export function Heading(props: { title: string; detail?: ComponentChildren; chil
   );
 }
 
-/** Names with their values, as tiles or as a list. */
+/** Shows name-value pairs as tiles or as a list. */
 export function Facts(props: { facts: [string, ComponentChildren][]; asTiles?: boolean }) {
   return (
     <dl class={props.asTiles ? "tiles" : "facts"}>
@@ -39,7 +39,7 @@ export function Facts(props: { facts: [string, ComponentChildren][]; asTiles?: b
 
 export type Tab = [label: ComponentChildren, href: string, isCurrent: boolean];
 
-/** Links to the views of a page, or as a menu to the pages. */
+/** Links to a page's views or, with `asMenu`, to the console's pages. */
 export function Tabs({ label, tabs, asMenu }: { label: string; tabs: Tab[]; asMenu?: boolean }) {
   return (
     <nav class={asMenu ? undefined : "tabs"} aria-label={label}>
@@ -52,7 +52,7 @@ export function Tabs({ label, tabs, asMenu }: { label: string; tabs: Tab[]; asMe
   );
 }
 
-/** A button that submits no form. */
+/** A button that does not submit a form. */
 export function Button(props: { label: string; kind?: "link" | "primary"; onClick: () => void }) {
   return (
     <button type="button" class={props.kind} onClick={() => props.onClick()}>
@@ -65,7 +65,7 @@ export function Badge(props: { kind?: "good" | "warning" | "bad"; children: Comp
   return <span class={`badge ${props.kind ?? ""}`}>{props.children}</span>;
 }
 
-/** A link with the name of a key, and its database unless that is 0. */
+/** A link that shows a key's name, and its database unless that is database 0. */
 export function TargetLink({ target, href }: { target: Target; href: string }) {
   return (
     <>

@@ -1,4 +1,4 @@
-// What a page says about its data: that it is on its way, lacks something, or could not be had.
+// Notices that a page's data is loading, is incomplete, or could not be loaded.
 
 import type { ComponentChildren } from "preact";
 import { sentence } from "../format";
@@ -13,7 +13,9 @@ export function Notice(props: { kind: "good" | "warning" | "bad"; children: Comp
   );
 }
 
-/** The data of a call below its error and its gaps, so that a page never looks complete when it is not. */
+/**
+ * Shows a call's error and gaps above its data, so that an incomplete page never looks complete.
+ */
 export function Loaded<Reply>(props: { from: Polled<Reply>; children: (data: Reply) => ComponentChildren }) {
   const { data, error } = props.from;
   const gaps = (data as { gaps?: string[] } | undefined)?.gaps ?? [];

@@ -1,4 +1,4 @@
-// Tables, and the links between their pages.
+// Tables and pagination links.
 
 import type { ComponentChildren } from "preact";
 import type { Listing, Page } from "../api";
@@ -8,7 +8,7 @@ import type { Route } from "../route";
 import { Filter } from "./forms";
 import { Loaded } from "./notices";
 
-/** A `number` is aligned to the right, a `wide` column takes the spare room and wraps. */
+/** A `number` column is right-aligned. A `wide` column fills the remaining width and wraps. */
 export type Column<Row> = [
   title: string,
   cell: (row: Row, index: number) => ComponentChildren,
@@ -19,7 +19,10 @@ type Props<Row> = {
   label: string;
   rows: Row[];
   columns: (Column<Row> | false)[];
-  /** What tells rows apart, so that the focus stays with its row when they change. By default it is their index. */
+  /**
+   * Identifies a row, so that focus stays on the same row when the rows change. Defaults to the
+   * row's index.
+   */
   id?: (row: Row, index: number) => string | number;
   empty?: ComponentChildren;
 };
@@ -60,7 +63,7 @@ export function Table<Row>({ label, rows, id = (_, index) => index, empty, ...pr
 
 type PagedProps<Row> = Omit<Props<Row>, "rows" | "empty"> & { route: Route; from: Polled<Page<Row>> };
 
-/** The page that the parameter `from` names. `empty` gives the text for a page without rows. */
+/** Shows the page selected by the `from` parameter. `empty` returns the text for an empty page. */
 export function PagedTable<Row>(props: PagedProps<Row> & { empty: (page: Page<Row>) => string }) {
   return (
     <Loaded from={props.from}>
@@ -74,12 +77,12 @@ export function PagedTable<Row>(props: PagedProps<Row> & { empty: (page: Page<Ro
   );
 }
 
-/** The rows of a page of a list whose length is known. */
+/** The number of rows per page in a list of known length. */
 export const PAGE_ROWS = 50;
 
 type CatalogProps<Row> = { route: Route; call: string; children: (page: Listing<Row>) => ComponentChildren };
 
-/** A page of the queues or topics, between a filter for their names and the links to other pages. */
+/** Shows one page of queues or topics, with a name filter above and pagination links below. */
 export function Catalog<Row>({ route, call, children }: CatalogProps<Row>) {
   const request = { filter: route.get("filter"), offset: route.number("offset") };
   const listing = usePolled<Listing<Row>>(call, request, { everyMs: 3_000 });
@@ -92,7 +95,7 @@ export function Catalog<Row>({ route, call, children }: CatalogProps<Row>) {
   );
 }
 
-/** Links to the pages before and after, by the parameter `offset`. */
+/** Links to the previous and next pages, using the `offset` parameter. */
 export function OffsetPager({ route, total }: { route: Route; total: number }) {
   const offset = route.number("offset");
   const end = Math.min(offset + PAGE_ROWS, total);
@@ -108,7 +111,7 @@ export function OffsetPager({ route, total }: { route: Route; total: number }) {
   );
 }
 
-/** Links to the first and the next page, by the parameter `from`. */
+/** Links to the first and next pages, using the `from` parameter. */
 export function CursorPager({ route, next }: { route: Route; next: string | null }) {
   return (
     <p class="row">

@@ -1,12 +1,12 @@
-// Names and values of users. They are any bytes, and always stay text.
+// Renders user-supplied names and values. They can hold any bytes, and are always shown as text.
 
 import { useState } from "preact/hooks";
 import type { Excerpt } from "../api";
 import { bytes, sentence } from "../format";
 
-/** Control characters, those that reorder text, and the bytes that are not UTF-8. */
+/** Matches control characters, bidirectional controls, and bytes that are not valid UTF-8. */
 const INVISIBLE = /([^\P{Cc}\t\n]|\p{Bidi_Control}|[\uF780-\uF7FF])/u;
-/** A value up to this size is shown in the page; a larger one is saved as a file. */
+/** Values up to this size are shown on the page. Larger values are downloaded as files. */
 const SHOWN_BYTES_MAX = 1 << 20;
 
 export function Name({ text }: { text: string }) {
@@ -22,12 +22,12 @@ function escaped(character: string): string {
   return code < 0x80 || code >= 0xf780 ? `\\x${hex(code & 0xff)}` : `\\u{${hex(code)}}`;
 }
 
-/** Whether a text field would return the text as it is. */
+/** Returns whether a text field would preserve the text exactly. */
 export function isEditable(text: string): boolean {
   return !/[\r\0\uF780-\uF7FF]/.test(text);
 }
 
-/** `undefined` if the bytes are not UTF-8. */
+/** Decodes a blob as UTF-8. Returns `undefined` if it is not valid UTF-8. */
 export async function decode(blob: Blob): Promise<string | undefined> {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(await blob.arrayBuffer());
@@ -36,7 +36,7 @@ export async function decode(blob: Blob): Promise<string | undefined> {
   }
 }
 
-/** A value, and a button for the rest of it if it is cut and can be loaded. */
+/** Shows a value. If it is truncated and `load` is given, a button loads the rest. */
 export function Value({ value, load }: { value: Excerpt; load?: () => Promise<Blob> }) {
   const [whole, setWhole] = useState<{ of: string; text: string }>();
   const [error, setError] = useState("");
@@ -69,7 +69,7 @@ function save(blob: Blob): void {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
-/** Names and values in turn, as pairs. */
+/** Converts a list of alternating names and values to pairs. */
 export function pairs<Item>(items: Item[]): [Item, Item][] {
   return items.flatMap((item, at): [Item, Item][] => (at % 2 ? [[items[at - 1] as Item, item]] : []));
 }

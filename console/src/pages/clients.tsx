@@ -1,4 +1,4 @@
-// Who is connected? The Redis clients of all nodes.
+// The page that lists the Redis clients connected to all nodes.
 
 import type { Listing } from "../api";
 import { Filter } from "../components/forms";
@@ -10,7 +10,7 @@ import { count, duration, NONE } from "../format";
 import { usePolled } from "../polling";
 import type { Route } from "../route";
 
-/** `line` is that of CLIENT LIST. */
+/** `line` is the client's line in CLIENT LIST. */
 type Client = { node: string; line: string };
 
 const STATES: Record<string, string> = { b: "blocked", x: "in a transaction", P: "subscribed" };

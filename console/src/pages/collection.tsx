@@ -1,4 +1,5 @@
-// The elements of a hash, list, set or sorted set: one table, and for each type the commands behind it.
+// Shows the elements of a hash, list, set or sorted set. All types share one table, and each type
+// supplies its own commands.
 
 import { call, command, download, type Excerpt, run, type Target, type Words } from "../api";
 import { DestroyButton, DialogButton, Field, type Values } from "../components/forms";
@@ -9,22 +10,22 @@ import { counted } from "../format";
 import { type Polled, usePolled } from "../polling";
 import type { Route } from "../route";
 
-/** `name` is a field, a member or an index; `value` is a value or a score. */
+/** `name` is a field, a member or an index, and `value` is a value or a score. */
 type Element = { name: Excerpt; value?: Excerpt };
 
 type Collection = {
-  /** What an element is called, and the titles of its name and its value. */
+  /** The noun for an element, and the column titles for its name and value. */
   noun: string;
   titles: [name: string, value?: string];
   length: string;
-  /** Whether pages are those of a scan, which has a cursor, and not ranges. */
+  /** Whether pages come from a cursor-based scan rather than from ranges. */
   isScanned?: boolean;
-  /** Whether elements are named by their index. */
+  /** Whether elements are identified by their index. */
   isIndexed?: boolean;
   page: (from: number) => Words;
-  /** Its reply is 0 if the element is there already. */
+  /** The command that adds an element. It replies 0 if the element already exists. */
   add: (name: string, value: string) => Words;
-  /** A change is made only while `get` returns the value that the page shows. */
+  /** The command that changes a value. It only runs if `get` still returns the displayed value. */
   change?: (name: string, value: string) => Words;
   get?: string;
   remove: (name: string, value: string) => Words;
@@ -73,12 +74,12 @@ export const COLLECTIONS: Record<string, Collection> = {
   },
 };
 
-/** The key of a page. Its `version` changes with `onChange`, which has the page read it again. */
+/** The key that a page shows. `onChange` changes `version`, which makes the page reload the key. */
 export type OpenKey = { target: Target; version: string; onChange: () => void };
 
 type Props = OpenKey & { collection: Collection };
 
-/** Keeps the reply to a Redis command up to date with the changes of its key. */
+/** Runs a Redis command, and runs it again whenever the key's `version` changes. */
 export function useCommand<Reply>({ target, version }: OpenKey, ...words: Words): Polled<Reply> {
   return usePolled("key/command", command(target, ...words), { version });
 }
@@ -91,7 +92,7 @@ export function Elements({ route, ...props }: Props & { route: Route }) {
   const page = useCommand<unknown[]>(props, ...words);
   const length = useCommand<number>(props, collection.length).data;
   const width = titles[1] && !isIndexed ? 2 : 1;
-  /** The string at this place of the page, which can be loaded again as a whole. */
+  /** Renders the string at index `at` of the page, with a way to load it in full. */
   const cell = (value: Excerpt, at: number) => {
     const request = { ...command(target, ...words), path: isScanned ? [1, at] : [at] };
     return <Value value={value} load={() => download("key/download", request)} />;
@@ -151,7 +152,7 @@ function ValueField({ collection, initial }: { collection: Collection; initial?:
   return title ? <Field label={title} name="value" initial={initial} multiline={title === "Value"} /> : null;
 }
 
-/** What is cut cannot be named in a command, or be saved again. */
+/** An element's actions. Truncated text cannot be used in a command or saved again. */
 function Actions({ target, collection, onChange, element }: Props & { element: Element }) {
   const { noun, change, get, isIndexed } = collection;
   const [name, old] = [element.name.text, element.value?.text ?? ""];

@@ -1,4 +1,4 @@
-// One key: its value by type, its expiry, and changes of both. All of it is Redis commands.
+// The page for viewing and editing one key's value and expiry. It only uses Redis commands.
 
 import { useEffect, useState } from "preact/hooks";
 import { command, download, type Excerpt, run } from "../api";
@@ -10,9 +10,9 @@ import { bytes, duration } from "../format";
 import { go, href, hrefOf, type Route } from "../route";
 import { AddElement, COLLECTIONS, Elements, type OpenKey, useCommand } from "./collection";
 
-/** The node takes requests of 1 MiB, and a change sends the old value too. */
+/** The node accepts requests of up to 1 MiB, and an edit also sends the old value. */
 const EDITED_BYTES_MAX = 256 << 10;
-/** A little more than an excerpt, so that the node can end it between two characters. */
+/** Slightly longer than an excerpt, so that the node can truncate at a character boundary. */
 const PREVIEW_END = 4_099;
 
 export function KeyPage({ route }: { route: Route }) {

@@ -1,4 +1,4 @@
-// What is under this prefix? Keys as a tree, one level at a time.
+// The page for browsing keys by prefix, as a tree with one level shown at a time.
 
 import type { Page } from "../api";
 import { DialogButton, Field, type Values, withValues } from "../components/forms";

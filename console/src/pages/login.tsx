@@ -1,4 +1,4 @@
-// Asks for a user and a password.
+// The login page, which asks for a user name and a password.
 
 import { call } from "../api";
 import { Field, useAction, type Values, withValues } from "../components/forms";

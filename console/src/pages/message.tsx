@@ -1,4 +1,4 @@
-// One message of a queue, and what can be done if it is dead.
+// The page for one queue message, with actions for dead letters.
 
 import { useState } from "preact/hooks";
 import { call, download, type Excerpt, type MessageState } from "../api";

@@ -1,4 +1,5 @@
-// What is hot, and since when? Nodes, the heat map, Raft groups, and partitions with their leaders and moves.
+// The page for finding hot spots and when they began. It shows the nodes, the heat map, the Raft
+// groups, and the partitions with their leaders and moves.
 
 import type { Cluster, History, Member, Overview, Partition } from "../api";
 import { HeatMap, WindowTabs, windowOf } from "../components/charts";
@@ -10,7 +11,7 @@ import { usePolled } from "../polling";
 import type { Route } from "../route";
 import { Hints, RaftGroups } from "./raft-groups";
 
-/** By the numbers of `Member.State` in admin.proto. */
+/** Indexed by the values of `Member.State` in admin.proto. */
 const STATES = ["serving", "draining", "lost", "replaced"];
 
 export function isReplaced(member: Member): boolean {

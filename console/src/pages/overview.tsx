@@ -1,4 +1,4 @@
-// Is all well? Health, load, and what waits in queues and topics.
+// The overview page: health, load, and the backlog in queues and topics.
 
 import type { Gaps, GroupBacklog, History, Overview, QueueBacklog, Target } from "../api";
 import { LineChart, WindowTabs, windowOf } from "../components/charts";

@@ -1,4 +1,4 @@
-// One queue: its messages by state, why they are dead, and its settings.
+// The page for one queue: its messages by state, their failure reasons, and its settings.
 
 import { useRef, useState } from "preact/hooks";
 import { call, type Gaps, type MessageState, type Page } from "../api";
@@ -15,7 +15,7 @@ import { DeadMessages } from "./redrive";
 
 const STATES: MessageState[] = ["ready", "leased", "delayed", "dead"];
 const WAIT_TITLES: { [State in MessageState]?: string } = { leased: "Lease ends in", delayed: "Ready in" };
-/** After this long without a sign of a worker the page says so. */
+/** The page shows a warning after this long without any sign of a worker. */
 const IDLE_MS = 5_000;
 
 type Counts = Record<MessageState, number>;
@@ -77,7 +77,7 @@ export function QueuePage({ route }: { route: Route }) {
   );
 }
 
-/** Warns if messages wait, and none was seen to be leased or to leave. */
+/** Warns if messages are waiting, but none has been seen to be leased or removed. */
 function Workers({ counts }: { counts: Counts }) {
   const last = useRef({ ready: counts.ready, activeAt: performance.now() });
   const isActive = counts.ready === 0 || counts.leased > 0 || counts.ready < last.current.ready;

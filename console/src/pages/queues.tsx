@@ -1,4 +1,4 @@
-// What waits, and what has failed? All queues with their counts.
+// The page that lists all queues with their counts of waiting and failed messages.
 
 import type { QueueBacklog } from "../api";
 import { Badge, Heading, TargetLink } from "../components/layout";
@@ -22,7 +22,7 @@ export function QueuesPage({ route }: { route: Route }) {
   );
 }
 
-// A queue of BullMQ has no page of its own: its links lead to its keys.
+// A BullMQ queue has no page of its own, so its links lead to its keys.
 function queueHref(row: QueueBacklog): string {
   return row.bullmq ? href("keys", { database: row.database, prefix: `${row.name}:` }) : hrefOf("queue", row);
 }

@@ -1,4 +1,4 @@
-// The Raft groups with their splits and merges, and advice about their number.
+// Shows the Raft groups, their splits and merges, and advice on the number of groups.
 
 import type { Cluster, RaftGroup } from "../api";
 import { Badge } from "../components/layout";

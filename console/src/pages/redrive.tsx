@@ -1,4 +1,4 @@
-// Why messages are dead, and the job that runs them again.
+// Shows the failure reasons of dead letters, and the job that redrives them.
 
 import { call } from "../api";
 import { DialogButton, Field, Filter, useAction, type Values } from "../components/forms";
@@ -27,7 +27,7 @@ export function DeadMessages({ route, dead, mayRedrive }: Props) {
   const preview = usePolled<Reasons>("queue/reasons", request, { version: String(dead) }).data;
   const job = usePolled<Job | null>("redrive", route.target, { everyMs: 1_000 });
   const cancel = useAction(() => call("redrive/cancel", route.target).then(job.reload));
-  // Without a filter all match, however many were examined.
+  // Without a filter every message matches, regardless of how many were examined.
   const isExact = preview?.isComplete || !request.reason;
   const matching = request.reason ? (preview?.matching ?? 0) : dead;
   const messages = `${isExact ? "" : "at least "}${counted(matching, "message")}`;

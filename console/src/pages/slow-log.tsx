@@ -1,4 +1,4 @@
-// What is slow, and whose is it? The slow logs and hot keys of all nodes.
+// The page with the slow logs and hot keys of all nodes.
 
 import type { Gaps, Target } from "../api";
 import { Button, Heading, TargetLink } from "../components/layout";

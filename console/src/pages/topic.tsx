@@ -1,4 +1,5 @@
-// One topic or stream: its groups with their lag, and its entries, live or from a time on.
+// The page for one topic or stream: its consumer groups with their lag, and its entries, either
+// live or starting at a given time.
 
 import type { ConsumerGroup, Excerpt, Gaps, Page, Target } from "../api";
 import { command, download } from "../api";
@@ -18,7 +19,7 @@ type Topic = Gaps & {
   limits: [string, number][];
   /** `null` for a shard that could not be read. */
   shards: ({ entries: number; bytes: number; lastId: string } | null)[];
-  /** `null` if the user may not see them. */
+  /** `null` if the user may not see the consumer groups. */
   groups: Group[] | null;
 };
 type Entry = { id: string; shard: number; fields: Excerpt[]; fieldsLeftOut: number };
@@ -98,7 +99,8 @@ function Groups({ route, groups, isStream }: { route: Route; groups: Group[]; is
 
 function Entries({ route, topic }: { route: Route; topic: Topic }) {
   const [target, from, oldestFirst] = [route.target, route.get("from"), route.get("order") === "oldest"];
-  // The live tail is the newest page, which is read again whenever a shard has grown, gone or come back.
+  // The live tail is the newest page. It is reloaded whenever a shard grows, becomes unavailable or
+  // comes back.
   const isLive = from === undefined && !oldestFirst;
   const version = topic.shards.map((shard) => (isLive ? shard?.lastId : shard !== null)).join();
   const page = usePolled<Page<Entry>>("topic/entries", { ...target, from, oldestFirst }, { version });

@@ -1,4 +1,4 @@
-// Who lags? All topics and streams, each with its slowest group.
+// The page that lists all topics and streams, each with its slowest consumer group.
 
 import type { GroupBacklog, Target } from "../api";
 import { Badge, Heading, TargetLink } from "../components/layout";

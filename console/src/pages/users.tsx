@@ -1,4 +1,4 @@
-// Who may do what, and who was refused?
+// The page that shows the users' permissions and the requests that were denied.
 
 import { Badge, Heading } from "../components/layout";
 import { Loaded } from "../components/notices";

@@ -1,11 +1,12 @@
-//! The commands and subcommands that rules can name, and their categories, such as `@read`.
+//! The commands and subcommands that rules can refer to, and their categories, such as `@read`.
 
 use std::sync::LazyLock;
 
 use bytes::Bytes;
 use flin_commands::{Command, Flag, Group};
 
-/// For each command of the table: the command itself, then its subcommands.
+/// One list for each command in the command table, which contains the command itself followed by
+/// its subcommands.
 static FAMILIES: LazyLock<Vec<Vec<CommandInfo>>> = LazyLock::new(|| {
     let mut count = 0;
     let mut describe = |command: &'static Command, container: Option<&'static Command>| {
@@ -19,9 +20,10 @@ static FAMILIES: LazyLock<Vec<Vec<CommandInfo>>> = LazyLock::new(|| {
             index: count - 1,
         }
     };
+
     let family = |command: &'static Command| {
         let mut family = vec![describe(command, None)];
-        family.extend(command.subcommands.iter().map(|below| describe(below, Some(command))));
+        family.extend(command.subcommands.iter().map(|sub| describe(sub, Some(command))));
         family
     };
     Command::all().iter().map(family).collect()
@@ -30,42 +32,43 @@ static FAMILIES: LazyLock<Vec<Vec<CommandInfo>>> = LazyLock::new(|| {
 /// A command or subcommand.
 #[derive(Debug)]
 pub struct CommandInfo {
-    /// Such as `get` or `config|set`.
+    /// The full name, such as `get` or `config|set`.
     pub name: String,
-    /// Its entry in the table of commands.
+    /// The entry in the command table.
     pub command: &'static Command,
-    /// The command of which it is a subcommand.
+    /// The parent command, if this is a subcommand.
     pub container: Option<&'static Command>,
-    /// Its categories, without `@`.
+    /// The command's categories, without the `@` prefix.
     pub categories: Vec<&'static str>,
-    /// Its place in [`CommandInfo::all`].
+    /// The command's position in [`CommandInfo::all`].
     pub(crate) index: usize,
 }
 
 impl CommandInfo {
-    /// Every command and subcommand.
+    /// Returns all commands and subcommands.
     pub fn all() -> impl Iterator<Item = &'static CommandInfo> {
         FAMILIES.iter().flatten()
     }
 
-    /// The subcommand that `request` names, or else its command.
+    /// Returns the subcommand that `request` invokes, or the command itself if no subcommand
+    /// matches.
     pub fn of(request: &[Bytes]) -> Option<&'static CommandInfo> {
         let (command, subcommands) = family(request.first()?)?.split_first()?;
         Some(request.get(1).and_then(|name| find(subcommands, name)).unwrap_or(command))
     }
 }
 
-/// The command called `name`, then its subcommands.
+/// Returns the command called `name`, followed by its subcommands.
 pub(crate) fn family(name: &[u8]) -> Option<&'static [CommandInfo]> {
     Some(&FAMILIES[Command::position(name)?])
 }
 
-/// The one of `subcommands` that is called `name`.
+/// Finds the subcommand called `name`, ignoring case.
 pub(crate) fn find<'a>(subcommands: &'a [CommandInfo], name: &[u8]) -> Option<&'a CommandInfo> {
     subcommands.iter().find(|info| info.command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The names of all categories: those of Redis, then Flin's own.
+/// The names of all categories, with Redis's categories first and Flin's own last.
 pub const CATEGORIES: [&str; 23] = [
     "keyspace",
     "read",
@@ -92,13 +95,14 @@ pub const CATEGORIES: [&str; 23] = [
     "topic",
 ];
 
-/// The categories of a command, or of a subcommand of `container`. They follow from its group and
-/// flags, with the exceptions that Redis makes.
+/// Returns the categories of a command, or of a subcommand of `container`. They are derived from
+/// the command's group and flags, with the same exceptions as in Redis.
 pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'static str> {
     let family = container.unwrap_or(command).name;
     if !command.subcommands.is_empty() && family != "command" {
         return vec!["slow"];
     }
+
     let mut categories = match (family, command.name) {
         ("config" | "pubsub" | "slowlog" | "latency", "help") => return vec!["slow"],
         ("asking" | "command" | "readonly" | "readwrite" | "wait" | "waitaof", _) => {
@@ -113,10 +117,12 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
         ("sort" | "sort_ro", _) => vec!["set", "sortedset", "list", "dangerous"],
         _ => of_group(command.group).into_iter().collect::<Vec<_>>(),
     };
-    // What a script reads and writes is checked when it does.
+
+    // A script's reads and writes are checked individually as the script performs them.
     if command.group != Group::Scripting || container.is_some() {
         categories.extend(command.flags.iter().flat_map(|flag| of_flag(*flag)));
     }
+
     let is_fast = command.has(Flag::Fast) || matches!(family, "dbsize" | "move" | "renamenx");
     categories.push(if is_fast { "fast" } else { "slow" });
     categories

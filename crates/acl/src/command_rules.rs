@@ -1,40 +1,42 @@
-//! Which commands a selector allows: `+get`, `-@admin`, `+config|get`, `role:read`.
+//! Rules that determine which commands a selector allows, such as `+get`, `-@admin`, `+config|get`
+//! and `role:read`.
 
 use bytes::Bytes;
 
 use crate::catalog::{self, CATEGORIES, CommandInfo};
 use crate::error::Problem;
 
-/// Includes what client libraries send when they connect. Scripts are allowed, because each of
-/// their commands is checked.
+/// The rules of the read role. They include the commands that client libraries send when they
+/// connect. Scripts are allowed because each command that a script runs is checked.
 const READ_ROLE: &str = "-@all +@read +@connection +@transaction +@pubsub +@scripting +cluster \
     +acl -@write -@admin -publish -spublish -script|flush -script|kill -function|kill +info +time \
     +role +config|get";
 
-/// What the write role adds. It leaves out what ignores patterns of keys, and functions, which
-/// other users run.
+/// The rules that the write role adds to the read role. They exclude commands that ignore key
+/// patterns, and commands that modify functions, because other users run those functions.
 const WRITE_ROLE: &str = "+@write +publish +spublish -flushall -flushdb -swapdb -function \
     +function|list +function|dump +function|stats +function|help";
 
-/// Commands of Redis that Flin may lack. Rules that were written for Redis can name them.
+/// Redis commands that Flin may not implement. They are accepted so that rules written for Redis
+/// remain valid.
 const REDIS_COMMANDS: &str = "bgrewriteaof bgsave debug failover latency lolwut migrate module \
     monitor pfdebug pfselftest psync replconf replicaof restore-asking shutdown slaveof slowlog \
     swapdb sync client|pause client|unpause cluster|failover cluster|replicas cluster|reset \
     memory|doctor memory|stats script|debug";
 
-/// Rules about commands, and their result.
+/// A selector's command rules, and the set of commands that they allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandRules {
-    /// The rules since the last one that concerned all commands.
+    /// The rules applied since the last rule that affected all commands.
     rules: Vec<String>,
-    /// By [`CommandInfo::index`].
+    /// Whether each command is allowed, indexed by [`CommandInfo::index`].
     allowed: Vec<bool>,
-    /// Commands that are allowed with a certain first argument, as by `+select|1`.
+    /// Commands that are allowed with a specific first argument, as in `+select|1`.
     first_arguments: Vec<(usize, String)>,
 }
 
 impl CommandRules {
-    /// Allows all commands, or none.
+    /// Creates rules that allow either all commands or none.
     pub(crate) fn new(allow: bool) -> Self {
         CommandRules {
             rules: vec![if allow { "+@all" } else { "-@all" }.to_owned()],
@@ -55,7 +57,7 @@ impl CommandRules {
         Ok(CommandRules { rules: vec![format!("role:{role}")], ..commands })
     }
 
-    /// Applies a rule in lower case.
+    /// Applies a rule, which must be in lower case.
     pub(crate) fn apply(&mut self, rule: &str) -> Result<(), Problem> {
         *self = match (rule, rule.strip_prefix("role:")) {
             ("+@all" | "allcommands", _) => CommandRules::new(true),
@@ -73,12 +75,14 @@ impl CommandRules {
         if !is_known && !is_of_redis(name) && !name.split('|').next().is_some_and(is_of_redis) {
             return Err(Problem::UnknownCommand);
         }
+
         self.rules.retain(|earlier| earlier.strip_prefix(['+', '-']) != Some(name));
         self.rules.push(rule.to_owned());
         Ok(())
     }
 
-    /// `None` if nothing has this name.
+    /// Allows or denies the named category, command or subcommand. Returns `None` if the name is
+    /// unknown.
     fn set_named(&mut self, name: &str, allow: bool) -> Option<()> {
         if let Some(category) = name.strip_prefix('@') {
             let category = CATEGORIES.iter().find(|known| **known == category)?;
@@ -108,7 +112,9 @@ impl CommandRules {
     pub(crate) fn allows(&self, command: &CommandInfo, request: &[Bytes]) -> bool {
         let is_named = |(index, argument): &(usize, String)| {
             *index == command.index
-                && request.get(1).is_some_and(|it| it.eq_ignore_ascii_case(argument.as_bytes()))
+                && request
+                    .get(1)
+                    .is_some_and(|first| first.eq_ignore_ascii_case(argument.as_bytes()))
         };
         self.allowed[command.index] || self.first_arguments.iter().any(is_named)
     }

@@ -1,40 +1,40 @@
-//! Why a rule is invalid, and why a request is not allowed. The words are those of Redis where it
-//! has some.
+//! Errors for invalid rules and denied requests. The messages match Redis's wording where Redis has
+//! an equivalent error.
 
 use bytes::Bytes;
 
-/// The most bytes of the rules of one user.
+/// The maximum total size of a user's rules, in bytes.
 pub const RULES_BYTES_MAX: usize = 32 << 10;
 
-/// How much of a rule, key or channel a message shows.
+/// The maximum number of bytes of a rule, key or channel that a message shows.
 const SHOWN_BYTES_MAX: usize = 128;
 
-/// Why rules were not applied.
+/// The reason why a set of rules was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// One of them is wrong.
+    /// One of the rules is invalid.
     #[error("Error in ACL SETUSER modifier '{rule}': {problem}")]
     Invalid {
-        /// The rule, without a password.
+        /// The rule, with any password removed.
         rule: String,
-        /// What is wrong.
+        /// The reason why the rule is invalid.
         problem: Problem,
     },
-    /// A selector does not end.
+    /// A selector has no closing parenthesis.
     #[error("Unmatched parenthesis in acl selector starting at '{0}'.")]
     Unclosed(String),
-    /// They exceed [`RULES_BYTES_MAX`].
+    /// The rules exceed [`RULES_BYTES_MAX`].
     #[error("The rules of a user can have at most {RULES_BYTES_MAX} bytes; use wider patterns")]
     TooLong,
 }
 
-/// What is wrong with a rule.
+/// The reason why a single rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// It is no rule.
+    /// The text cannot be parsed as a rule.
     #[error("Syntax error")]
     Syntax,
-    /// It could not be shown in a line of text.
+    /// The rule cannot be displayed as part of a line of text.
     #[error("Rules are UTF-8 without spaces and control characters; '?' matches any byte")]
     NotText,
     /// No command or category has this name.
@@ -43,7 +43,7 @@ pub enum Problem {
     /// No role has this name.
     #[error("Unknown role; the roles are read, write and admin")]
     UnknownRole,
-    /// A pattern of `keys` or `channels` would not restrict them.
+    /// A pattern for `keys` or `channels` has no effect, because all of them are already allowed.
     #[error(
         "Adding a pattern after the * pattern (or the 'all{0}' flag) is not valid and does not \
          have any effect. Try 'reset{0}' to start with an empty list of patterns"
@@ -52,7 +52,7 @@ pub enum Problem {
     /// The user does not have this password.
     #[error("The password you are trying to remove from the user does not exist")]
     UnknownPassword,
-    /// It is no SHA-256.
+    /// The password hash is not a valid SHA-256 hash.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
          characters"
@@ -60,7 +60,7 @@ pub enum Problem {
     BadHash,
 }
 
-/// What a user has no permission for.
+/// The command, key or channel that a user was denied access to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// A command, such as `get` or `config|set`.
@@ -69,16 +69,16 @@ pub enum Denial {
     /// A key, queue or topic.
     #[error("no permissions to access the '{}' key", shown(.0))]
     Key(Bytes),
-    /// Some of the keys that a flush would remove.
+    /// A flush that would remove keys that the user may not write.
     #[error("no permissions to write all keys, which the '{0}' command needs")]
     AllKeys(&'static str),
-    /// A channel, or a pattern of channels.
+    /// A channel or channel pattern.
     #[error("no permissions to access the '{}' channel", shown(.0))]
     Channel(Bytes),
 }
 
 impl Denial {
-    /// `command`, `key` or `channel`.
+    /// Returns the kind of denial: `command`, `key` or `channel`.
     pub fn reason(&self) -> &'static str {
         match self {
             Denial::Command(_) => "command",
@@ -87,7 +87,7 @@ impl Denial {
         }
     }
 
-    /// The name of that command, key or channel, shortened for a log.
+    /// Returns the name of the denied command, key or channel, truncated for logging.
     pub fn object(&self) -> String {
         match self {
             Denial::Command(name) => (*name).to_owned(),
@@ -97,12 +97,12 @@ impl Denial {
     }
 }
 
-/// The beginning of a name, as text for one line of a message.
+/// Truncates a name and converts it to text that can be included in a single-line message.
 pub fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(&name[..name.len().min(SHOWN_BYTES_MAX)]).replace(char::is_control, " ")
 }
 
-/// A rule up to where a password may begin.
+/// Returns a rule for display, cut off at the point where a password could begin.
 pub(crate) fn redacted(rule: &[u8]) -> String {
     match rule.iter().position(|byte| b"<>#!".contains(byte)) {
         Some(sign) => shown(&rule[..=sign]) + "...",

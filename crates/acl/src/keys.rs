@@ -1,15 +1,15 @@
-//! Which keys a request uses, and how.
+//! Determines which keys a request uses, and how it uses them.
 
 use bytes::Bytes;
 use flin_commands::{Flag, Group};
 
 use crate::catalog::CommandInfo;
 
-/// What a command does with a key, in the flags of Redis' key specifications.
+/// How a command uses a key, expressed as the flags of Redis's key specifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyUse(pub &'static [&'static str]);
 
-/// Returns nothing of the value but its existence, type or size.
+/// The command reveals only the value's existence, type or size.
 const INSPECT: KeyUse = KeyUse(&["RO"]);
 const READ: KeyUse = KeyUse(&["RO", "access"]);
 const CREATE: KeyUse = KeyUse(&["OW", "insert"]);
@@ -27,25 +27,27 @@ impl KeyUse {
         self.0.contains(&"access")
     }
 
-    /// Whether the command may change the key.
+    /// Returns whether the command may modify the key.
     pub fn writes(self) -> bool {
         !self.0.contains(&"RO")
     }
 }
 
-/// The positions of the keys in `request`, with what `command` does to each.
+/// Returns the position of each key in `request`, along with how `command` uses that key.
 pub fn keys_of(command: &CommandInfo, request: &[Bytes]) -> impl Iterator<Item = (usize, KeyUse)> {
     let (first, others) = uses(command, request);
     let outermost = command.container.unwrap_or(command.command);
-    // The table lists shard channels as keys, for routing.
+
+    // The command table lists shard channels as keys so that they can be routed. Skip them.
     let listed = outermost.key_positions(request).filter(|_| outermost.group != Group::PubSub);
     let destinations = options(command, request)
         .filter(|(name, _)| name.starts_with("store"))
         .map(|(_, position)| (position, OVERWRITE));
+
     listed.zip([first].into_iter().chain(std::iter::repeat(others))).chain(destinations)
 }
 
-/// Whether the reply has values although Redis lists the command as one that only writes.
+/// Returns whether the reply contains values, even though Redis lists the command as write-only.
 pub(crate) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
     match command.name.as_str() {
         "xautoclaim" | "xclaim" => {
@@ -59,13 +61,14 @@ pub(crate) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
     }
 }
 
-/// The position of a `BY` or `GET` pattern of `SORT`, which can read any key.
+/// Returns the position of a `SORT` command's `BY` or `GET` pattern. Such a pattern can read any
+/// key.
 pub(crate) fn lookup_pattern(command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
     let mut lookups = options(command, request).filter(|(name, _)| matches!(*name, "by" | "get"));
     lookups.find_map(|(_, position)| request[position].contains(&b'*').then_some(position))
 }
 
-/// The options of `request` that name keys, each with the position of its value.
+/// Returns the options in `request` that name keys, each with the position of its value.
 fn options(
     command: &CommandInfo,
     request: &[Bytes],
@@ -76,6 +79,7 @@ fn options(
         "georadius" | "georadiusbymember" => (5, &["store", "storedist"]),
         _ => (request.len(), &[]),
     };
+
     let mut positions = first..request.len();
     std::iter::from_fn(move || {
         let name = positions.find_map(|position| one_of(names, &request[position]))?;
@@ -87,7 +91,7 @@ fn one_of(names: &[&'static str], word: &[u8]) -> Option<&'static str> {
     names.iter().copied().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// The use of the first key, and that of the others.
+/// Returns how the command uses its first key, and how it uses its remaining keys.
 fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
     match command.name.as_str() {
         "bitop" | "geosearchstore" | "sdiffstore" | "sinterstore" | "sunionstore"
@@ -101,8 +105,8 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
     }
 }
 
-/// A write that is not listed needs both permissions, so that a new command is never allowed too
-/// much.
+/// Returns the key use of a command that treats all its keys alike. An unlisted write requires both
+/// read and write permission, so that a new command is never granted too much by default.
 fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
     let has_option =
         |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());

@@ -1,11 +1,13 @@
-//! Users and their rights, in the ACL rules of Redis 7. No clock, no input or output.
+//! Users and their permissions, expressed as Redis 7 ACL rules. This crate performs no I/O and does
+//! not read the clock.
 //!
-//! Rules build a [`User`]: its passwords and one or more [`Selector`]s. A request is allowed if one
-//! selector allows its command and all its keys and channels. Flin adds three things to Redis'
-//! rules: roles such as `role:read`, the categories `@queue` and `@topic`, and that a pattern which
-//! matches a queue or topic also covers its shards.
+//! A [`User`] is built from rules, and has passwords and one or more [`Selector`]s. A request is
+//! allowed if a single selector allows its command and all of its keys and channels. Flin extends
+//! Redis's rules in three ways: it adds roles such as `role:read`, it adds the categories `@queue`
+//! and `@topic`, and a pattern that matches a queue or topic also covers its shards.
 //!
-//! For requests that name no keys and cover many, a [`User`] also says which names it may see.
+//! Some requests cover many keys without naming any of them. For these requests, a [`User`] also
+//! determines which names are visible.
 
 mod catalog;
 mod command_rules;

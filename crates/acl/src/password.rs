@@ -1,27 +1,27 @@
-//! Passwords as they are stored.
+//! Password hashes, which are stored in place of passwords.
 
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::error::Problem;
 
-/// The SHA-256 of a password, compared in constant time. A fast hash protects only long random
-/// passwords; a slow one would let anybody who can connect use up the processor.
+/// The SHA-256 hash of a password, which is compared in constant time. A fast hash only protects
+/// long random passwords, but a slow hash would let anyone who can connect exhaust the CPU.
 #[derive(Clone, Copy, Debug, Eq, derive_more::Display, derive_more::From)]
 #[display("{}", hex::encode(_0))]
 pub struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
-    /// Stands for a password that is kept elsewhere, such as in a file. No known password has this
-    /// hash.
+    /// A placeholder for a password that is stored elsewhere, such as in a file. No known password
+    /// has this hash.
     pub const EXTERNAL: PasswordHash = PasswordHash([0; 32]);
 
-    /// The hash of `password`.
+    /// Hashes `password`.
     pub fn of(password: &[u8]) -> Self {
         PasswordHash(Sha256::digest(password).into())
     }
 
-    /// The 32 bytes.
+    /// Returns the 32 bytes of the hash.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! A set of commands with the keys and channels that they may use.
+//! Selectors, which combine a set of commands with the keys and channels that they may use.
 
 use bytes::Bytes;
 use flin_commands::{Flag, Group};
@@ -10,7 +10,7 @@ use crate::command_rules::CommandRules;
 use crate::error::{Denial, Problem};
 use crate::keys::{KeyUse, keys_of, lookup_pattern, returns_values};
 
-/// Commands, and the keys and channels that they may use. At first it allows nothing.
+/// A set of commands, and the keys and channels that they may use. A new selector allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
     commands: CommandRules,
@@ -31,7 +31,7 @@ impl Selector {
     }
 
     pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), Problem> {
-        let is_text = |rule: &&str| !rule.contains(|it: char| it == ' ' || it.is_control());
+        let is_text = |rule: &&str| !rule.contains(|c: char| c == ' ' || c.is_control());
         let rule = str::from_utf8(rule).ok().filter(is_text).ok_or(Problem::NotText)?;
         match rule.to_ascii_lowercase().as_str() {
             "allkeys" | "~*" => self.keys = vec![KeyPattern::parse("~*")?],
@@ -49,6 +49,7 @@ impl Selector {
         if self.allows_all_keys() {
             return Err(Problem::PatternAfterAll("keys"));
         }
+
         match self.keys.iter_mut().find(|known| known.glob == pattern.glob) {
             Some(known) => {
                 known.read |= pattern.read;
@@ -56,6 +57,7 @@ impl Selector {
             }
             None => self.keys.push(pattern),
         }
+
         if self.allows_all_keys() {
             self.keys.retain(|pattern| pattern.glob == "*");
         }
@@ -72,17 +74,17 @@ impl Selector {
         Ok(())
     }
 
-    /// Its rules about commands.
+    /// Returns the selector's command rules.
     pub fn command_rules(&self) -> Vec<String> {
         self.commands.rules().to_vec()
     }
 
-    /// Its rules about keys.
+    /// Returns the selector's key rules.
     pub fn key_rules(&self) -> Vec<String> {
         self.keys.iter().map(KeyPattern::rule).collect()
     }
 
-    /// Its rules about channels.
+    /// Returns the selector's channel rules.
     pub fn channel_rules(&self) -> Vec<String> {
         self.channels.iter().map(|glob| format!("&{glob}")).collect()
     }
@@ -105,24 +107,25 @@ impl Selector {
         self.keys.iter().any(|pattern| pattern.write && pattern.covers(b""))
     }
 
-    /// Whether it allows `GET` of every key that begins with `prefix`.
+    /// Returns whether the selector allows `GET` on every key that begins with `prefix`.
     pub(crate) fn reads_all_under(&self, prefix: &[u8]) -> bool {
         let request = [Bytes::from_static(b"get")];
         CommandInfo::of(&request).is_some_and(|get| self.commands.allows(get, &request))
             && self.keys.iter().any(|pattern| pattern.read && pattern.covers(prefix))
     }
 
-    /// The patterns of its keys, whatever they allow.
+    /// Returns the selector's key patterns, regardless of the permissions that they grant.
     pub(crate) fn key_globs(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.iter().map(|pattern| pattern.glob.as_bytes())
     }
 
-    /// The patterns of its channels.
+    /// Returns the selector's channel patterns.
     pub(crate) fn channel_globs(&self) -> impl Iterator<Item = &[u8]> {
         self.channels.iter().map(String::as_bytes)
     }
 
-    /// The first argument of `request` that is not allowed, and its position.
+    /// Returns the position of the first argument of `request` that is not allowed, along with the
+    /// denial.
     pub(crate) fn denial(
         &self,
         command: &'static CommandInfo,
@@ -145,7 +148,9 @@ impl Selector {
         if self.allows_all_keys() {
             return None;
         }
-        // The commands of a script are checked in their turn.
+
+        // Scripts may name shards too, because each command that a script runs is checked
+        // separately.
         let has_shards = matches!(
             command.command.group,
             Group::Queue | Group::Topic | Group::Stream | Group::Scripting
@@ -156,6 +161,7 @@ impl Selector {
             let allows = |name| patterns().any(|pattern| pattern.allows(name, usage));
             allows(key) || (has_shards && without_shard(key).is_some_and(allows))
         };
+
         let reads_all = || self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read);
         keys_of(command, request)
             .find(|(position, usage)| !is_allowed(&request[*position], *usage))
@@ -173,7 +179,8 @@ impl Selector {
         (1..end).find(|position| !self.allows_channel(&request[*position], is_pattern))
     }
 
-    /// A pattern is allowed only if a rule has the very same one.
+    /// Returns whether a channel or channel pattern is allowed. A pattern is only allowed by `*` or
+    /// by a rule with exactly the same pattern.
     fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.channel_globs()
             .any(|glob| glob == b"*" || if is_pattern { glob == name } else { matches(glob, name) })
@@ -212,8 +219,8 @@ impl KeyPattern {
     }
 }
 
-/// `jobs` for `jobs[12]`, but not for a number that no shard has, as in `jobs[2024]` or
-/// `jobs[012]`.
+/// Strips the shard suffix from a key, so that `jobs[12]` becomes `jobs`. Returns `None` if the
+/// suffix is not a valid shard number, as in `jobs[2024]` or `jobs[012]`.
 pub(crate) fn without_shard(key: &[u8]) -> Option<&[u8]> {
     let key = key.strip_suffix(b"]")?;
     let bracket = key.iter().rposition(|byte| *byte == b'[')?;

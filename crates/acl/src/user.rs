@@ -1,4 +1,4 @@
-//! A user: whether and how it logs in, and what it may do.
+//! Users, with their credentials and permissions.
 
 use std::iter::once;
 
@@ -10,16 +10,16 @@ use crate::error::{Denial, Problem, RULES_BYTES_MAX, RuleError, redacted};
 use crate::password::PasswordHash;
 use crate::selector::{Selector, without_shard};
 
-/// The passwords and rights of a user. A new one is off and may do nothing.
+/// A user's passwords and permissions. A new user is disabled and has no permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     is_enabled: bool,
-    /// `None`: any password is accepted.
+    /// The valid passwords, or `None` if any password is accepted.
     passwords: Option<Vec<PasswordHash>>,
-    /// The rules outside of parentheses.
+    /// The selector built from the rules outside of parentheses.
     root: Selector,
     selectors: Vec<Selector>,
-    /// Whether `root` allows everything, so that requests need no check.
+    /// Whether `root` allows everything, in which case requests do not need to be checked.
     is_unrestricted: bool,
 }
 
@@ -36,13 +36,14 @@ impl Default for User {
 }
 
 impl User {
-    /// This user after `rules`, the arguments of `ACL SETUSER`. A selector is one of them or spans
-    /// several.
+    /// Applies `rules`, which are the arguments of `ACL SETUSER`, and returns the resulting user. A
+    /// selector can be given as one argument or span several.
     ///
     /// # Errors
-    /// The first rule that is invalid.
+    /// Returns an error for the first invalid rule.
     pub fn with(mut self, rules: &[impl AsRef<[u8]>]) -> Result<User, RuleError> {
         check_length(rules)?;
+
         let mut rules = rules.iter().map(AsRef::as_ref);
         while let Some(first) = rules.next() {
             let mut rule = first.to_vec();
@@ -53,6 +54,7 @@ impl User {
             self.apply(&rule)
                 .map_err(|problem| RuleError::Invalid { rule: redacted(&rule), problem })?;
         }
+
         check_length(&self.rules())?;
         self.is_unrestricted = self.root.allows_everything();
         Ok(self)
@@ -78,7 +80,7 @@ impl User {
         Ok(())
     }
 
-    /// Makes a password valid, and ends `nopass`.
+    /// Adds a valid password and clears `nopass`.
     pub fn add_password(&mut self, hash: PasswordHash) {
         let passwords = self.passwords.get_or_insert_default();
         if !passwords.contains(&hash) {
@@ -101,54 +103,56 @@ impl User {
         Ok(())
     }
 
-    /// The rules that make a new user equal to this one, with hashes in place of passwords.
+    /// Returns the rules that would recreate this user, with hashes in place of passwords.
     pub fn rules(&self) -> Vec<String> {
         let flags = self.flags().into_iter().map(str::to_owned);
         let passwords = self.passwords().iter().map(|hash| format!("#{hash}"));
         flags.chain(passwords).chain(self.rights()).collect()
     }
 
-    /// The rules about commands, keys and channels.
+    /// Returns the user's command, key and channel rules.
     pub fn rights(&self) -> Vec<String> {
-        let selectors = self.selectors.iter().map(|it| format!("({})", it.rules().join(" ")));
+        let selectors =
+            self.selectors.iter().map(|selector| format!("({})", selector.rules().join(" ")));
         self.root.rules().into_iter().chain(selectors).collect()
     }
 
-    /// `on` or `off`, and `nopass` if it needs no password.
+    /// Returns `on` or `off`, followed by `nopass` if the user needs no password.
     pub fn flags(&self) -> Vec<&'static str> {
         let state = if self.is_enabled { "on" } else { "off" };
         if self.needs_password() { vec![state] } else { vec![state, "nopass"] }
     }
 
-    /// The selector of the rules outside of parentheses, and the others.
+    /// Returns the root selector (the rules outside of parentheses) and the additional selectors.
     pub fn selectors(&self) -> (&Selector, &[Selector]) {
         (&self.root, &self.selectors)
     }
 
-    /// Whether it may log in.
+    /// Returns whether the user may log in.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// False after `nopass`.
+    /// Returns whether the user needs a password, which is the case unless `nopass` is set.
     pub fn needs_password(&self) -> bool {
         self.passwords.is_some()
     }
 
-    /// Its valid passwords.
+    /// Returns the hashes of the user's valid passwords.
     pub fn passwords(&self) -> &[PasswordHash] {
         self.passwords.as_deref().unwrap_or_default()
     }
 
-    /// Whether it can log in with this password.
+    /// Returns whether the user can log in with this password.
     pub fn accepts(&self, password: PasswordHash) -> bool {
         self.is_enabled && self.passwords.as_ref().is_none_or(|valid| valid.contains(&password))
     }
 
-    /// Checks a request, which begins with the name of its command.
+    /// Checks whether the user may run a request, which begins with the command name.
     ///
     /// # Errors
-    /// The denial of the selector that allows the most arguments.
+    /// If no selector allows the request, returns the denial from the selector that allowed the
+    /// most arguments.
     #[inline]
     pub fn check(&self, request: &[Bytes]) -> Result<(), Denial> {
         if self.is_unrestricted { Ok(()) } else { self.denial(request).map_or(Ok(()), Err) }
@@ -172,50 +176,51 @@ fn check_length(rules: &[impl AsRef<[u8]>]) -> Result<(), RuleError> {
     if bytes > RULES_BYTES_MAX { Err(RuleError::TooLong) } else { Ok(()) }
 }
 
-/// What its patterns cover, for requests that touch keys or channels without naming them.
+/// Queries about what the user's patterns cover, for requests that access keys or channels without
+/// naming them.
 ///
-/// A statement about many keys is derived from the form of a pattern, never from trying some keys.
-/// Where the form proves nothing, as for two patterns that cover a prefix only together, the answer
-/// is no.
+/// An answer about many keys is always derived from the structure of a pattern, never from testing
+/// sample keys. If the structure proves nothing, the answer is no. This happens, for example, when
+/// two patterns only cover a prefix in combination.
 impl User {
-    /// Whether it may `GET` every key that begins with `prefix`.
+    /// Returns whether the user may `GET` every key that begins with `prefix`.
     pub fn reads_all_under(&self, prefix: &[u8]) -> bool {
         self.all_selectors().any(|selector| selector.reads_all_under(prefix))
     }
 
-    /// Whether it may learn the name `key`: some pattern matches it, or the queue or topic of which
-    /// it is a shard.
+    /// Returns whether the user may see the name `key`. This requires a pattern that matches the
+    /// key or, if the key is a shard, its queue or topic.
     pub fn sees_key(&self, key: &[u8]) -> bool {
         let is_matched = |name| self.key_globs().any(|glob| glob == b"*" || matches(glob, name));
         is_matched(key) || without_shard(key).is_some_and(is_matched)
     }
 
-    /// Whether it sees every key that begins with `prefix`.
+    /// Returns whether the user may see every key that begins with `prefix`.
     pub fn sees_all_under(&self, prefix: &[u8]) -> bool {
         self.key_globs().any(|glob| matches_all_under(glob, prefix))
     }
 
-    /// Whether it may learn that keys begin with `prefix`: it sees them all, or one of its patterns
-    /// begins with it.
+    /// Returns whether the user may know that keys with this `prefix` exist. This is the case if
+    /// the user may see all such keys, or if one of the user's patterns begins with `prefix`.
     pub fn sees_prefix(&self, prefix: &[u8]) -> bool {
         self.sees_all_under(prefix)
             || self.key_globs().any(|glob| literal_prefix(glob).starts_with(prefix))
     }
 
-    /// Where a walk in the order of names goes on from `from`, so that it skips only keys that this
-    /// user does not see. `None` if it sees no further key.
+    /// Returns the name at or after `from` where an ordered scan should continue, skipping only
+    /// keys that the user may not see. Returns `None` if the user cannot see any further keys.
     pub fn next_visible<'a>(&'a self, from: &'a [u8]) -> Option<&'a [u8]> {
         let prefixes = self.key_globs().map(literal_prefix);
         let ahead = prefixes.filter(|prefix| *prefix > from || from.starts_with(prefix));
         ahead.min().map(|prefix| prefix.max(from))
     }
 
-    /// Whether some pattern matches `channel`.
+    /// Returns whether any of the user's patterns matches `channel`.
     pub fn sees_channel(&self, channel: &[u8]) -> bool {
         self.channel_globs().any(|glob| matches(glob, channel))
     }
 
-    /// Whether it sees every channel.
+    /// Returns whether the user may see every channel.
     pub fn sees_all_channels(&self) -> bool {
         self.channel_globs().any(|glob| matches_all_under(glob, b""))
     }
@@ -233,7 +238,7 @@ impl User {
     }
 }
 
-/// The bytes with which every match of `glob` begins.
+/// Returns the literal prefix that every match of `glob` begins with.
 fn literal_prefix(glob: &[u8]) -> &[u8] {
     &glob[..glob.iter().position(|byte| b"*?[\\".contains(byte)).unwrap_or(glob.len())]
 }

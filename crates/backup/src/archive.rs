@@ -1,4 +1,5 @@
-//! Continues the log of a cluster's newest backup, so that every later time can be restored.
+//! Extends the log of a cluster's newest backup, so that the cluster can be restored to any later
+//! time.
 
 use std::mem;
 
@@ -12,22 +13,23 @@ use crate::log_writer::LogWriter;
 use crate::objects::Objects;
 use crate::repository::Repository;
 
-/// How the names of the backups begin that an archiver makes by itself.
+/// The name prefix of the backups that an archiver creates on its own.
 pub(crate) const NAME_PREFIX: &str = "gap-";
 
-/// Archives the log of one cluster. All its state is in the store, so a new one continues where the
-/// last one ended.
+/// Archives the log of one cluster. All of its state is kept in the store, so a new archiver
+/// continues where the previous one stopped.
 ///
-/// Its passphrase is taken for the current one when it starts, so it answers a backup with another
-/// key by making one with its own. If such a backup appears later, the passphrase may have changed,
-/// and the archiver fails instead.
+/// At startup, the archiver assumes that its passphrase is the current one. If the newest backup
+/// has a different key, the archiver creates a new backup with its own key. If a backup with a
+/// different key appears later, the passphrase may have been changed, so the archiver fails
+/// instead.
 pub struct Archiver<'a> {
     repository: &'a Repository,
     source: &'a dyn Source,
     current: Option<Archive<'a>>,
-    /// The backups that the store had when `current` was chosen.
+    /// The backups that were in the store when `current` was chosen.
     known: Vec<(String, String)>,
-    /// The ids of the backups that were there in the first round, or have the key of this archiver.
+    /// The ids of the backups that existed in the first round or that use this archiver's key.
     accepted: Vec<String>,
     is_first_round: bool,
 }
@@ -40,7 +42,7 @@ struct Archive<'a> {
 }
 
 impl<'a> Archiver<'a> {
-    /// An archiver that has done nothing yet.
+    /// Creates an archiver. It does nothing until its first round.
     pub fn new(repository: &'a Repository, source: &'a dyn Source) -> Self {
         Archiver {
             repository,
@@ -52,12 +54,13 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// Makes the present time restorable, and returns it. If no log can be continued, it calls
-    /// `on_gap` with the reason and makes a full backup.
+    /// Archives the log so that the current time can be restored, and returns that time. If no log
+    /// can be continued, calls `on_gap` with the reason and creates a full backup.
     ///
     /// # Errors
-    /// Those of the cluster and of the store. The next round continues, except after
-    /// [`Error::Denied`] and [`Error::KeyChanged`], which need a process with other secrets.
+    /// Returns any error from the cluster or the store. The next round can continue after an error,
+    /// except after [`Error::Denied`] and [`Error::KeyChanged`], which require restarting the
+    /// process with different secrets.
     pub fn round(&mut self, on_gap: impl FnOnce(&Error)) -> Result<u64> {
         let is_first_round = mem::take(&mut self.is_first_round);
         match self.continue_newest(is_first_round) {
@@ -85,21 +88,23 @@ impl<'a> Archiver<'a> {
                 self.check_keys(&backups)?;
             }
             self.accepted = backups.iter().map(|backup| backup.id.clone()).collect();
-            // The log of such a backup could restore no time before its date.
+            // The log of a backup that is dated in the future could not restore any time before
+            // that date.
             backups.retain(|backup| !backup.is_from_future(time_ms));
             self.switch(backups)?;
             self.known = names;
         }
+
         let current = self
             .current
             .as_mut()
             .ok_or_else(|| Error::Refused("the cluster has no backup yet".into()))?;
-        // The backup may have the time of a node whose clock is a little ahead.
+        // The backup's time may come from a node whose clock is slightly ahead.
         Ok(current.writer.checkpoint(self.source, &current.objects)?.max(current.backup.time_ms))
     }
 
-    /// Looks at all new backups, because one may have been finished while this archiver made a
-    /// newer one.
+    /// Fails if a new backup uses a different key. All new backups are checked, not just the
+    /// newest, because one may have finished while this archiver was creating a newer one.
     fn check_keys(&self, backups: &[Manifest]) -> Result<()> {
         for backup in backups.iter().filter(|backup| !self.accepted.contains(&backup.id)) {
             match self.repository.open(backup) {
@@ -111,14 +116,16 @@ impl<'a> Archiver<'a> {
         Ok(())
     }
 
-    /// A backup may have been deleted and made again under the same name.
+    /// Returns whether the store still contains the current backup. Its name is not enough, because
+    /// a backup may have been deleted and recreated under the same name.
     fn is_current_stored(&self) -> Result<bool> {
         let Some(Archive { backup, .. }) = &self.current else { return Ok(false) };
         let stored = self.repository.read_manifest(&backup.cluster_id, &backup.name)?;
         Ok(stored.is_some_and(|(stored, _)| stored == *backup))
     }
 
-    /// Goes on with the newest of `backups`, once the current log reaches its time.
+    /// Switches to the newest of `backups`, after first extending the current log to cover that
+    /// backup's time.
     fn switch(&mut self, mut backups: Vec<Manifest>) -> Result<()> {
         let newest = backups.pop();
         if let Some(current) = &mut self.current {

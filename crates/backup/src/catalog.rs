@@ -1,4 +1,4 @@
-//! Lists the backups of a store, and finds the one to restore.
+//! Lists the backups in a store, and finds the one to restore.
 
 use flin_storage::ids::ClusterId;
 
@@ -8,61 +8,62 @@ use crate::objects::checkpoints;
 use crate::parallel;
 use crate::repository::Repository;
 
-/// The complete backups of a store.
+/// The complete backups in a store.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// The oldest first.
+    /// The readable backups, oldest first.
     pub backups: Vec<Manifest>,
-    /// Why other manifests cannot be read.
+    /// The errors for the manifests that could not be read.
     pub unreadable: Vec<Error>,
 }
 
-/// Narrows down the backups of a store.
+/// A filter for the backups in a store.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// Only those of this cluster.
+    /// If set, only backups of this cluster are selected.
     pub cluster_id: Option<String>,
-    /// Only those with this name.
+    /// If set, only backups with this name are selected.
     pub name: Option<String>,
 }
 
-/// The time to restore.
+/// The point in time to restore to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Until {
-    /// That of the backup.
+    /// The time of the backup.
     #[default]
     Backup,
-    /// This one, in milliseconds since 1970. A whole second that nothing covers stands for the
-    /// first backup made within it.
+    /// The given time, in milliseconds since the Unix epoch. If the time is a whole second that no
+    /// backup covers, it refers to the first backup made within that second.
     Time(u64),
     /// The end of the archived log.
     Latest,
 }
 
 impl Selection {
-    /// All backups of one cluster.
+    /// Selects all backups of one cluster.
     pub fn of_cluster(cluster_id: &str) -> Selection {
         Selection { cluster_id: Some(cluster_id.to_owned()), name: None }
     }
 }
 
 impl Repository {
-    /// The selected backups.
+    /// Lists the selected backups.
     ///
     /// # Errors
-    /// Those of the store, and [`Error::Refused`] if it does not exist.
+    /// Returns any error from the store, or [`Error::Refused`] if the store does not exist.
     pub fn list(&self, selection: &Selection) -> Result<Catalog> {
         self.store.check_exists()?;
         self.read_catalog(&self.names(selection)?)
     }
 
-    /// The backups with these [names](Repository::names).
+    /// Reads the manifests of the backups with these [names](Repository::names).
     pub(crate) fn read_catalog(&self, names: &[(String, String)]) -> Result<Catalog> {
         let read =
             |(cluster_id, name): &(String, String)| match self.read_manifest(cluster_id, name) {
                 Err(error) if error.is_transient() => Err(error),
                 read => Ok(read),
             };
+
         let mut catalog = Catalog::default();
         for read in parallel::map(names, read)? {
             match read {
@@ -74,10 +75,11 @@ impl Repository {
         Ok(catalog)
     }
 
-    /// The time up to which the log of a backup is archived; its own time if none is.
+    /// Returns the time up to which a backup's log is archived, or the backup's own time if no log
+    /// has been archived.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Returns any error from the store.
     pub fn restorable_until_ms(&self, backup: &Manifest) -> Result<u64> {
         let chunks = self.without_key(&backup.cluster_id, &backup.id).chunks()?;
         Ok(checkpoints(&chunks)
@@ -86,10 +88,12 @@ impl Repository {
             .fold(backup.time_ms, u64::max))
     }
 
-    /// The newest of the selected backups that reaches `until`, and the time that this means.
+    /// Finds the newest selected backup that covers `until`. Returns the backup and the time that
+    /// `until` resolves to.
     pub(crate) fn find(&self, selection: &Selection, until: Until) -> Result<(Manifest, u64)> {
         let Catalog { backups, mut unreadable } = self.list(selection)?;
-        // It may be the newest, and an older one must not be taken for that.
+
+        // An unreadable backup may be the newest, so do not silently fall back to an older one.
         match unreadable.pop() {
             Some(error) if selection.name.is_some() => return Err(error),
             Some(error) => {
@@ -100,10 +104,12 @@ impl Repository {
             }
             None => {}
         }
+
         check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
         if !matches!(until, Until::Time(_)) {
             check_order(&backups)?;
         }
+
         let found = match until {
             Until::Backup => backups.last().map(|backup| (backup, backup.time_ms)),
             Until::Time(time_ms) => self.find_time(&backups, time_ms)?,
@@ -119,14 +125,17 @@ impl Repository {
         found.map(|(backup, end)| (backup.clone(), end)).ok_or_else(|| Error::Refused(missing()))
     }
 
-    /// The backup whose log ends last, the newest of them, and that end.
+    /// Returns the backup whose log ends last, along with that end time. Ties go to the newest
+    /// backup.
     fn find_latest<'a>(&self, backups: &'a [Manifest]) -> Result<Option<(&'a Manifest, u64)>> {
         let ends = parallel::map(backups, |backup| self.restorable_until_ms(backup))?;
         let mut candidates = backups.iter().zip(ends);
         let latest = candidates.clone().max_by_key(|(_, end)| *end);
         let newest = candidates.next_back();
-        // A wrong clock may have dated the last round of a log. And an archiver with the old
-        // passphrase may finish a round after the first backup with a new one.
+
+        // Fall back to the newest backup if the log that ends last is unusable. Its last round may
+        // have been timestamped by a wrong clock, or an archiver with the old passphrase may have
+        // finished a round after the first backup with a new passphrase.
         let is_useless = latest != newest
             && latest.is_some_and(|(backup, end_ms)| {
                 is_from_future(end_ms, now_ms()) || self.has_other_key(backup)
@@ -143,14 +152,16 @@ impl Repository {
         backups: &'a [Manifest],
         time_ms: u64,
     ) -> Result<Option<(&'a Manifest, u64)>> {
-        // Kubernetes cuts the milliseconds off the times in a status.
+        // Kubernetes truncates the times in a status to whole seconds.
         let within_second = backups
             .iter()
             .find(|backup| backup.time_ms > time_ms && backup.time_ms / 1_000 * 1_000 == time_ms)
             .map(|backup| (backup, backup.time_ms));
+
         for backup in backups.iter().rev().filter(|backup| backup.time_ms <= time_ms) {
             if time_ms <= self.restorable_until_ms(backup)? {
-                // The log before the first backup with a new passphrase has the old one.
+                // The log that precedes the first backup with a new passphrase is encrypted with
+                // the old passphrase.
                 let is_useless = within_second.is_some() && self.has_other_key(backup);
                 if !is_useless {
                     return Ok(Some((backup, time_ms)));
@@ -160,22 +171,24 @@ impl Repository {
         Ok(within_second)
     }
 
-    /// The cluster and the name of each selected backup, sorted.
+    /// Returns the cluster id and name of each selected backup, in sorted order.
     pub(crate) fn names(&self, selection: &Selection) -> Result<Vec<(String, String)>> {
         let allows = |wanted: &Option<String>, found: &str| {
             wanted.as_ref().is_none_or(|wanted| wanted == found)
         };
+
         let mut names = Vec::new();
-        for folder in self.store.list("")? {
-            let is_cluster = folder == EMBEDDED || folder.parse::<ClusterId>().is_ok();
-            if is_cluster && allows(&selection.cluster_id, &folder) {
-                let files = self.store.list(&folder)?;
+        for directory in self.store.list("")? {
+            let is_cluster = directory == EMBEDDED || directory.parse::<ClusterId>().is_ok();
+            if is_cluster && allows(&selection.cluster_id, &directory) {
+                let files = self.store.list(&directory)?;
                 let found = files.iter().filter_map(|file| file.strip_suffix(".json"));
                 let found =
                     found.filter(|name| !name.starts_with('.') && allows(&selection.name, name));
-                names.extend(found.map(|name| (folder.clone(), name.to_owned())));
+                names.extend(found.map(|name| (directory.clone(), name.to_owned())));
             }
         }
+
         names.sort();
         Ok(names)
     }
@@ -185,7 +198,7 @@ pub(crate) fn now_ms() -> u64 {
     jiff::Timestamp::now().as_millisecond().unsigned_abs()
 }
 
-/// Refuses to take a backup for the newest that is only dated so.
+/// Fails if the last backup only appears to be the newest because it is dated in the future.
 fn check_order(backups: &[Manifest]) -> Result<()> {
     let Some(last) = backups.last().filter(|last| last.is_from_future(now_ms())) else {
         return Ok(());
@@ -199,7 +212,7 @@ fn check_order(backups: &[Manifest]) -> Result<()> {
     )))
 }
 
-/// Refuses to guess which of several clusters is meant.
+/// Fails if `ids` belong to several clusters, instead of guessing which one is meant.
 pub(crate) fn check_one_cluster<'a>(mut ids: impl Iterator<Item = &'a String>) -> Result<()> {
     let Some(first) = ids.next() else { return Ok(()) };
     let Some(other) = ids.find(|id| *id != first) else { return Ok(()) };

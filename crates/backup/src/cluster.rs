@@ -1,4 +1,4 @@
-//! What a backup reads from, and what a restore writes to.
+//! The interfaces to the source of a backup and the target of a restore.
 
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
@@ -9,25 +9,26 @@ use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
 
-/// A cluster to back up. The contracts are those of `backup.proto`.
+/// A cluster to back up. The methods follow the contracts in `backup.proto`.
 pub trait Source: Sync {
-    /// Where the logs are. Every write that was acknowledged before the call is included.
+    /// Returns the current end of each partition's log. The positions include every write that was
+    /// acknowledged before the call.
     fn positions(&self) -> Result<Positions>;
 
-    /// Calls `take` with the record of the partition's group, then with the pages of its rows, all
-    /// of one moment.
+    /// Reads a consistent snapshot of a partition. Calls `take` with the record of the partition's
+    /// group, and then with each page of its rows.
     fn snapshot(
         &self,
         partition: PartitionId,
         take: &mut dyn FnMut(Bytes) -> Result<()>,
     ) -> Result<()>;
 
-    /// The commands of at least one entry after `after` and up to `until`, and the term of the
-    /// last.
+    /// Returns the commands of one or more log entries after `after` and up to `until`, along with
+    /// the term of the last entry.
     fn log(&self, partition: PartitionId, after: Position, until: u64)
     -> Result<(Vec<Bytes>, u64)>;
 
-    /// The users now; `None` if the source cannot tell.
+    /// Returns the current users, or `None` if the source cannot report them.
     fn users(&self) -> Result<Option<Vec<User>>> {
         Ok(None)
     }
@@ -36,26 +37,27 @@ pub trait Source: Sync {
 /// The end of each partition's log.
 #[derive(Clone, Debug)]
 pub struct Positions {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: String,
-    /// Its feature level.
+    /// The cluster's feature level.
     pub feature_level: FeatureLevel,
-    /// Its time before the first position was read, in milliseconds since 1970.
+    /// The cluster's time just before the first position was read, in milliseconds since the Unix
+    /// epoch.
     pub time_ms: u64,
     /// The last entry of each partition.
     pub ends: Vec<Position>,
-    /// How its keys are divided.
+    /// How the cluster divides its keys among partitions.
     pub layout: Layout,
 }
 
-/// How a cluster divides its keys, besides the number of its partitions.
+/// How a cluster divides its keys, apart from its partition count.
 #[derive(Clone, Debug, Default)]
 pub struct Layout {
-    /// Its key families.
+    /// The cluster's key families.
     pub key_families: KeyFamilies,
-    /// Whether it may take other key families if it becomes a standby.
+    /// Whether the cluster may adopt different key families when it becomes a standby.
     pub may_adopt_key_families: bool,
-    /// The partitions that its transactions use together.
+    /// The partitions that the cluster's transactions use together.
     pub tied_partitions: Vec<u32>,
 }
 
@@ -67,34 +69,36 @@ impl Positions {
 
 /// A cluster or an embedded database to restore into.
 pub trait Target: Sync {
-    /// Applies a [`Write::Restore`]: rows in the partitions of their keys, other steps in all.
-    /// Returns the reply of each.
+    /// Applies a [`Write::Restore`]. Rows go to the partitions that own their keys, and all other
+    /// steps go to every partition. Returns each partition's reply.
     fn restore(&self, write: Write) -> Result<Vec<Reply>>;
 
-    /// The names of its users. An embedded database has none.
+    /// Returns the names of the target's users. An embedded database has none.
     fn user_names(&self) -> Result<Vec<String>> {
         Ok(Vec::new())
     }
 
-    /// Creates or replaces an unmanaged user. [`Error::Refused`] says why the target cannot have
-    /// this one.
+    /// Creates or replaces an unmanaged user. If the target cannot accept this user, returns
+    /// [`Error::Refused`] with the reason.
     fn put_user(&self, _: &User) -> Result<()> {
         Err(Error::Refused("the target has no users".into()))
     }
 
-    /// Keeps together the keys that were tied in `backup`. An embedded database has no groups.
+    /// Keeps the keys that were tied in `backup` together. This does nothing for an embedded
+    /// database, which has no Raft groups.
     fn adopt_ties(&self, _backup: &Manifest) -> Result<()> {
         Ok(())
     }
 }
 
-/// A cluster to keep as a standby. As a [`Source`] it tells its id, its partitions and its users.
+/// A cluster that is maintained as a standby. It reports its id, partitions and users through
+/// [`Source`].
 pub trait StandbyTarget: Source + Target {
-    /// Applies a [`Write::Restore`] in one partition.
+    /// Applies a [`Write::Restore`] to one partition.
     fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply>;
 
-    /// Sets the key families of a cluster whose partitions have all begun to load. Returns once
-    /// no node can route by other families any more.
+    /// Sets the key families of a cluster whose partitions have all started loading. Returns once
+    /// no node can still route requests by the previous families.
     fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()>;
 
     /// Deletes an unmanaged user, if it exists.

@@ -1,4 +1,4 @@
-//! Makes a full backup.
+//! Creates full backups.
 
 use std::mem;
 use std::sync::OnceLock;
@@ -26,22 +26,23 @@ use crate::objects::{Objects, part_path};
 use crate::parallel;
 use crate::repository::Repository;
 
-/// How often the log is copied while snapshots are taken.
+/// The interval at which the log is copied while snapshots are being taken.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a snapshot is begun. It breaks when its node stops.
+/// The maximum number of attempts to copy a snapshot. An attempt fails if the node that serves it
+/// stops.
 const SNAPSHOT_ATTEMPTS: usize = 4;
 const NAME_BYTES_MAX: usize = 200;
 
 /// The result of [`Repository::create`].
 #[derive(Clone, Debug)]
 pub struct Created {
-    /// The backup.
+    /// The backup's manifest.
     pub backup: Manifest,
-    /// Whether the store had it already, so that nothing was written.
+    /// Whether the backup already existed in the store, in which case nothing was written.
     pub existed: bool,
 }
 
-/// What the objects of a backup hold.
+/// A summary of the data in a backup's objects.
 struct Content {
     snapshots: Vec<Snapshot>,
     floors: Vec<u64>,
@@ -49,12 +50,12 @@ struct Content {
 }
 
 impl Repository {
-    /// Backs up a cluster. Without a name the backup gets one from its time. If the cluster has a
-    /// backup of that name, it is returned and nothing is written.
+    /// Backs up a cluster. If no name is given, one is generated from the backup's time. If the
+    /// cluster already has a backup with that name, it is returned and nothing is written.
     ///
     /// # Errors
-    /// Those of the cluster and of the store; [`Error::Key`] if the backup exists and has another
-    /// key.
+    /// Returns any error from the cluster or the store, or [`Error::Key`] if the backup already
+    /// exists with a different key.
     pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Created> {
         let start = source.positions()?;
         self.write_backup(&start, name, |objects, log| {
@@ -64,11 +65,11 @@ impl Repository {
         })
     }
 
-    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`. No row is newer
-    /// than `format`.
+    /// Backs up an embedded database. `view` is a snapshot of the database at `time_ms`, and none
+    /// of its rows use a newer format than `format`.
     ///
     /// # Errors
-    /// Those of the engine and of the store.
+    /// Returns any error from the engine or the store.
     pub fn create_embedded(
         &self,
         view: &dyn Reader,
@@ -90,6 +91,7 @@ impl Repository {
             ends,
             layout: Layout::default(),
         };
+
         let created = self.write_backup(&at, None, |objects, log| {
             let snapshot = self.write_snapshot(objects, partition, |take| {
                 take(state.encode())?;
@@ -101,7 +103,7 @@ impl Repository {
         Ok(created?.backup)
     }
 
-    /// Lets `write` store the objects, then stores the manifest.
+    /// Calls `write` to store the backup's objects, and then stores the manifest.
     fn write_backup(
         &self,
         start: &Positions,
@@ -119,18 +121,22 @@ impl Repository {
         if let Some((backup, _)) = self.read_manifest(&cluster_id, &name)? {
             return self.open(&backup).map(|_| Created { backup, existed: true });
         }
+
         let id = format!("{}-{}", start.time_ms, hex::encode(random::<16>()));
         let passphrase = self.passphrase.as_ref();
         let key = passphrase.map(|passphrase| passphrase.key(&id, passphrase.iterations));
         let objects = Objects::new(&*self.store, &cluster_id, &id, key);
+
         self.progress.begin(start.ends.len());
         let mut log = LogWriter::begin(start);
         let written = write(&objects, &mut log);
-        // What cannot be deleted now is deleted by `prune`.
+        // Clean up after a failure. Any objects that cannot be deleted here are deleted later by
+        // `prune`.
         let Content { snapshots, floors, time_ms } =
             written.inspect_err(|_| drop(objects.delete_all()))?;
 
-        // An older program would ignore the families, and load a standby that cannot find its keys.
+        // Key families require level 5. An older binary would ignore them, and load a standby that
+        // cannot find its keys.
         let feature_level = match layout.key_families.is_empty() {
             true => log.feature_level(),
             false => log.feature_level().max(FeatureLevel::FIFTH),
@@ -151,12 +157,14 @@ impl Repository {
             key_families: layout.key_families,
             tied_partitions: layout.tied_partitions,
         };
+
         let path = Manifest::path(&manifest.cluster_id, &manifest.name);
         self.store.put(&path, manifest.encode(objects.key.as_ref()))?;
         Ok(Created { backup: manifest, existed: false })
     }
 
-    /// Copies all snapshots, and meanwhile the log, which nodes do not keep for long.
+    /// Copies all snapshots. The log is copied concurrently, because nodes do not retain it for
+    /// long.
     fn copy_snapshots(
         &self,
         source: &dyn Source,
@@ -166,7 +174,9 @@ impl Repository {
     ) -> Result<Vec<Snapshot>> {
         let partitions: Vec<_> = (0..).map(PartitionId).take(partitions).collect();
         let log_error = OnceLock::new();
+
         let snapshots = std::thread::scope(|scope| {
+            // Dropping `_running` at the end of the scope tells the log thread to stop.
             let (_running, ended) = sync_channel::<()>(0);
             let log_error = &log_error;
             scope.spawn(move || {
@@ -196,7 +206,8 @@ impl Repository {
         earlier.find(|result| !matches!(result, Err(Error::Unavailable(_)))).unwrap_or_else(attempt)
     }
 
-    /// Stores what `read` yields: the partition's record, then pages.
+    /// Stores the snapshot that `read` produces, which is the partition's record followed by pages
+    /// of rows.
     fn write_snapshot(
         &self,
         objects: &Objects<'_>,
@@ -209,6 +220,7 @@ impl Repository {
             snapshot.parts += 1;
             objects.put(&part_path(snapshot, snapshot.parts - 1), mem::take(part))
         };
+
         read(&mut |page| {
             if snapshot.parts == 0 && part.state.is_empty() {
                 (snapshot, part.state) = (describe(partition, page.clone())?, page);
@@ -219,17 +231,19 @@ impl Repository {
             let is_full = part.pages.iter().map(Bytes::len).sum::<usize>() >= PAYLOAD_BYTES;
             if is_full { put(&mut snapshot, &mut part) } else { Ok(()) }
         })?;
+
         put(&mut snapshot, &mut part)?;
         self.progress.finish_partition();
         Ok(snapshot)
     }
 }
 
-/// The snapshot that begins with this record of a partition.
+/// Builds a snapshot's description from the partition record that the snapshot begins with.
 fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
     let state = PartitionState::decode(record).map_err(|error| {
         Error::Refused(format!("use a program of the cluster's version: {error}"))
     })?;
+
     if state.restore.is_running {
         return Err(Error::Unavailable("a restore has begun there and not finished".into()));
     }
@@ -238,6 +252,7 @@ fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
         Role::Promoted { token } => Some(token),
         Role::Primary | Role::Demoted { .. } => None,
     };
+
     let keys =
         state.keys.saturating_sub(state.database_keys.get(&Database::SYSTEM).copied().unwrap_or(0));
     Ok(Snapshot {
@@ -251,10 +266,10 @@ fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
     })
 }
 
-/// Checks that `name` can be that of a backup.
+/// Checks that `name` is a valid backup name.
 ///
 /// # Errors
-/// [`Error::Refused`] with the rules.
+/// Returns [`Error::Refused`] with a description of the naming rules.
 pub fn check_name(name: &str) -> Result<()> {
     let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
     if name.starts_with(char::is_alphanumeric)

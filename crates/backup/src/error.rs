@@ -1,93 +1,97 @@
-//! Errors, by whether another attempt can help.
+//! Backup errors, classified by whether a retry can help.
 
 use std::fmt::Display;
 
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
 
-/// The result of everything in this crate.
+/// The result type used throughout this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why a backup could not be written, read or restored.
+/// The reason why a backup could not be written, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The store or a disk failed.
     #[error("cannot {act}: {reason}")]
     Storage {
-        /// What was attempted.
+        /// The action that was attempted.
         act: String,
-        /// Why it failed.
+        /// The reason why the action failed.
         reason: String,
     },
-    /// The engine that is backed up has failed.
+    /// The engine that is being backed up failed.
     #[error("cannot {}: {}", .0.act, .0.source)]
     Engine(EngineError),
-    /// The cluster cannot do it now.
+    /// The cluster cannot serve the request at the moment.
     #[error("{0}")]
     Unavailable(String),
-    /// The cluster or the store refuses the credentials. This process will not get further; one
-    /// with other credentials may, and so may a later one, because a changed password takes a while
-    /// to reach all nodes.
+    /// The cluster or the store rejected the credentials. This process cannot make further
+    /// progress, but a process with different credentials may. A later process may also succeed,
+    /// because a changed password takes a while to reach all nodes.
     #[error("{0}")]
     Denied(String),
-    /// The nodes have dropped log entries that were not copied yet, or have another history.
+    /// The nodes have discarded log entries that were not copied yet, or their history has diverged
+    /// from the copy.
     #[error(
         "the nodes no longer have the log of partition {0}: the store was too slow for their log \
          budget, or the partition was recovered or rolled back"
     )]
     Gap(PartitionId),
-    /// The log of a backup cannot be continued, because versions that can read its manifest could
-    /// not read the new entries.
+    /// A backup's log cannot be continued, because some versions that can read its manifest would
+    /// not be able to read the new entries.
     #[error("the cluster's feature level has risen to {0} since its last backup")]
     LevelRaised(FeatureLevel),
     /// [`crate::Progress::cancel`] was called.
     #[error("interrupted")]
     Cancelled,
-    /// An object is missing, or is not as it was written.
+    /// An object is missing or corrupted.
     #[error("the backup is damaged: {object}: {what}")]
     Damaged {
-        /// Its name.
+        /// The object's name.
         object: String,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
-    /// A section with a `Prepare` has not given the digest that its leader has logged.
+    /// Replaying a section that contains a `Prepare` did not produce the digest that its leader
+    /// logged.
     #[error(
         "entry {index} of partition {partition} gives another result than it did in the cluster, \
          so the restore could lose a transaction: restore a time before {time}, or another \
          backup, or use the version of Flin that wrote the log"
     )]
     ReplayDiffers {
-        /// The partition.
+        /// The affected partition.
         partition: PartitionId,
         /// The index of the section.
         index: LogIndex,
-        /// When it was proposed, in the form of RFC 3339.
+        /// The time at which the section was proposed, in RFC 3339 format.
         time: String,
     },
-    /// The same in a standby, whose partitions are then at no common moment.
+    /// Replaying a section on a standby produced a different digest, which leaves the standby's
+    /// partitions without a common point in time.
     #[error(
         "partition {0} of the standby has computed another result than the source, so the standby \
          cannot be promoted: make a full backup, with which it begins again, or restore an earlier \
          time into another cluster"
     )]
     StandbyDiverged(PartitionId),
-    /// The key is wrong, missing, or given for a backup without encryption.
+    /// The key is wrong or missing, or was given for an unencrypted backup.
     #[error("{0}")]
     Key(String),
-    /// This backup has another key than the running archiver, whose key may therefore be outdated.
+    /// The named backup uses a different key from the running archiver, so the archiver's key may
+    /// be outdated.
     #[error(
         "the new backup {0} does not have the key of this archive: start the archive again with \
          the current passphrase"
     )]
     KeyChanged(String),
-    /// The request does not fit the store or the cluster.
+    /// The request is not valid for this store or cluster.
     #[error("{0}")]
     Refused(String),
 }
 
 impl Error {
-    /// Whether the same request may succeed later.
+    /// Returns whether the same request may succeed if it is retried later.
     pub fn is_transient(&self) -> bool {
         !matches!(
             self,

@@ -1,4 +1,4 @@
-//! A cluster behind the gRPC port of any of its nodes.
+//! Accesses a cluster through the gRPC port of any of its nodes.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -26,31 +26,32 @@ use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
 
-/// How long a call is repeated: long enough for an election, or the restart of a node.
+/// How long a call is retried. This is long enough for an election or a node restart.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// How long one attempt may take. The timeout of a channel ends with the headers of the response.
+/// The timeout for one attempt. The channel's own timeout is not enough, because it only applies
+/// until the response headers arrive.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest entry of a log.
+/// The maximum response size, which has to fit the largest log entry.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 type Connection<I> = InterceptedService<Channel, I>;
 type Answer<T> = std::result::Result<T, Status>;
 
-/// A cluster as source and target. Its methods must not be called on the threads of an asynchronous
-/// runtime.
+/// A cluster that serves as a backup source or restore target. Its methods block, so they must not
+/// be called on the threads of an async runtime.
 pub struct GrpcCluster<I> {
     channel: Mutex<Connection<I>>,
     runtime: Handle,
 }
 
 impl<I: Interceptor + Clone> GrpcCluster<I> {
-    /// The cluster at `channel`.
+    /// Creates a client for the cluster behind `channel`.
     pub fn new(channel: InterceptedService<Channel, I>, runtime: Handle) -> Self {
         GrpcCluster { channel: Mutex::new(channel), runtime }
     }
 
-    /// Sends all further calls over another channel.
+    /// Sends all subsequent calls over a different channel.
     pub fn set_channel(&self, channel: InterceptedService<Channel, I>) {
         *lock(&self.channel) = channel;
     }
@@ -58,9 +59,9 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     fn send(&self, write: Write, partition: Option<u32>) -> Result<Vec<Reply>> {
         let write = Write::encode_all(&[write]);
         let request = RestoreRequest { write, partition, checks_key_families: true };
-        let answer =
+        let response =
             self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
-        Reply::decode_all(answer.replies).map_err(|error| Error::Unavailable(error.to_string()))
+        Reply::decode_all(response.replies).map_err(|error| Error::Unavailable(error.to_string()))
     }
 
     fn call<T>(
@@ -71,16 +72,16 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
         let deadline = Instant::now() + retry_time;
         loop {
             let channel = lock(&self.channel).clone();
-            let answer = self
+            let result = self
                 .runtime
                 .block_on(async { tokio::time::timeout(CALL_TIMEOUT, call(channel)).await });
-            match answer
+            match result
                 .unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer")))
             {
                 Err(status) if is_transient(&status) && Instant::now() < deadline => {
                     std::thread::sleep(RETRY_PAUSE)
                 }
-                answer => return answer.map(Response::into_inner),
+                result => return result.map(Response::into_inner),
             }
         }
     }
@@ -88,27 +89,27 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
 
 impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
     fn positions(&self) -> Result<Positions> {
-        let answer = self.call(RETRY_TIME, async |channel| {
+        let response = self.call(RETRY_TIME, async |channel| {
             client(channel).get_positions(GetPositionsRequest {}).await
         })?;
-        // It becomes a part of paths.
-        answer
+        // Validate the cluster id, because it becomes part of paths in the store.
+        response
             .cluster_id
             .parse::<ClusterId>()
             .map_err(|error| Error::Refused(error.to_string()))?;
 
-        let key_families = KeyFamilies::new(&answer.key_families)
+        let key_families = KeyFamilies::new(&response.key_families)
             .map_err(|error| Error::Refused(format!("use a newer program: {error}")))?;
         Ok(Positions {
             layout: Layout {
                 key_families,
-                may_adopt_key_families: answer.may_adopt_key_families,
-                tied_partitions: answer.tied_partitions,
+                may_adopt_key_families: response.may_adopt_key_families,
+                tied_partitions: response.tied_partitions,
             },
-            cluster_id: answer.cluster_id,
-            feature_level: FeatureLevel(answer.feature_level),
-            time_ms: answer.time_ms,
-            ends: answer
+            cluster_id: response.cluster_id,
+            feature_level: FeatureLevel(response.feature_level),
+            time_ms: response.time_ms,
+            ends: response
                 .positions
                 .iter()
                 .map(|&LogPosition { index, term, time_ms, fingerprint }| Position {
@@ -128,15 +129,15 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
     ) -> Result<()> {
         let mut request = ReadSnapshotRequest { partition: partition.0.into(), cursor: None };
         loop {
-            // Repeating a call with a cursor could skip a page.
+            // Retrying a call that has a cursor could skip a page.
             let retry_time = if request.cursor.is_some() { Duration::ZERO } else { RETRY_TIME };
-            let answer = self
+            let response = self
                 .call(retry_time, async |channel| client(channel).read_snapshot(request).await)?;
-            if answer.cursor.is_none() {
+            if response.cursor.is_none() {
                 return Ok(());
             }
-            request.cursor = answer.cursor;
-            take(answer.page)?;
+            request.cursor = response.cursor;
+            take(response.page)?;
         }
     }
 
@@ -152,7 +153,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             until,
         };
         match self.call(RETRY_TIME, async |channel| client(channel).read_log(request).await) {
-            Ok(answer) => Ok((answer.commands, answer.term)),
+            Ok(response) => Ok((response.commands, response.term)),
             Err(status) if status.code() == Code::OutOfRange => Err(Error::Gap(partition)),
             Err(status) => Err(status.into()),
         }
@@ -163,7 +164,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
         match self
             .call(RETRY_TIME, async |channel| client(channel).read_users(ReadUsersRequest {}).await)
         {
-            Ok(answer) => Ok(Some(answer.users.into_iter().map(user).collect())),
+            Ok(response) => Ok(Some(response.users.into_iter().map(user).collect())),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             Err(status) => Err(status.into()),
         }
@@ -186,10 +187,10 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
-        let answer = self.call(RETRY_TIME, async |channel| {
+        let response = self.call(RETRY_TIME, async |channel| {
             UsersClient::new(channel).list_users(ListUsersRequest {}).await
         })?;
-        Ok(answer.users.into_iter().map(|user| user.name).collect())
+        Ok(response.users.into_iter().map(|user| user.name).collect())
     }
 
     fn put_user(&self, user: &User) -> Result<()> {
@@ -233,7 +234,8 @@ fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>>
     BackupClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// Nodes before 0.5.0 have neither key families nor ties.
+/// Treats an unimplemented call as a success, because nodes before 0.5.0 have neither key families
+/// nor ties.
 fn unless_unimplemented<T>(answer: Answer<T>) -> Result<()> {
     match answer {
         Err(status) if status.code() != Code::Unimplemented => Err(status.into()),

@@ -1,7 +1,7 @@
-//! Finds logs that mix two histories of one cluster.
+//! Detects logs that mix two histories of the same cluster.
 //!
-//! A cluster whose disks were rolled back or cloned keeps its id, and uses the same indexes again
-//! for other entries. Replaying entries of both histories would give data that never existed.
+//! A cluster whose disks were rolled back or cloned keeps its id, and reuses log indexes for
+//! different entries. Replaying entries from both histories would produce data that never existed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,25 +10,27 @@ use flin_data::standby::ArchivedEntry;
 use crate::error::Error;
 use crate::format::payload::{Position, Run};
 
-/// How many entries of each partition are kept for comparison with a writer that lags behind.
+/// The number of recent entries per partition that are kept for comparison with a writer that lags
+/// behind.
 const WINDOW: usize = 16_384;
 
-/// Compares the runs of a log with each other, and with positions that its reader knows.
+/// Checks that the runs of a log are consistent with each other, and with the positions that the
+/// reader already knows.
 pub(crate) struct HistoryCheck<'a> {
     known: &'a [Position],
     recent: BTreeMap<u32, Recent>,
 }
 
-/// The fingerprints of the latest entries of a partition.
+/// The fingerprints of a partition's most recent entries.
 #[derive(Default)]
 struct Recent {
-    /// The index of the first one.
+    /// The log index of the first fingerprint.
     first: u64,
     fingerprints: VecDeque<u32>,
 }
 
 impl Recent {
-    /// Records an entry. Returns false if another entry is known at its index.
+    /// Records an entry. Returns false if a different entry is already recorded at this index.
     fn insert(&mut self, index: u64, fingerprint: u32) -> bool {
         let Some(offset) = index.checked_sub(self.first) else { return true };
         if let Some(known) = self.fingerprints.get(offset as usize) {
@@ -47,17 +49,17 @@ impl Recent {
     }
 }
 
-/// Where a log departs from the history before it.
+/// The point at which a log diverges from its earlier history.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Fork {
-    /// It does not continue a known position.
+    /// The log conflicts with a position that the reader already knows.
     FromReader,
-    /// It has two different entries at one index.
+    /// The log contains two different entries at the same index.
     WithinLog { partition: u32, index: u64 },
 }
 
 impl Fork {
-    /// The error for the backup in `directory`.
+    /// Converts the fork into an error for the backup in `directory`.
     pub fn into_error(self, directory: &str) -> Error {
         match self {
             Fork::FromReader => rolled_back(),
@@ -72,7 +74,7 @@ impl Fork {
     }
 }
 
-/// The error of a standby whose source has another history.
+/// Returns the error for a standby whose source has a different history.
 pub(crate) fn rolled_back() -> Error {
     Error::Refused(
         "the source was rolled back, and its log does not continue what the standby has".into(),

@@ -1,14 +1,15 @@
-//! Backups of clusters and embedded databases: their format, the stores that keep them, and
-//! restores to any point in time (docs/operate/backups.md, ADR-0042).
+//! Backups of clusters and embedded databases. This crate defines the backup format and the stores
+//! that hold backups, and implements point-in-time restores (docs/operate/backups.md,
+//! docs/internals/backup-design.md).
 //!
-//! A backup is a snapshot of each partition, and the log of all partitions from before the first
-//! snapshot until after the last. An [`Archiver`] continues that log. A restore cuts the log at one
-//! time, replays it on the snapshots, and sends the resulting rows to the partitions of its target.
-//! Users are in no log: each checkpoint of the log names a copy of them. A [`Follower`] keeps a
-//! standby cluster up to date with an archive.
+//! A backup consists of a snapshot of each partition, and the log of all partitions from before the
+//! first snapshot until after the last. An [`Archiver`] keeps extending that log. A restore cuts
+//! the log at a point in time, replays it on top of the snapshots, and sends the resulting rows to
+//! the target's partitions. Users are not part of any log, so each checkpoint in the log refers to
+//! a copy of them. A [`Follower`] keeps a standby cluster up to date from an archive.
 //!
-//! Everything is a method of [`Repository`], and blocks. The feature `remote` adds S3 and clusters
-//! over gRPC.
+//! All operations are blocking methods of [`Repository`]. The `remote` feature adds support for S3
+//! and for clusters that are accessed over gRPC.
 
 mod archive;
 mod catalog;

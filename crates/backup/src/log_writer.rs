@@ -14,21 +14,22 @@ use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run, Us
 use crate::objects::{ChunkName, Objects, USERS_FOLDER};
 use crate::parallel::{self, WORKERS};
 
-/// The end of a backup's log. After an error it continues with what is not stored yet.
+/// Appends to a backup's log. After an error, it resumes with the first entries that have not been
+/// stored.
 pub(crate) struct LogWriter {
     cluster_id: String,
-    /// The last entry of each partition that is in the store.
+    /// The last stored entry of each partition.
     stored: Vec<Position>,
     next: ChunkName,
-    /// The users as they were last read, and the object that has them.
+    /// The users as they were last read, and the path of the object that contains them.
     users: Option<(Vec<User>, String)>,
-    /// The level that the backup needs. It cannot rise once the manifest is stored.
+    /// The feature level that the backup requires. It cannot be raised once the manifest is stored.
     feature_level: FeatureLevel,
     has_manifest: bool,
 }
 
 impl LogWriter {
-    /// Begins the log of a new backup.
+    /// Starts the log of a new backup.
     pub fn begin(start: &Positions) -> LogWriter {
         LogWriter {
             cluster_id: start.cluster_id.clone(),
@@ -40,7 +41,8 @@ impl LogWriter {
         }
     }
 
-    /// Continues the log of `backup` after the entries at `stored`, with the chunk of this number.
+    /// Resumes the log of `backup` after the entries at `stored`. `sequence` is the sequence number
+    /// of the next chunk.
     pub fn resume(backup: &Manifest, stored: Vec<Position>, sequence: u64) -> LogWriter {
         LogWriter {
             cluster_id: backup.cluster_id.clone(),
@@ -52,22 +54,23 @@ impl LogWriter {
         }
     }
 
-    /// The highest level that the rows and entries of the cluster have had so far.
+    /// Returns the highest feature level that the cluster's rows and entries have used so far.
     pub fn feature_level(&self) -> FeatureLevel {
         self.feature_level
     }
 
-    /// Copies what is committed now.
+    /// Copies all entries that are currently committed.
     pub fn catch_up(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<()> {
         let ends = self.positions(source)?.ends;
         let runs = self.copy(source, objects, &ends)?;
         if runs.is_empty() { Ok(()) } else { self.put(objects, runs, None, &ends) }
     }
 
-    /// Makes the present time restorable, and returns it.
+    /// Writes a checkpoint so that the current time can be restored, and returns that time.
     pub fn checkpoint(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<u64> {
         let ceilings = self.positions(source)?;
-        // Between two readings of the positions, which show that the same cluster answers.
+        // Read the users between two reads of the positions, which verify that the same cluster is
+        // still responding.
         self.copy_users(source, objects)?;
         let ends = self.positions(source)?.ends;
         let runs = self.copy(source, objects, &ends)?;
@@ -75,8 +78,8 @@ impl LogWriter {
         Ok(ceilings.time_ms)
     }
 
-    /// Stores `runs`, which end at `reached`, as the next chunk. With `ceilings` the chunk ends in
-    /// a checkpoint of their time.
+    /// Stores `runs`, which end at `reached`, as the next chunk. If `ceilings` is given, the chunk
+    /// ends with a checkpoint at the time of those ceilings.
     pub fn put(
         &mut self,
         objects: &Objects<'_>,
@@ -91,14 +94,15 @@ impl LogWriter {
             users: self.users.as_ref().map(|(_, path)| path.clone()),
         });
 
-        // Also after an error: the store may still get that object.
+        // Advance the sequence even if the write fails, because the object may still reach the
+        // store.
         self.next.sequence += 1;
         objects.put(&name.path(), Chunk { runs, checkpoint })?;
         self.stored = reached.to_vec();
         Ok(())
     }
 
-    /// The number of users at the last checkpoint.
+    /// Returns the number of users at the last checkpoint.
     pub fn user_count(&self) -> Option<usize> {
         self.users.as_ref().map(|(users, _)| users.len())
     }
@@ -134,14 +138,16 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Stores full chunks with the entries up to `ends`, and returns the rest.
+    /// Reads the entries up to `ends`. Stores them in full chunks, and returns the runs that are
+    /// left over.
     fn copy(
         &mut self,
         source: &dyn Source,
         objects: &Objects<'_>,
         ends: &[Position],
     ) -> Result<Vec<Run>> {
-        // Also a partition without new entries may have been rolled back and written again.
+        // Check every partition, because even one without new entries may have been rolled back and
+        // written to again.
         let has_forked = |(stored, end): &(&Position, &Position)| {
             end.index < stored.index
                 || stored.excludes(end)
@@ -155,7 +161,8 @@ impl LogWriter {
         let mut runs = Vec::new();
         let mut bytes = 0;
         loop {
-            // In turns, because nodes drop the oldest entries of all partitions together.
+            // Copy the partitions round-robin, because nodes discard the oldest entries of all
+            // partitions together.
             let behind: Vec<usize> =
                 (0..ends.len()).filter(|p| reached[*p].index < ends[*p].index).collect();
             if behind.is_empty() {
@@ -171,7 +178,8 @@ impl LogWriter {
                         return Err(Error::Gap(PartitionId(run.partition as u16)));
                     }
 
-                    // A leader may learn of a new level before the node that reports the positions.
+                    // A leader may learn of a new feature level before the node that reports the
+                    // positions does.
                     for entry in &run.commands {
                         self.require_level(Envelope::level_of(entry))?;
                     }
@@ -188,12 +196,13 @@ impl LogWriter {
     }
 }
 
-/// The name of the first chunk of a new writer.
+/// Returns the name of a new writer's first chunk.
 fn first_chunk(sequence: u64) -> ChunkName {
     ChunkName { sequence, writer: u64::from_be_bytes(random()), time_ms: None }
 }
 
-/// Some entries after `after`, and the position of the last.
+/// Reads some of the entries after `after`. Returns them as a run, along with the position of the
+/// last entry.
 fn read_run(
     source: &dyn Source,
     partition: PartitionId,

@@ -17,24 +17,24 @@ use crate::store::Store;
 
 pub(crate) const USERS_FOLDER: &str = "users";
 
-/// The folder with the rows, the log and the users of a backup.
+/// The directory that contains a backup's rows, log and users.
 pub(crate) struct Objects<'a> {
     store: &'a dyn Store,
     folder: String,
     pub key: Option<Key>,
-    /// What was written, before compression.
+    /// The number of bytes written, before compression.
     pub data_bytes: AtomicU64,
-    /// What was written, after compression.
+    /// The number of bytes written, after compression.
     pub stored_bytes: AtomicU64,
 }
 
-/// The name of a chunk of the log. Each writer's chunks are complete by themselves, so two at a
-/// time do no harm.
+/// The name of a log chunk. Each writer's chunks form a complete log on their own, so it is safe
+/// for two writers to run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChunkName {
     pub sequence: u64,
     pub writer: u64,
-    /// The time of its checkpoint, if it has one.
+    /// The time of the chunk's checkpoint, if it has one.
     pub time_ms: Option<u64>,
 }
 
@@ -52,19 +52,20 @@ impl ChunkName {
     }
 }
 
-/// A stretch of a log that ends in a checkpoint.
+/// A range of a log that ends with a checkpoint.
 pub(crate) struct LogSpan {
-    /// The index of each partition before its first entry.
+    /// For each partition, the index that precedes the span's first entry.
     pub after: Vec<u64>,
-    /// Any positions that the reader has seen before, and that the log must agree with.
+    /// The positions that the reader has already seen, if any. The log must be consistent with
+    /// them.
     pub known: Vec<Position>,
-    /// They may begin with earlier entries.
+    /// The chunks to read. They may start with entries from before the span.
     pub chunks: Vec<ChunkName>,
 }
 
-/// The position and time of each checkpoint among `chunks`, without those that a wrong clock has
-/// dated ahead: the times jump forward to them, and back after them. Such a checkpoint lacks writes
-/// from before its date.
+/// Returns the position and time of each checkpoint in `chunks`. Checkpoints that a wrong clock
+/// dated in the future are excluded, because they lack writes from before their claimed time. They
+/// are recognized by a forward jump in time before them and a backward jump after them.
 pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
     let jumps = |from_ms: u64, to_ms: u64| to_ms.saturating_sub(from_ms) > CLOCK_SKEW_MS_MAX;
     let mut kept: Vec<(usize, u64)> = Vec::new();
@@ -105,7 +106,7 @@ impl<'a> Objects<'a> {
             .map_err(|error| Error::damaged(&name, error))
     }
 
-    /// Checks that an object is there and has its checksum, which needs no key.
+    /// Checks that an object exists and has a valid checksum. This does not require the key.
     pub fn check(&self, path: &str) -> Result<()> {
         let name = format!("{}/{path}", self.folder);
         object::checked(&name, &mut Vec::from(self.read(&name)?)).map(drop)
@@ -119,29 +120,30 @@ impl<'a> Objects<'a> {
         self.store.delete_folder(&self.folder)
     }
 
-    /// The chunks of the log, in order.
+    /// Lists the chunks of the log, in order.
     pub fn chunks(&self) -> Result<Vec<ChunkName>> {
         self.chunks_from(0)
     }
 
-    /// Those from this `sequence` on.
+    /// Lists the chunks of the log from the given `sequence` onwards.
     pub fn chunks_from(&self, sequence: u64) -> Result<Vec<ChunkName>> {
-        let folder = format!("{}/log", self.folder);
+        let directory = format!("{}/log", self.folder);
         let after = format!("{sequence:010}");
-        let names = self.store.list_after(&folder, &after)?;
+        let names = self.store.list_after(&directory, &after)?;
         let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
         chunks.sort_unstable();
         Ok(chunks)
     }
 
-    /// The paths of all objects with users.
+    /// Returns the paths of all objects that contain users.
     pub fn user_paths(&self) -> Result<Vec<String>> {
         let names = self.store.list(&format!("{}/{USERS_FOLDER}", self.folder))?;
         let names = names.iter().filter(|name| hex::decode(name).is_ok());
         Ok(names.map(|name| format!("{USERS_FOLDER}/{name}")).collect())
     }
 
-    /// The users of the last checkpoint at or before `time_ms`; `None` if it has none.
+    /// Returns the users of the last checkpoint at or before `time_ms`, or `None` if that
+    /// checkpoint does not include users.
     pub fn users_at(&self, time_ms: u64) -> Result<Option<Vec<User>>> {
         let chunks = self.chunks()?.into_iter();
         let earlier = chunks.filter(|chunk| chunk.time_ms.is_some_and(|time| time <= time_ms));
@@ -155,7 +157,8 @@ impl<'a> Objects<'a> {
         Error::damaged(format!("{}/log", self.folder), "a chunk is missing")
     }
 
-    /// The log from the snapshots on to the first checkpoint at or after `time_ms`.
+    /// Returns the span of the log from the snapshots to the first checkpoint at or after
+    /// `time_ms`.
     pub fn log_until(&self, manifest: &Manifest, time_ms: u64) -> Result<LogSpan> {
         let mut chunks = self.chunks()?;
         let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
@@ -163,8 +166,8 @@ impl<'a> Objects<'a> {
         Ok(LogSpan { after: manifest.snapshot_indexes(), known: Vec::new(), chunks })
     }
 
-    /// Calls `take` once with each entry of `span`, and `visit` with each checkpoint. Returns the
-    /// last.
+    /// Reads `span`, calling `take` exactly once for each entry and `visit` for each checkpoint.
+    /// Returns the last checkpoint.
     pub fn read_log(
         &self,
         span: &LogSpan,
@@ -175,6 +178,7 @@ impl<'a> Objects<'a> {
         let mut reached = span.after.clone();
         let mut history = HistoryCheck::new(&span.known);
         let mut checkpoint = None;
+
         for names in span.chunks.chunks(WORKERS) {
             let chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
             for (name, chunk) in names.iter().zip(chunks) {
@@ -183,7 +187,8 @@ impl<'a> Objects<'a> {
                     let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
                     history.check(&run).map_err(|fork| fork.into_error(&self.folder))?;
 
-                    // Another writer may close a gap. Otherwise the end is not reached.
+                    // Skip a run that starts after a gap. Another writer's chunks may fill the gap,
+                    // and if they do not, the check at the end fails.
                     let known = reached.checked_sub(run.after).unwrap_or(u64::MAX);
                     for command in run.commands.into_iter().skip(known as usize) {
                         *reached += 1;
@@ -192,6 +197,7 @@ impl<'a> Objects<'a> {
                 }
             }
         }
+
         let is_reached = |Checkpoint { ceilings, ends, .. }: &Checkpoint| {
             [ceilings.len(), ends.len()] == [reached.len(); 2]
                 && ends.iter().zip(&reached).all(|(end, reached)| end.index <= *reached)

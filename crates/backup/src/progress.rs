@@ -1,4 +1,4 @@
-//! How far a backup or restore is, how fast it may go, and whether it should stop.
+//! Progress reporting, rate limiting and cancellation for backups and restores.
 
 use std::num::NonZeroU64;
 use std::sync::{Condvar, Mutex};
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::error::{Error, Result};
 
-/// Shared between the work and whoever watches it.
+/// The progress of an operation, which is shared between the operation and its observers.
 #[derive(Debug, Default)]
 pub struct Progress {
     bytes_per_second: Option<NonZeroU64>,
@@ -17,51 +17,52 @@ pub struct Progress {
     cancelled: Condvar,
 }
 
-/// What is done so far.
+/// Counters for the work that has been done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// The partitions that are complete.
+    /// The number of completed partitions.
     pub partitions_done: usize,
-    /// All partitions.
+    /// The total number of partitions.
     pub partitions: usize,
-    /// The bytes of rows, before compression.
+    /// The size of the rows processed so far, in bytes before compression.
     pub bytes: u64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     counts: Counts,
-    /// When the rate allows the next bytes.
+    /// The earliest time at which the rate limit allows more bytes.
     next: Option<Instant>,
     is_cancelled: bool,
 }
 
 impl Progress {
-    /// Limits rows to a rate. The log has no limit: it has to keep up with the cluster.
+    /// Creates a progress tracker that limits the rate at which rows are copied. The log is not
+    /// rate limited, because it has to keep up with the cluster.
     pub fn with_rate(bytes_per_second: Option<NonZeroU64>) -> Progress {
         Progress { bytes_per_second, ..Progress::default() }
     }
 
-    /// One with the same rate, which nobody watches or cancels.
+    /// Returns a separate tracker with the same rate limit, which is never observed or cancelled.
     pub(crate) fn unseen(&self) -> Progress {
         Progress::with_rate(self.bytes_per_second)
     }
 
-    /// What is done so far.
+    /// Returns the current counters.
     pub fn counts(&self) -> Counts {
         lock(&self.state).counts
     }
 
-    /// Lets the work end soon, with [`Error::Cancelled`].
+    /// Cancels the operation, which soon fails with [`Error::Cancelled`].
     pub fn cancel(&self) {
         lock(&self.state).is_cancelled = true;
         self.cancelled.notify_all();
     }
 
-    /// Waits for some time.
+    /// Sleeps for the given time.
     ///
     /// # Errors
-    /// [`Error::Cancelled`], at once.
+    /// Returns [`Error::Cancelled`] as soon as the operation is cancelled.
     pub fn pause(&self, time: Duration) -> Result<()> {
         let state = lock(&self.state);
         drop(self.cancelled.wait_timeout_while(state, time, |state| !state.is_cancelled));
@@ -80,7 +81,7 @@ impl Progress {
         lock(&self.state).counts.partitions_done += 1;
     }
 
-    /// Counts rows, and waits until the rate allows them.
+    /// Counts `bytes` bytes of rows, and waits until the rate limit allows them.
     pub(crate) fn add_bytes(&self, bytes: usize) -> Result<()> {
         self.pause(self.reserve(bytes as u64, Instant::now()))
     }

@@ -1,4 +1,4 @@
-//! A store with its passphrase.
+//! Combines a store with its passphrase.
 
 use std::sync::Arc;
 
@@ -11,16 +11,17 @@ use crate::store::Store;
 
 /// The backups in a store.
 pub struct Repository {
-    /// Where they are.
+    /// The store that holds the backups.
     pub store: Arc<dyn Store>,
-    /// With it new backups are encrypted, and only encrypted ones are read.
+    /// The passphrase. If it is set, new backups are encrypted, and only encrypted backups can be
+    /// read.
     pub passphrase: Option<Passphrase>,
-    /// That of the operation that is running.
+    /// The progress of the running operation.
     pub progress: Arc<Progress>,
 }
 
 impl Repository {
-    /// The backups in `store`, without encryption and without a limit of the rate.
+    /// Creates a repository for `store`, without encryption or a rate limit.
     pub fn new(store: impl Store + 'static) -> Repository {
         Repository { store: Arc::new(store), passphrase: None, progress: Arc::default() }
     }
@@ -34,7 +35,7 @@ impl Repository {
         self.store.get(&path)?.map(|json| Manifest::decode(&path, &json)).transpose()
     }
 
-    /// The objects of a backup, to read and write.
+    /// Opens a backup's objects for reading and writing.
     pub(crate) fn open(&self, manifest: &Manifest) -> Result<Objects<'_>> {
         let Manifest { cluster_id, name, id, .. } = manifest;
         let stored = self.read_manifest(cluster_id, name)?.filter(|(stored, _)| stored == manifest);
@@ -44,7 +45,7 @@ impl Repository {
         Ok(Objects::new(&*self.store, cluster_id, id, key))
     }
 
-    /// The objects of a backup, to list and delete.
+    /// Opens a backup's objects without the key, which is enough to list and delete them.
     pub(crate) fn without_key(&self, cluster_id: &str, id: &str) -> Objects<'_> {
         Objects::new(&*self.store, cluster_id, id, None)
     }

@@ -1,15 +1,16 @@
-//! Deletes backups, each with its archived log.
+//! Deletes backups along with their archived logs.
 //!
-//! The rules of a [`Retention`] look at names and times, which say nothing about what a backup is
-//! worth. So whatever they say, these stay:
+//! The rules of a [`Retention`] only consider names and times, which say nothing about how valuable
+//! a backup is. The following backups are therefore kept regardless of the rules:
 //!
-//! - the newest backup that is intact, and the newest that can be restored with the key at hand;
-//! - the same two among the backups that have keys, because those of an emptied cluster are intact
-//!   too;
-//! - if none has keys, the one with the most entries in its archived log, which may be the only
-//!   copy of the data;
-//! - the backup that has come furthest in the log, and the one that was just made, because clocks
-//!   can be wrong.
+//! - The newest intact backup, and the newest backup that can be restored with the given encryption
+//!   key.
+//! - The same two among the backups that contain data, because the backups of an emptied cluster
+//!   are intact too.
+//! - If no backup contains data, the backup with the most entries in its archived log, which may be
+//!   the only copy of the data.
+//! - The backup that reaches furthest into the log, and the backup that was just created, because
+//!   clocks can be wrong.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,24 +23,27 @@ use crate::format::manifest::{Manifest, begun_ms};
 use crate::repository::Repository;
 use crate::verify::Integrity;
 
-/// Objects without a manifest are abandoned once a backup is complete that is so much newer.
+/// Objects without a manifest count as abandoned once there is a complete backup that is this much
+/// newer.
 const ABANDONED_AFTER_MS: u64 = 3 * 24 * 3_600_000;
 
-/// Which backups stay: those that either rule keeps, and always the newest.
+/// The rules for keeping backups. A backup is kept if either rule keeps it, and the newest backup
+/// is always kept.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// So many of the newest. Those that the archiver made between them stay too and do not count,
-    /// or a bad day would displace a week.
+    /// The number of most recent backups to keep. Backups that the archiver created between them
+    /// are kept too and do not count, so that one bad day cannot displace a week of backups.
     pub count: usize,
-    /// Those that are needed to restore any time so far back from `now_ms`.
+    /// Keeps the backups that are needed to restore any time within this window before `now_ms`.
     pub window_ms: Option<u64>,
-    /// The present time, in milliseconds since 1970. Backups that are dated well after it stay and
-    /// do not count.
+    /// The current time, in milliseconds since the Unix epoch. Backups that are dated well after it
+    /// are kept and do not count.
     pub now_ms: u64,
 }
 
 impl Retention {
-    /// How many of the backups with these names and ascending times are not kept.
+    /// Returns how many of the oldest `backups` have expired. The backups are given as names and
+    /// times, in ascending time order.
     fn expired(&self, backups: &[(&str, u64)]) -> usize {
         let since_ms = self.window_ms.map(|window| self.now_ms.saturating_sub(window));
         let before =
@@ -55,34 +59,36 @@ impl Retention {
 }
 
 impl Repository {
-    /// Deletes the backups of a cluster that `retention` does not keep, and what interrupted ones
-    /// have left. Returns their names. Before it deletes any, it reads the newest ones until it has
-    /// found one that can be restored.
+    /// Deletes the backups of a cluster that `retention` does not keep, along with the leftovers of
+    /// interrupted backups. Returns the names of the deleted backups. Before deleting anything, it
+    /// reads the newest backups until it finds one that can be restored.
     ///
     /// # Errors
-    /// Those of the store; the cluster has to be named if there are several; and nothing is deleted
-    /// if all backups are damaged, or none has the given key.
+    /// Returns any error from the store. Also fails if the store has several clusters and none is
+    /// specified. Fails without deleting anything if all backups are corrupted or none uses the
+    /// given key.
     pub fn prune(&self, cluster_id: Option<String>, retention: Retention) -> Result<Vec<String>> {
         self.store.check_exists()?;
         self.apply_retention(cluster_id, retention, None)
     }
 
-    /// Prunes the cluster of a backup that was just made, which stays and need not be read. A
-    /// backup that existed before is no reason to delete another.
+    /// Prunes a cluster's backups after a new backup was created. The new backup is always kept and
+    /// does not need to be read. If the backup already existed, nothing is deleted.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Returns any error from the store.
     pub fn prune_after(&self, created: &Created, retention: Retention) -> Result<Vec<String>> {
         let Created { backup, existed: false } = created else { return Ok(Vec::new()) };
-        // A backup is old only if the clock of the cluster says so too.
+        // A backup only counts as old if the cluster's clock agrees.
         let retention = Retention { now_ms: retention.now_ms.min(backup.time_ms), ..retention };
         self.apply_retention(Some(backup.cluster_id.clone()), retention, Some(backup))
     }
 
-    /// Deletes a backup, also one that cannot be read. Returns whether it existed.
+    /// Deletes a backup, even if it cannot be read. Returns whether the backup existed.
     ///
     /// # Errors
-    /// Those of the store; and the cluster has to be named if several have such a backup.
+    /// Returns any error from the store. Also fails if several clusters have a backup with this
+    /// name and no cluster is specified.
     pub fn delete(&self, cluster_id: Option<String>, name: &str) -> Result<bool> {
         self.store.check_exists()?;
         let found = self.names(&Selection { cluster_id, name: Some(name.to_owned()) })?;
@@ -97,7 +103,7 @@ impl Repository {
         retention: Retention,
         created: Option<&Manifest>,
     ) -> Result<Vec<String>> {
-        // By names, so that a cluster counts whose manifests cannot be read.
+        // Check the names, so that a cluster is counted even if its manifests cannot be read.
         let names = self.names(&Selection { cluster_id, name: None })?;
         check_one_cluster(names.iter().map(|(cluster_id, _)| cluster_id))?;
         let Catalog { backups, unreadable } = self.read_catalog(&names)?;
@@ -114,21 +120,23 @@ impl Repository {
         for backup in &expired {
             self.delete_backup(&backup.cluster_id, &backup.name)?;
         }
-        // The objects of a manifest that cannot be read would look abandoned.
+        // Skip the cleanup if a manifest is unreadable, because that backup's objects would look
+        // abandoned.
         if let Some(newest) = past.last().filter(|_| unreadable.is_empty()) {
             self.delete_abandoned(newest, &backups)?;
         }
         Ok(expired.iter().map(|backup| backup.name.clone()).collect())
     }
 
-    /// The backups that stay whatever the rules say. It reads as few as it can, and each once.
+    /// Returns the backups that are kept regardless of the rules. Reads as few backups as possible,
+    /// and each at most once.
     fn protected<'a>(
         &self,
         backups: &'a [Manifest],
         created: Option<&'a Manifest>,
     ) -> Result<Vec<&'a Manifest>> {
         let mut known: BTreeMap<_, _> =
-            created.map(|backup| (&backup.id, Integrity::Restorable)).collect();
+            created.map(|backup| (&backup.id, Integrity::Restorable)).into_iter().collect();
         let mut newest = |least: Integrity, keys_min: u64| -> Result<Option<&'a Manifest>> {
             for backup in backups.iter().rev().filter(|backup| backup.keys >= keys_min) {
                 let needs_other_key = backup.is_encrypted() != self.passphrase.is_some();
@@ -145,9 +153,11 @@ impl Repository {
             }
             Ok(None)
         };
+
         let intact = newest(Integrity::Intact, 0)?.or(created);
         let restorable = newest(Integrity::Restorable, 0)?.or(created);
-        // Without a key, encrypted backups are pruned by their checksums.
+        // Without a key, encrypted backups can only be verified by their checksums, which is enough
+        // for pruning.
         if intact.is_none() || (restorable.is_none() && self.passphrase.is_some()) {
             return Err(Error::Refused(
                 "nothing was deleted, because each backup is damaged or has another key: `flin \
@@ -155,6 +165,7 @@ impl Repository {
                     .into(),
             ));
         }
+
         let with_keys = match [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?] {
             [None, None] => [self.with_longest_log(backups)?, None],
             found => found,
@@ -163,7 +174,8 @@ impl Repository {
         Ok([intact, restorable, furthest, created].into_iter().chain(with_keys).flatten().collect())
     }
 
-    /// Of the backups with an archived log, the one after which most was written until the next.
+    /// Among the backups with an archived log, returns the one with the most log entries between it
+    /// and the next backup.
     fn with_longest_log<'a>(&self, backups: &'a [Manifest]) -> Result<Option<&'a Manifest>> {
         let mut archived = Vec::new();
         for (backup, next) in backups.iter().zip(backups.iter().skip(1)) {

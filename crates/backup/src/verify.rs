@@ -1,4 +1,4 @@
-//! Reads a backup back.
+//! Verifies a backup by reading it back.
 
 use std::collections::BTreeSet;
 
@@ -14,28 +14,28 @@ use crate::progress::Progress;
 use crate::repository::Repository;
 use crate::restore::decode_entry;
 
-/// What a reading of all objects of a backup has shown.
+/// The result of reading all of a backup's objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Integrity {
     Damaged,
-    /// Its checksums are right, and it needs another key.
+    /// The checksums are correct, but decoding the backup requires a different key.
     Intact,
     Restorable,
 }
 
 impl Repository {
-    /// Checks that every object of the newest selected backup, its archived log included, is there
+    /// Checks that every object of the newest selected backup, including its archived log, exists
     /// and can be decoded.
     ///
     /// # Errors
-    /// [`Error::Damaged`] names the first that is not.
+    /// Returns an [`Error::Damaged`] that names the first missing or corrupted object.
     pub fn verify(&self, selection: &Selection) -> Result<Manifest> {
         let (backup, _) = self.find(selection, Until::Backup)?;
         self.decode_all(&backup, &self.open(&backup)?, &self.progress)?;
         Ok(backup)
     }
 
-    /// Checks a backup as far as the key allows.
+    /// Checks a backup as thoroughly as the available key allows.
     pub(crate) fn integrity(&self, backup: &Manifest) -> Result<Integrity> {
         let checked = match self.open(backup) {
             Ok(objects) => {
@@ -55,6 +55,7 @@ impl Repository {
         progress: &Progress,
     ) -> Result<()> {
         progress.begin(backup.partitions());
+
         let mut user_paths = BTreeSet::new();
         objects.read_log(
             &objects.log_until(backup, self.restorable_until_ms(backup)?)?,
@@ -62,6 +63,7 @@ impl Repository {
             |_, checkpoint| user_paths.extend(checkpoint.users.clone()),
         )?;
         user_paths.iter().try_for_each(|path| objects.get::<Users>(path).map(drop))?;
+
         parallel::map(&backup.snapshots, |snapshot| {
             for path in part_paths(snapshot) {
                 for page in objects.get::<Part>(&path)?.pages {
@@ -75,12 +77,15 @@ impl Repository {
         .map(drop)
     }
 
-    /// Without the key it cannot be told whether chunks are missing that the archiver has added.
+    /// Verifies a backup's checksums without its key. This cannot detect whether chunks that the
+    /// archiver added later are missing.
     fn compare_checksums(&self, backup: &Manifest) -> Result<()> {
         let objects = self.without_key(&backup.cluster_id, &backup.id);
         let chunks = objects.chunks()?;
         let user_paths = objects.user_paths()?;
-        // The backup's own chunks are numbered without gaps, and the last has its checkpoint.
+
+        // The backup's own chunks are numbered consecutively, and the last one contains the
+        // backup's checkpoint.
         let mut own =
             chunks.iter().zip(0..).take_while(|(chunk, number)| chunk.sequence == *number);
         if !own.any(|(chunk, _)| chunk.time_ms == Some(backup.time_ms)) {
@@ -89,6 +94,7 @@ impl Repository {
         if backup.users.is_some() && user_paths.is_empty() {
             return Err(Error::damaged(&backup.name, "its users are missing"));
         }
+
         let parts = backup.snapshots.iter().flat_map(part_paths);
         let paths: Vec<_> =
             parts.chain(chunks.iter().map(ChunkName::path)).chain(user_paths).collect();

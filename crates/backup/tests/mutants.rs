@@ -1,10 +1,11 @@
-//! Mutation tests for the archive, which the simulation does not run.
+//! Mutation tests for the archive, which the simulation does not cover.
 //!
-//! `cargo xtask sim --mutants` builds and runs these.
+//! `cargo xtask sim --mutants` builds and runs these tests.
 
 #![allow(clippy::unwrap_used)]
 
-// These two are public like a library, because the tests here use only a part of them.
+// These two modules are public to avoid dead code warnings, because the tests here only use parts
+// of them.
 #[doc(hidden)]
 #[path = "it/cluster.rs"]
 pub mod cluster;

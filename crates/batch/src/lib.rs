@@ -1,8 +1,8 @@
-//! Batches: stream entries that the producer compresses together, once.
+//! Batches of stream entries, which the producer compresses together, only once.
 //!
-//! A batch is the message `flin.v1.Batch` (`streams.proto`) in one LZ4 frame, so that every
-//! language can write and read it. The cluster stores and delivers it unchanged, and decompresses
-//! it only for readers that want single entries.
+//! A batch is a `flin.v1.Batch` message (`streams.proto`) in a single LZ4 frame, so that clients in
+//! any language can write and read it. The cluster stores and delivers a batch unchanged, and only
+//! decompresses it for readers that ask for individual entries.
 
 use std::io::{Read as _, Write as _};
 use std::num::NonZeroU32;
@@ -11,32 +11,32 @@ use bytes::{Buf, Bytes};
 use lz4_flex::frame::{FrameDecoder, FrameEncoder, FrameInfo};
 use prost::{Message as _, length_delimiter_len};
 
-/// The most entries of a batch.
+/// The maximum number of entries in a batch.
 pub const BATCH_ENTRIES_MAX: usize = 10_000;
 
-/// The longest key of an entry, in bytes.
+/// The maximum length of an entry's key, in bytes.
 pub const KEY_BYTES_MAX: usize = 64 * 1024;
 
-/// The most bytes of a batch before compression. To read one entry, all of them have to be
-/// decompressed.
+/// The maximum size of a batch before compression, in bytes. The size is limited because reading a
+/// single entry requires decompressing the entire batch.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Entries that are compressed together; there is at least one.
+/// One or more entries that are compressed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     count: NonZeroU32,
     frame: Bytes,
 }
 
-/// An entry of a batch. It is the same message as in `streams.proto`, without the dependencies of
-/// generated code; tests of the node check that both are equal.
+/// An entry in a batch. This mirrors the message in `streams.proto` but avoids the dependencies of
+/// the generated code. The node's tests check that the two definitions match.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Entry {
-    /// The key, by which a producer chooses the shard; at most [`KEY_BYTES_MAX`], and may be empty.
-    /// A compacted topic keeps the last entry of each key.
+    /// The key that the producer uses to choose a shard. It may be empty and is at most
+    /// [`KEY_BYTES_MAX`] bytes long. A compacted topic keeps the last entry for each key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Its fields.
+    /// The entry's fields.
     #[prost(message, repeated, tag = "2")]
     pub fields: Vec<Field>,
 }
@@ -44,34 +44,34 @@ pub struct Entry {
 /// A field of an entry.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     #[prost(bytes = "bytes", tag = "1")]
     pub name: Bytes,
-    /// Its value.
+    /// The field's value.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
 
-/// The content of the frame.
+/// The decompressed contents of the frame.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Content {
     #[prost(message, repeated, tag = "1")]
     entries: Vec<Entry>,
 }
 
-/// Why a batch is invalid.
+/// The reason why a batch is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes are not an LZ4 frame, or a damaged one.
+    /// The bytes are not an LZ4 frame, or the frame is corrupted.
     #[error("the batch is not a whole frame of LZ4 (its frame format, not a bare block): {0}")]
     Frame(String),
     /// The frame does not contain a batch.
     #[error("the batch does not hold a flin.v1.Batch: {0}")]
     Content(String),
-    /// It has no entries.
+    /// The batch has no entries.
     #[error("the batch has no entries")]
     Empty,
-    /// There are more than [`BATCH_ENTRIES_MAX`] entries or [`BATCH_BYTES_MAX`] bytes in it.
+    /// The batch contains more than [`BATCH_ENTRIES_MAX`] entries or [`BATCH_BYTES_MAX`] bytes.
     #[error(
         "the batch is too large, use smaller ones: {BATCH_ENTRIES_MAX} entries and \
          {BATCH_BYTES_MAX} bytes before compression are the most"
@@ -83,31 +83,33 @@ pub enum BatchError {
 }
 
 impl Entry {
-    /// The bytes that the entry takes in a batch before compression.
+    /// Returns the number of bytes that the entry occupies in a batch before compression.
     pub fn size(&self) -> usize {
         let length = self.encoded_len();
-        // The field tag and the length.
+        // Add the field tag and the length prefix.
         1 + length_delimiter_len(length) + length
     }
 
-    /// The key, and the names and values in turn.
+    /// Returns the key and a flat list of alternating field names and values.
     pub fn into_parts(self) -> (Bytes, Vec<Bytes>) {
         (self.key, self.fields.into_iter().flat_map(|field| [field.name, field.value]).collect())
     }
 }
 
 impl Batch {
-    /// Compresses entries.
+    /// Compresses `entries` into a batch.
     ///
     /// # Errors
-    /// [`BatchError::Empty`], [`BatchError::TooLarge`] and [`BatchError::KeyTooLong`].
+    /// Returns [`BatchError::Empty`], [`BatchError::TooLarge`] or [`BatchError::KeyTooLong`] if the
+    /// entries do not form a valid batch.
     pub fn pack(entries: Vec<Entry>) -> Result<Batch, BatchError> {
         let count = count(&entries)?;
         let content = Content { entries }.encode_to_vec();
         if content.len() > BATCH_BYTES_MAX {
             return Err(BatchError::TooLarge);
         }
-        // The checksum detects damage anywhere between producer and reader.
+
+        // The checksum detects corruption anywhere between the producer and the reader.
         let info = FrameInfo::new().content_checksum(true).content_size(Some(content.len() as u64));
         let mut encoder =
             FrameEncoder::with_frame_info(info, Vec::with_capacity(content.len() / 2));
@@ -119,24 +121,24 @@ impl Batch {
     /// Validates a packed batch.
     ///
     /// # Errors
-    /// Any [`BatchError`].
+    /// Can return any [`BatchError`].
     pub fn open(frame: Bytes) -> Result<Batch, BatchError> {
         let count = count(&unpack(&frame)?)?;
         Ok(Batch { count, frame })
     }
 
-    /// A batch that was validated before, from its [`count`](Batch::count) and its
+    /// Reconstructs a previously validated batch from its [`count`](Batch::count) and
     /// [`frame`](Batch::frame).
     pub fn known(count: NonZeroU32, frame: Bytes) -> Batch {
         Batch { count, frame }
     }
 
-    /// The number of entries.
+    /// Returns the number of entries.
     pub fn count(&self) -> NonZeroU32 {
         self.count
     }
 
-    /// The compressed entries.
+    /// Returns the compressed entries.
     pub fn frame(&self) -> &Bytes {
         &self.frame
     }
@@ -144,7 +146,7 @@ impl Batch {
     /// Decompresses the entries.
     ///
     /// # Errors
-    /// Those of [`Batch::open`], if the batch was damaged.
+    /// Returns the same errors as [`Batch::open`] if the batch is corrupted.
     pub fn entries(&self) -> Result<Vec<Entry>, BatchError> {
         unpack(&self.frame)
     }
@@ -163,23 +165,27 @@ fn count(entries: &[Entry]) -> Result<NonZeroU32, BatchError> {
 /// Decompresses the [`frame`](Batch::frame) of a batch.
 ///
 /// # Errors
-/// [`BatchError::Frame`], [`BatchError::Content`] and [`BatchError::TooLarge`].
+/// Returns [`BatchError::Frame`], [`BatchError::Content`] or [`BatchError::TooLarge`] if the frame
+/// is invalid.
 pub fn unpack(frame: &Bytes) -> Result<Vec<Entry>, BatchError> {
     let mut content = Vec::new();
-    // The decoder accepts a frame that ends early with the input. One more byte shows whether it
-    // was complete.
+    // The decoder accepts a truncated frame if the input ends there too. Append one extra byte,
+    // which is left unread only if the frame is complete.
     let mut decoder = FrameDecoder::new(Buf::chain(&frame[..], &[0][..]).reader());
-    // A small frame may hold gigabytes.
+
+    // Limit the output, because a small frame can decompress to gigabytes.
     let read = decoder.by_ref().take(BATCH_BYTES_MAX as u64 + 1).read_to_end(&mut content);
     read.map_err(|error| BatchError::Frame(error.to_string()))?;
     if content.len() > BATCH_BYTES_MAX {
         return Err(BatchError::TooLarge);
     }
+
     match decoder.into_inner().into_inner().remaining() {
         0 => return Err(BatchError::Frame("its end is missing".into())),
         1 => {}
         _ => return Err(BatchError::Frame("something follows it".into())),
     }
+
     let content = Content::decode(Bytes::from(content));
     content.map(|content| content.entries).map_err(|error| BatchError::Content(error.to_string()))
 }
@@ -219,7 +225,7 @@ mod tests {
             let mut frame = batch.frame().to_vec();
             let at = at.index(frame.len());
             frame[at] ^= 1 << bit;
-            // A few bits mean nothing.
+            // A few bits in the frame have no meaning, so flipping them is not an error.
             let opened = Batch::open(frame.into()).and_then(|batch| batch.entries());
             prop_assert!(opened.is_err() || opened == Ok(entries), "byte {at}: {opened:?}");
         }
@@ -232,12 +238,13 @@ mod tests {
         assert!(matches!(error(frame_of(b"total")), BatchError::Content(_)));
         assert_eq!(error(frame_of(b"")), BatchError::Empty);
         assert!(matches!(error(Bytes::new()), BatchError::Frame(_)));
+
         let whole = Batch::pack(vec![entry("", vec![7; 99])]).unwrap();
         let half = whole.frame().slice(..whole.frame().len() / 2);
         assert!(matches!(error(half), BatchError::Frame(_)));
         let twice = [&whole.frame()[..], whole.frame()].concat();
         assert!(matches!(error(twice.into()), BatchError::Frame(_)));
-        // Without its end mark and checksum, all of the content is there.
+        // Cut off only the end mark and the checksum, so that all of the content is still present.
         let open = whole.frame().slice(..whole.frame().len() - 8);
         assert!(matches!(error(open), BatchError::Frame(_)));
     }

@@ -1,4 +1,5 @@
-//! One process of the conformance test. `xtask/src/workers/conformance.rs` says what it has to do.
+//! A single process of the conformance test. `xtask/src/workers/conformance.rs` specifies its
+//! behaviour.
 
 use std::error::Error;
 use std::time::Duration;
@@ -38,6 +39,7 @@ async fn produce(queue: &Queue, topic: &Topic, count: u64) -> Result {
             .group(&group)
             .push_with(&text, Push { deduplication, headers, ..Push::default() })
             .await?;
+
         let once = Once { producer: "producer", sequence: number + 1 };
         topic.publish_once(once, &group, [("number", &text)]).await?;
         sleep(Duration::from_millis(20)).await;

@@ -1,5 +1,5 @@
-//! A member of a group, which shares the entries of a topic with other members: run it several
-//! times at once.
+//! A member of a consumer group, which shares a topic's entries with the other members. Run several
+//! instances concurrently to see this.
 
 use flin_client::{Client, Error, Result, Retention};
 use futures::StreamExt;

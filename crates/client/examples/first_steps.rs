@@ -1,4 +1,4 @@
-//! What the client can do with keys, queues and streams.
+//! A tour of the client's API for keys, queues and streams.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ async fn main() -> Result<()> {
     run(std::env::var("FLIN_URL").as_deref().unwrap_or("redis://127.0.0.1:6380")).await
 }
 
-/// Goes through all of them.
+/// Runs the tour against the cluster at `url`.
 pub async fn run(url: &str) -> Result<()> {
     let client = Client::connect(url).await?; // redis://:password@host:6380
     client.set("greeting", "hello").await?;
@@ -23,7 +23,7 @@ pub async fn run(url: &str) -> Result<()> {
         mail.ack().await?; // without it the mail is there again after 30 seconds
     }
 
-    // A lock that is given back if its owner dies.
+    // A lock that is released automatically if its owner dies.
     let lock = Set { ttl: Some(Duration::from_secs(30)), condition: Condition::IfAbsent };
     if client.set_with("lock/report", "ada", lock).await? {
         client.increment("reports", 1).await?;

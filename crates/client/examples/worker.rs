@@ -1,4 +1,4 @@
-//! The worker of the manual. It ends on SIGTERM or Ctrl-C.
+//! The example worker from the manual. It exits on SIGTERM or Ctrl-C.
 
 #[tokio::main]
 async fn main() -> flin_client::Result<()> {

@@ -1,4 +1,4 @@
-//! The address of a node, with the credentials and the CAs for it.
+//! Parses connection URLs into node addresses.
 
 use std::path::{Path, PathBuf};
 
@@ -9,16 +9,17 @@ use redis::{
 
 use crate::error::{Error, Result};
 
-/// The address of a node, with the credentials and the CAs for it.
+/// A node's address, with the credentials and CAs needed to connect to it.
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) info: ConnectionInfo,
-    /// `None`: no TLS, or the CAs of the system.
+    /// The file with the CAs to trust. `None` if TLS is off or the system's CAs are used.
     ca_file: Option<PathBuf>,
 }
 
 impl Address {
-    /// The addresses in `scheme://user:password@host:port,host:port`.
+    /// Parses a URL of the form `scheme://user:password@host:port,host:port` into one address per
+    /// host.
     pub(crate) fn parse_all(url: &str, ca_file: Option<&Path>) -> Result<Vec<Address>> {
         let (scheme, rest) = url
             .split_once("://")
@@ -32,7 +33,7 @@ impl Address {
         addresses.map_err(|error| Error::Address(error.to_string()))
     }
 
-    /// Another node of the same cluster.
+    /// Returns the address of another node in the same cluster, with the same credentials and CAs.
     pub(crate) fn with_host(&self, host: String, port: u16) -> Address {
         let addr = match self.has_tls() {
             true => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
@@ -41,7 +42,8 @@ impl Address {
         Address { info: self.info.clone().set_addr(addr), ca_file: self.ca_file.clone() }
     }
 
-    /// A client for one connection, which trusts what the CA file holds now.
+    /// Returns a client for a single connection. The client trusts the current contents of the CA
+    /// file.
     pub(crate) fn client(&self) -> RedisResult<Client> {
         if self.has_tls() {
             flin_tls::install_provider();
@@ -80,8 +82,8 @@ mod tests {
     #[test]
     fn malformed_address_is_reported_without_the_password() {
         for url in ["a:6380", "http://:secret@a:1", "redis://:secret@", "redis://:secret@a:6380,"] {
-            let Err(Error::Address(words)) = addresses(url) else { panic!("{url}") };
-            assert!(!words.contains("secret"), "{words}");
+            let Err(Error::Address(message)) = addresses(url) else { panic!("{url}") };
+            assert!(!message.contains("secret"), "{message}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Publishing many entries at once: those of one shard are compressed, sent and stored together.
+//! Publishes many entries in one call. Entries for the same shard are compressed, sent and stored
+//! together.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +12,26 @@ use crate::request::{Effect, Request};
 use crate::stream::{EntryId, with_fields};
 use crate::topic::{Once, Place, Topic, with_once};
 
-/// About how many bytes are compressed together. More would save little, and reading one entry
-/// decompresses the whole batch.
+/// The approximate number of bytes that are compressed together. Larger batches would save little
+/// space, and reading a single entry requires decompressing its whole batch.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// An entry with its index in the call.
+/// An entry, paired with its index in the caller's list.
 type Numbered = (usize, Entry);
 
-/// The places of the entries of a call, each with its index; `None`: it was there before.
+/// The places of published entries, each paired with the entry's index. The place is `None` if the
+/// entry had already been published.
 type Placed = Vec<(usize, Option<Place>)>;
 
 impl Topic {
-    /// Adds entries, each a key and its fields, and returns their places. Those with the same key
-    /// are in the same shard, in order, and all without one are together in any shard. They are
-    /// compressed by the client, and stored and read that way.
+    /// Publishes entries, each consisting of a key and its fields, and returns their places.
+    /// Entries with the same key go to the same shard, in order. All entries without a key go
+    /// together to one arbitrary shard. The client compresses the entries, and they are stored and
+    /// read in compressed form.
     ///
     /// # Errors
-    /// After [`Error::Unknown`] some of the entries may be there, and trying again may add them
-    /// twice; [`publish_all_once`](Topic::publish_all_once) can be repeated.
+    /// After [`Error::Unknown`], some of the entries may have been added, and a retry may add them
+    /// twice. [`publish_all_once`](Topic::publish_all_once) is safe to retry.
     pub async fn publish_all<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         entries: impl IntoIterator<Item = (K, impl IntoIterator<Item = (N, V)>)>,
@@ -37,12 +40,13 @@ impl Topic {
         Ok(places.into_iter().flatten().collect())
     }
 
-    /// The same, but it can be repeated with the same entries after every error, and the client
-    /// does so when an answer was lost. `None` for an entry that was there already.
+    /// Publishes entries like `publish_all`, but is safe to retry with the same entries after any
+    /// error. The client retries automatically if a reply is lost. Returns `None` for an entry that
+    /// had already been published.
     ///
     /// # Errors
-    /// [`Error::Refused`] if one shard would get several entries that are more than 10,000 or,
-    /// before compression, 1 MiB.
+    /// Returns [`Error::Refused`] if a shard would receive more than 10,000 entries, or several
+    /// entries that total more than 1 MiB before compression.
     pub async fn publish_all_once<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         once: Once<'_>,
@@ -52,11 +56,12 @@ impl Topic {
     }
 }
 
-/// One call that publishes entries.
+/// A single call that publishes entries.
 #[derive(Clone, Copy)]
 struct Publication<'a> {
     topic: &'a Topic,
-    /// `None` if it cannot be repeated.
+    /// The producer and sequence number for deduplication, or `None` if the call is not safe to
+    /// retry.
     once: Option<Once<'a>>,
 }
 
@@ -64,52 +69,59 @@ impl Publication<'_> {
     async fn publish(self, entries: Vec<Entry>) -> Result<Vec<Option<Place>>> {
         let Publication { topic, once } = self;
         if once.is_some() {
-            // If the topic was created again with other shards, one of them may know this
-            // publication with other entries.
+            // Refresh the shard list first. If the topic was recreated with different shards, a
+            // shard may have recorded this publication with a different set of entries.
             topic.forget_shards();
         }
+
         match self.try_to_publish(&entries).await {
-            // No shard has added anything: the topic may have been created again with other shards.
+            // No shard added anything, so it is safe to retry. The topic may have been recreated
+            // with different shards.
             Err(Error::Refused(_)) if once.is_none() => {
                 topic.forget_shards();
                 self.try_to_publish(&entries).await
             }
-            told => told,
+            result => result,
         }
     }
 
     async fn try_to_publish(self, entries: &[Entry]) -> Result<Vec<Option<Place>>> {
         let Publication { topic, once } = self;
         let shards = topic.shards().await;
-        // A repeated publication has to go to the same shard, which recognizes it.
+        // A retried publication must go to the same shard, so that the shard can recognize it as a
+        // duplicate.
         let turn = once.map_or_else(|| topic.turn(), |once| once.sequence);
         let mut parts: BTreeMap<&Bytes, Vec<Numbered>> = BTreeMap::new();
         for entry in entries.iter().cloned().enumerate() {
             parts.entry(topic.shard_of(&shards, &entry.1.key, turn)).or_default().push(entry);
         }
-        let most = if once.is_some() { BATCH_BYTES_MAX } else { BATCH_BYTES };
+
+        let max_bytes = if once.is_some() { BATCH_BYTES_MAX } else { BATCH_BYTES };
         let parts: Vec<_> =
-            parts.into_iter().map(|(shard, part)| (shard, split(part, most))).collect();
+            parts.into_iter().map(|(shard, part)| (shard, split(part, max_bytes))).collect();
         if once.is_some() && parts.iter().any(|(_, batches)| batches.len() > 1) {
-            let words = format!(
+            let message = format!(
                 "a shard takes at most {BATCH_ENTRIES_MAX} entries and {BATCH_BYTES_MAX} bytes at \
                  once that may be repeated"
             );
-            return Err(Error::Refused(words));
+            return Err(Error::Refused(message));
         }
+
         let parts = parts.into_iter().map(|(shard, batches)| self.send(shard, batches));
         let mut placed = Placed::with_capacity(entries.len());
         let mut failed = None;
         for (places, error) in join_all(parts).await {
             placed.extend(places);
             failed = match (failed, error) {
-                // This shard may have added entries, whatever the errors of the others are.
+                // An unknown outcome takes precedence over other shards' errors, because that shard
+                // may have added entries.
                 (Some(unknown @ Error::Unknown(_)), _) | (_, Some(unknown @ Error::Unknown(_))) => {
                     Some(unknown)
                 }
                 (failed, error) => failed.or(error),
             };
         }
+
         match failed {
             Some(error) if placed.is_empty() => return Err(error),
             Some(error) => {
@@ -117,11 +129,12 @@ impl Publication<'_> {
             }
             None => {}
         }
+
         placed.sort_unstable_by_key(|(number, _)| *number);
         Ok(placed.into_iter().map(|(_, place)| place).collect())
     }
 
-    /// Sends batches to one shard, one after the other, until one fails.
+    /// Sends batches to one shard sequentially, stopping at the first failure.
     async fn send(self, shard: &Bytes, batches: Vec<Vec<Numbered>>) -> (Placed, Option<Error>) {
         let mut placed = Placed::new();
         for batch in batches {
@@ -136,7 +149,8 @@ impl Publication<'_> {
     async fn send_batch(self, shard: &Bytes, entries: Vec<Numbered>) -> Result<Placed> {
         let Publication { topic, once } = self;
         let effect = if once.is_some() { Effect::Idempotent } else { Effect::NotIdempotent };
-        // A single entry needs no batch, and may be too large for one.
+
+        // A single entry does not need a batch, and may be too large for one.
         if let [(number, entry)] = &entries[..] {
             let request = Request::of_key("T.PUBLISH", shard, effect).arg(&entry.key[..]);
             let fields = entry.fields.iter().map(|field| (&field.name, &field.value));
@@ -144,6 +158,7 @@ impl Publication<'_> {
             let (stream, id): (_, Option<EntryId>) = topic.client.ask(request).await?;
             return Ok(vec![(*number, id.map(|id| Place { stream, id }))]);
         }
+
         let (numbers, entries): (Vec<_>, _) = entries.into_iter().unzip();
         let batch = Batch::pack(entries).map_err(|error| Error::Refused(error.to_string()))?;
         let request = Request::of_key("T.BATCH", shard, effect).arg(&batch.frame()[..]);
@@ -151,6 +166,7 @@ impl Publication<'_> {
         let Some((first, _)) = ends else {
             return Ok(numbers.into_iter().map(|number| (number, None)).collect());
         };
+
         let ids = (first.sequence..).map(|sequence| EntryId { sequence, ..first });
         let places = ids.map(|id| Some(Place { stream: shard.clone(), id }));
         Ok(numbers.into_iter().zip(places).collect())
@@ -170,7 +186,8 @@ fn collect<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
     entries.collect()
 }
 
-/// Splits entries into batches of at most so many bytes; one that is larger is alone.
+/// Splits entries into batches of at most `most` bytes. An entry that exceeds the limit gets a
+/// batch of its own.
 fn split(entries: Vec<Numbered>, most: usize) -> Vec<Vec<Numbered>> {
     let mut batches = Vec::<Vec<_>>::new();
     let mut size = 0;

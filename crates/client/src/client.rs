@@ -1,4 +1,4 @@
-//! The client: parsing its URL and connecting.
+//! The `Client` type, which parses a URL and connects to a cluster.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -12,8 +12,8 @@ use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request};
 
-/// A client of one cluster. Clones share its connections, so clone it for as many tasks as you
-/// like.
+/// A client for one cluster. Clones share the same connections, so you can clone it for as many
+/// tasks as you like.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Client {{ .. }}")]
 pub struct Client {
@@ -21,39 +21,40 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to `redis://:password@host:6380`, port 6380 of any node or of the cluster's
-    /// Service. Several hosts are separated by commas, and share the password; another one is used
-    /// when one is away.
+    /// Connects to a URL such as `redis://:password@host:6380`, which names port 6380 of any node
+    /// or of the cluster's Service. You can list several hosts, separated by commas. They share the
+    /// password, and the client switches to another host when one is unavailable.
     ///
-    /// `rediss://user:password@host:6380` connects with TLS and as that user. It trusts the CAs in
-    /// the file that the environment variable `FLIN_CA_FILE` names, or else those of the system.
+    /// `rediss://user:password@host:6380` connects over TLS as the given user. The client trusts
+    /// the CAs in the file named by the `FLIN_CA_FILE` environment variable, or the system's CAs if
+    /// the variable is not set.
     ///
-    /// The client asks there which node leads which keys, and sends requests directly to the
-    /// leaders that it can reach.
+    /// The client asks that host which node leads which keys, and then sends requests directly to
+    /// the leaders that it can reach.
     ///
     /// # Errors
-    /// [`Error::Address`] and [`Error::NotLetIn`], and [`Error::TryLater`] if no node has answered
-    /// for ten seconds.
+    /// Returns [`Error::Address`] for an unusable address, [`Error::NotLetIn`] if authentication
+    /// fails, and [`Error::TryLater`] if no node responds within ten seconds.
     pub async fn connect(url: &str) -> Result<Client> {
         let ca_file = std::env::var_os("FLIN_CA_FILE");
         let ca_file = ca_file.filter(|path| !path.is_empty() && url.starts_with("rediss://"));
         Client::open(Address::parse_all(url, ca_file.as_ref().map(Path::new))?).await
     }
 
-    /// Connects to a `rediss://` URL, and trusts the CAs in `ca_file`. The file is read for each
-    /// new connection, so the CA can be replaced while the program runs.
+    /// Connects to a `rediss://` URL, trusting the CAs in `ca_file`. The file is read again for
+    /// each new connection, so the CA can be replaced while the application is running.
     ///
     /// # Errors
-    /// As [`Client::connect`].
+    /// Fails in the same cases as [`Client::connect`].
     pub async fn connect_with_ca_file(url: &str, ca_file: impl AsRef<Path>) -> Result<Client> {
         Client::open(Address::parse_all(url, Some(ca_file.as_ref()))?).await
     }
 
-    /// Connects to the URL in the environment variable `FLIN_URL`, or else to
-    /// `redis://127.0.0.1:6380`.
+    /// Connects to the URL in the `FLIN_URL` environment variable, or to `redis://127.0.0.1:6380`
+    /// if the variable is not set.
     ///
     /// # Errors
-    /// As [`Client::connect`].
+    /// Fails in the same cases as [`Client::connect`].
     pub async fn connect_from_env() -> Result<Client> {
         let url = std::env::var_os("FLIN_URL").unwrap_or_else(|| "redis://127.0.0.1:6380".into());
         Client::connect(url.to_string_lossy().trim()).await
@@ -64,9 +65,9 @@ impl Client {
         let greeting: HashMap<String, Value> =
             client.ask(Request::new("HELLO", Effect::ReadOnly)).await?;
         if greeting.get("mode") == Some(&Value::BulkString(b"cluster".into())) {
-            let words =
+            let message =
                 "this port answers only for the keys of its node; port 6380 answers for all keys";
-            return Err(Error::Address(words.into()));
+            return Err(Error::Address(message.into()));
         }
         client.cluster.refresh_slots().await;
         Ok(client)

@@ -1,7 +1,8 @@
-//! Routes requests to the leaders of their keys, and sends them again where that is safe.
+//! Routes each request to the leader of its key, and retries it when that is safe.
 //!
-//! The crate `redis` has a cluster connection too. It repeats requests after a connection was lost,
-//! which may execute a write twice, so only its connections to single nodes are used here.
+//! The `redis` crate has its own cluster connection, but it retries requests after a lost
+//! connection, which can execute a write twice. This module therefore uses only the crate's
+//! single-node connections.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -22,41 +23,41 @@ use crate::error::{Error, Result};
 use crate::node::{Failure, Node};
 use crate::request::{Effect, Request};
 
-/// How long a request is retried after its first failure.
+/// How long to keep retrying a request after its first failure.
 const RETRY_TIME: Duration = Duration::from_secs(10);
-/// The first pause before a retry; it doubles up to the maximum.
+/// The initial backoff before a retry. It doubles with each retry, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// An answer that takes longer is a reason to look for another leader: a dead one is replaced
-/// sooner.
+/// How long to wait for a reply before looking for a new leader. The cluster replaces a dead leader
+/// in less time than this.
 const SLOW_ANSWER_TIME: Duration = Duration::from_secs(2);
-/// How long `CLUSTER SLOTS` may take. Without a current map requests take one more hop.
+/// The timeout for `CLUSTER SLOTS`. Without an up-to-date slot map, requests take one extra hop.
 const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Cluster {
-    /// The addresses that the program gave: ports that answer for every key.
+    /// The nodes at the addresses that the application supplied. These ports serve every key.
     seeds: Vec<Arc<Node>>,
-    /// The index of the one in use.
+    /// The index of the seed that is currently in use.
     seed: AtomicUsize,
     map: RwLock<SlotMap>,
-    /// Held while the map is refreshed.
+    /// A lock that is held while the slot map is being refreshed.
     refreshing: tokio::sync::Mutex<()>,
 }
 
-/// The leader of each slot, by its port for Redis Cluster clients.
+/// The leader of each slot, addressed by its port for Redis Cluster clients.
 #[derive(Default)]
 struct SlotMap {
     nodes: HashMap<(String, u16), Arc<Node>>,
     leaders: HashMap<Slot, Arc<Node>>,
 }
 
-/// The reply to `CLUSTER SLOTS`: first slot, last slot, and host, port, id and more of their
-/// leader.
+/// The reply to `CLUSTER SLOTS`. Each range consists of its first slot, its last slot, and its
+/// leader's host, port, id and additional metadata.
 type Ranges = Vec<(u16, u16, (String, u16, String, Value))>;
 
 impl Cluster {
-    /// `addresses` is not empty.
+    /// Creates a cluster from its seed addresses. `addresses` must not be empty.
     pub(crate) fn new(addresses: Vec<Address>) -> Cluster {
         Cluster {
             seeds: addresses.into_iter().map(Node::new).map(Arc::new).collect(),
@@ -66,8 +67,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request, and retries it as long as that is safe. The span has the names of
-    /// OpenTelemetry for database calls.
+    /// Sends a request, retrying for as long as that is safe. The span's fields follow
+    /// OpenTelemetry's naming conventions for database calls.
     #[instrument(name = "flin", level = "debug", skip_all, fields(
         otel.name = request.name,
         otel.kind = "client",
@@ -89,9 +90,11 @@ impl Cluster {
     async fn answer(&self, request: &Request) -> Result<Value> {
         let mut node = self.leader(request.slot).unwrap_or_else(|| self.seed());
         let mut deadline = None;
-        // Once the request may have been executed, no later error says that it was not.
+        // Once an attempt may have been executed, the request must fail with that unknown outcome.
+        // A later error would wrongly suggest that nothing happened.
         let mut maybe_done = None;
         let mut pause = PAUSE_MIN;
+
         loop {
             let error = match self.send(&node, request).await {
                 Ok(answer) => match answer.extract_error() {
@@ -99,8 +102,9 @@ impl Cluster {
                     Err(error) => Error::from_reply(&error),
                 },
                 Err(Failure::NotSent(error)) => match Error::unreachable(&error) {
-                    // The certificate may lack the name of a leader, and have that of a seed.
-                    Error::Address(words) if !self.is_seed(&node) => Error::TryLater(words),
+                    // The certificate may include a seed's name but not the leader's, so a retry
+                    // through a seed can still succeed.
+                    Error::Address(message) if !self.is_seed(&node) => Error::TryLater(message),
                     error => error,
                 },
                 Err(Failure::NoAnswer(error)) if request.effect == Effect::ReadOnly => {
@@ -108,6 +112,7 @@ impl Cluster {
                 }
                 Err(Failure::NoAnswer(error)) => Error::Unknown(error.to_string()),
             };
+
             let may_repeat = match error {
                 Error::TryLater(_) => true,
                 Error::Unknown(_) => {
@@ -120,18 +125,21 @@ impl Cluster {
             if !may_repeat || Instant::now() + pause > deadline {
                 return Err(maybe_done.unwrap_or(error));
             }
+
             debug!(%error, "trying again");
             self.switch_seed_from(&node);
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
             self.refresh_slots().await;
-            // A seed forwards to the current leader, which the old map does not know.
+            // Retry through a seed, which forwards the request to the current leader. A stale slot
+            // map would not know that leader.
             node = self.seed();
         }
     }
 
-    /// Sends a request. If the answer takes long, the node may hang and another one may lead its
-    /// partitions.
+    /// Sends a request to `node`. A slow reply may mean that the node is hung and another node has
+    /// taken over its partitions. In that case, a read-only or idempotent request fails so that it
+    /// can be retried. Any other request refreshes the slot map and keeps waiting.
     async fn send(&self, node: &Node, request: &Request) -> std::result::Result<Value, Failure> {
         let mut answer = pin!(node.send(request));
         if let Ok(answer) = timeout(SLOW_ANSWER_TIME + request.wait, &mut answer).await {
@@ -148,14 +156,15 @@ impl Cluster {
         }
     }
 
-    /// Refreshes the map of leaders, unless that is in progress. Without a map every request goes
-    /// to a seed.
+    /// Refreshes the slot map, unless a refresh is already in progress. Without a map, every
+    /// request goes to a seed.
     pub(crate) async fn refresh_slots(&self) {
-        let Ok(_learning) = self.refreshing.try_lock() else { return };
+        let Ok(_refreshing) = self.refreshing.try_lock() else { return };
         let slots = Request::new("CLUSTER", Effect::ReadOnly).arg("SLOTS");
         let seed = self.seed();
         let Ok(Ok(answer)) = timeout(SLOTS_TIMEOUT, seed.send(&slots)).await else {
-            // Every node has this answer in memory, so something is wrong with this one.
+            // Every node serves this reply from memory, so a failure means that this seed is
+            // unhealthy.
             seed.disconnect();
             return self.switch_seed_from(&seed);
         };
@@ -179,7 +188,7 @@ impl Cluster {
         *known = map;
     }
 
-    /// A node from the map, with the credentials of the seeds.
+    /// Creates a node for an address in the slot map, using the seeds' credentials.
     fn node_at(&self, (host, port): &(String, u16)) -> Arc<Node> {
         Arc::new(Node::new(self.seeds[0].address.with_host(host.clone(), *port)))
     }
@@ -198,7 +207,7 @@ impl Cluster {
         self.seeds[seed].clone()
     }
 
-    /// Uses another seed from now on, if `failed` is the one in use.
+    /// Switches to the next seed if `failed` is the seed currently in use.
     fn switch_seed_from(&self, failed: &Arc<Node>) {
         let seed = self.seed.load(Ordering::Relaxed);
         if Arc::ptr_eq(&self.seeds[seed % self.seeds.len()], failed) {

@@ -1,4 +1,4 @@
-//! The errors, split by what a program can do about them.
+//! The client's errors, categorized by how an application can respond to them.
 
 use std::error::Error as StdError;
 use std::io;
@@ -6,63 +6,64 @@ use std::sync::Arc;
 
 use redis::{ErrorKind, RedisError};
 
-/// The result of every request.
+/// The result type of every request.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What went wrong, split by what you can do about it. After every error but [`Error::Unknown`]
-/// nothing has changed.
+/// The reason that a request failed, categorized by what you can do about it. Every error except
+/// [`Error::Unknown`] means that nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Not executed: try again later. No node could be reached, or none could do it, for ten
-    /// seconds.
+    /// The request was not executed and can be retried later. For ten seconds, no node was
+    /// reachable or able to execute it.
     #[error("not done, try again later: {0}")]
     TryLater(String),
-    /// A write was sent and its outcome is unknown: read before you try again.
+    /// A write was sent, but its outcome is unknown. Read the data before you retry.
     #[error("it may have been done or not, read before you try again: {0}")]
     Unknown(String),
-    /// Not executed: a queue or a disk is full.
+    /// The request was not executed because a queue or a disk is full.
     #[error("not done for want of room: {0}")]
     Full(String),
-    /// Not executed: the key holds another type.
+    /// The request was not executed because the key holds a different type.
     #[error("not done, for the key holds something else: {0}")]
     WrongType(String),
-    /// Not executed: the request itself is wrong, and trying again does not help.
+    /// The request was not executed because it is invalid. Retrying will not help.
     #[error("refused: {0}")]
     Refused(String),
     /// The password is missing or wrong.
     #[error("not let in, look at the password: {0}")]
     NotLetIn(String),
-    /// The address is malformed, is not port 6380 of a node, or its certificate is not trusted.
+    /// The address is malformed, does not point to a node's port 6380, or presents an untrusted
+    /// certificate.
     #[error("cannot connect to this address: {0}")]
     Address(String),
-    /// A shard of a topic was given to another member of the group, which receives again what was
-    /// not committed here. The consumer can go on.
+    /// A shard of the topic was reassigned to another member of the consumer group. Entries that
+    /// this member had not committed are redelivered to the new owner. The consumer remains usable.
     #[error(
         "{stream} has gone to another member of the group, which does again what was not committed"
     )]
     ShardLost {
-        /// The stream that the shard is.
+        /// The name of the shard's stream.
         stream: String,
     },
 }
 
 impl Error {
-    /// The error for an error reply. `docs/reference/commands.md` has the table.
+    /// Converts an error reply into an `Error`. `docs/reference/commands.md` lists the error codes.
     pub(crate) fn from_reply(error: &RedisError) -> Error {
         let code = error.code().unwrap_or_default();
-        let words = format!("{code} {}", error.detail().unwrap_or_default());
+        let message = format!("{code} {}", error.detail().unwrap_or_default());
         match code {
-            "MOVED" | "TRYAGAIN" | "CLUSTERDOWN" | "LOADING" => Error::TryLater(words),
-            "UNKNOWNOUTCOME" => Error::Unknown(words),
-            "OOM" | "QUEUEFULL" => Error::Full(words),
-            "WRONGTYPE" => Error::WrongType(words),
-            "NOAUTH" | "WRONGPASS" => Error::NotLetIn(words),
-            _ => Error::Refused(words),
+            "MOVED" | "TRYAGAIN" | "CLUSTERDOWN" | "LOADING" => Error::TryLater(message),
+            "UNKNOWNOUTCOME" => Error::Unknown(message),
+            "OOM" | "QUEUEFULL" => Error::Full(message),
+            "WRONGTYPE" => Error::WrongType(message),
+            "NOAUTH" | "WRONGPASS" => Error::NotLetIn(message),
+            _ => Error::Refused(message),
         }
     }
 
-    /// Why there is no connection.
+    /// Converts a failure to connect into an `Error`.
     pub(crate) fn unreachable(error: &RedisError) -> Error {
         if let Some(refusal) = io_source(error).and_then(flin_tls::explain) {
             return Error::Address(refusal.to_string());

@@ -1,4 +1,4 @@
-//! Keys with values.
+//! Key-value operations.
 
 use std::time::Duration;
 
@@ -10,38 +10,39 @@ use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request, ms};
 
-/// How a key is set.
+/// Options for setting a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Set {
-    /// How long it lives; for ever without.
+    /// The key's time to live. If `None`, the key never expires.
     pub ttl: Option<Duration>,
-    /// When it is set at all.
+    /// The condition under which the key is set.
     pub condition: Condition,
 }
 
-/// When a key is set.
+/// The condition under which a key is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// Whatever was there.
+    /// Set the key regardless of whether it exists.
     #[default]
     Always,
-    /// Only if there is no such key.
+    /// Set the key only if it does not exist.
     IfAbsent,
-    /// Only if there is one.
+    /// Set the key only if it already exists.
     IfPresent,
 }
 
-/// How many keys one step of a scan looks at.
+/// The number of keys that each step of a scan examines.
 const SCAN_COUNT: u32 = 1_000;
 
-/// Keys and values are bytes, such as text. Each call about one key is atomic and linearizable.
+/// Keys and values are arbitrary bytes, such as text. Every single-key operation is atomic and
+/// linearizable.
 impl Client {
-    /// The value of `key`; `None` if it is not there or has expired.
+    /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         self.ask(Request::of_key("GET", key.as_ref(), Effect::ReadOnly)).await
     }
 
-    /// The values of `keys`, in their order. Each is read by itself.
+    /// Returns the values of `keys`, in the same order. Each key is read independently.
     pub async fn get_many<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -49,12 +50,13 @@ impl Client {
         try_join_all(keys.into_iter().map(|key| self.get(key))).await
     }
 
-    /// Sets `key` to `value`, without expiry, whatever it was before.
+    /// Sets `key` to `value` with no expiry, replacing whatever the key held before.
     pub async fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.set_with(key, value, Set::default()).await.map(drop)
     }
 
-    /// The same, with an expiry and a condition; returns whether the key was set.
+    /// Sets `key` to `value` with an optional expiry and condition. Returns whether the key was
+    /// set.
     pub async fn set_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -72,10 +74,11 @@ impl Client {
         Ok(done.is_some())
     }
 
-    /// Sets several keys, each by itself, without expiry.
+    /// Sets several keys with no expiry. Each key is set independently.
     ///
     /// # Errors
-    /// [`Error::Unknown`], whatever went wrong, because some of the keys may be set.
+    /// Always returns [`Error::Unknown`], whatever the cause, because some of the keys may have
+    /// been set.
     pub async fn set_many<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         pairs: impl IntoIterator<Item = (K, V)>,
@@ -88,7 +91,8 @@ impl Client {
         }
     }
 
-    /// Sets `key` to `new`, without expiry, if its value is `expected`; returns whether it was.
+    /// Sets `key` to `new` with no expiry if its current value is `expected`. Returns whether the
+    /// key was set.
     pub async fn compare_and_set(
         &self,
         key: impl AsRef<[u8]>,
@@ -100,8 +104,8 @@ impl Client {
         Ok(done.is_some())
     }
 
-    /// Deletes `key` if its value is `expected`, as when a lock is released; returns whether it
-    /// was.
+    /// Deletes `key` if its value is `expected`, for example to release a lock. Returns whether the
+    /// key was deleted.
     pub async fn compare_and_delete(
         &self,
         key: impl AsRef<[u8]>,
@@ -111,18 +115,18 @@ impl Client {
         self.ask(request.arg(expected.as_ref())).await
     }
 
-    /// Deletes `key`, whatever it holds; returns whether it was there.
+    /// Deletes `key`, regardless of its type. Returns whether the key existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.ask(Request::of_key("DEL", key.as_ref(), Effect::NotIdempotent)).await
     }
 
-    /// Adds `by` to the counter `key` and returns the sum. A counter that is not there is 0.
+    /// Adds `by` to the counter at `key` and returns the new value. A missing counter starts at 0.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
         self.ask(Request::of_key("INCRBY", key.as_ref(), Effect::NotIdempotent).arg(by)).await
     }
 
-    /// All keys that match a pattern, such as `session:*`. A key that exists during the whole scan
-    /// is returned at least once, any other may be.
+    /// Returns all keys that match a pattern, such as `session:*`. A key that exists throughout the
+    /// scan is returned at least once. Other keys may or may not be returned.
     pub fn scan(&self, pattern: impl AsRef<[u8]>) -> BoxStream<'static, Result<Bytes>> {
         let client = self.clone();
         let pattern = Bytes::copy_from_slice(pattern.as_ref());

@@ -1,4 +1,4 @@
-//! The client of Flin for tokio: keys, queues, streams and topics of a cluster, with types.
+//! Flin's client library for tokio: a typed API for a cluster's keys, queues, streams and topics.
 //!
 //! ```rust
 //! # use flin_client::{Client, Result, Take};
@@ -17,26 +17,27 @@
 //! # }
 //! ```
 //!
-//! A [`Client`] is cheap to clone, keeps few connections, reconnects by itself, and sends requests
-//! to the leader of a key if it can reach it. The folder `examples` has a worker and a consumer
-//! group.
+//! A [`Client`] is cheap to clone, keeps only a few connections open and reconnects automatically.
+//! It sends each request to the key's leader if that node is reachable. The `examples` directory
+//! contains a worker and a consumer group.
 //!
 //! # Errors
 //!
-//! The client retries for ten seconds, but only requests that were not executed or can be repeated.
-//! So [`Error::TryLater`] means that nothing has changed. After [`Error::Unknown`] a write was sent
-//! and its answer is lost: read before you write again.
+//! The client retries a request for up to ten seconds, but only if the request was not executed or
+//! is safe to repeat. [`Error::TryLater`] therefore means that nothing has changed.
+//! [`Error::Unknown`] means that a write was sent but its reply was lost, so read the data before
+//! you write again.
 //!
 //! # Traces
 //!
-//! Every request is a [`tracing`] span of level `DEBUG` with OpenTelemetry's fields for the command
-//! and an error. To have them in your traces, use the layer of `tracing-opentelemetry` with
-//! `flin_client=debug` in its filter.
+//! Every request creates a `DEBUG`-level [`tracing`] span, with OpenTelemetry's fields for the
+//! command and for any error. To include these spans in your traces, use the
+//! `tracing-opentelemetry` layer with `flin_client=debug` in its filter.
 //!
-//! # Futures that are dropped
+//! # Cancellation
 //!
-//! Every future may be dropped at any time, by `select!` or a timeout. A request that was sent is
-//! executed all the same, so the outcome of a dropped write is unknown.
+//! Any future may be dropped at any time, for example by `select!` or a timeout. A request that has
+//! already been sent is still executed, so the outcome of a dropped write is unknown.
 
 mod address;
 mod batch;
@@ -64,5 +65,5 @@ pub use topic::{Once, Place, Retention, Topic};
 pub use transaction::Transaction;
 pub use worker::Worker;
 
-/// Why no lock of this crate is poisoned.
+/// The `expect` message that explains why no lock in this crate can be poisoned.
 const POISON: &str = "nothing panics while it holds this lock";

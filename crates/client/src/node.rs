@@ -1,4 +1,4 @@
-//! One node, and the connections to it.
+//! Manages the connections to a single node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,39 +15,39 @@ use crate::POISON;
 use crate::address::Address;
 use crate::request::Request;
 
-/// How long it may take to connect.
+/// The timeout for establishing a connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long an answer may take, beside the time of a blocking request. A node looks for a leader
-/// for 5 s and waits for a majority for 10 s.
+/// The timeout for a reply, on top of the wait time of a blocking request. A node spends up to 5 s
+/// looking for a leader and up to 10 s waiting for a quorum.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long an unreachable node is not used while there are others.
+/// How long to avoid an unreachable node while other nodes are available.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(30);
-/// How many idle connections are kept for blocking requests.
+/// The maximum number of idle connections that are kept for blocking requests.
 const IDLE_MAX: usize = 100;
 
 /// The connections to one node.
 pub(crate) struct Node {
     pub(crate) address: Address,
-    /// One connection for all requests that do not block.
+    /// The connection shared by all non-blocking requests.
     shared: tokio::sync::Mutex<Shared>,
-    /// Connections for blocking requests, one for each: it would delay others on the same
-    /// connection.
+    /// Idle connections for blocking requests. Each blocking request gets its own connection,
+    /// because it would delay other requests on a shared one.
     idle: Mutex<Vec<Connection>>,
     unreachable_since: Mutex<Option<Instant>>,
 }
 
-/// Why there is no answer.
+/// The reason that a request received no reply.
 pub(crate) enum Failure {
     /// The request was not sent.
     NotSent(RedisError),
-    /// It was sent, or may have been.
+    /// The request was sent, or may have been sent.
     NoAnswer(RedisError),
 }
 
 #[derive(Default)]
 struct Shared {
     connection: Option<Connection>,
-    /// When the last failed attempt to connect began, and its error.
+    /// The start time and error of the last connection attempt, if it failed.
     failure: Option<(Instant, RedisError)>,
 }
 
@@ -61,7 +61,8 @@ impl Node {
     pub(crate) fn new(mut address: Address) -> Node {
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(10));
         let keepalive = keepalive.with_interval(Duration::from_secs(3)).with_retries(3);
-        // With RESP3 the client hears at once of a lost connection, and sends no request into it.
+        // With RESP3, the client is notified immediately when a connection is lost, so it does not
+        // send requests on a dead connection.
         let settings = address.info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
         address.info = address.info.set_redis_settings(settings).set_tcp_settings(tcp);
@@ -73,19 +74,20 @@ impl Node {
         }
     }
 
-    /// Whether it was reachable lately, or it is time to try again.
+    /// Returns true unless the node was recently found to be unreachable.
     pub(crate) fn is_reachable(&self) -> bool {
         let since = self.unreachable_since.lock().expect(POISON);
         since.is_none_or(|since| since.elapsed() > UNREACHABLE_TIME)
     }
 
-    /// Sends a request and waits for its answer, which may be an error reply.
+    /// Sends a request and waits for its reply, which may be an error reply.
     ///
-    /// If this future is dropped, the node executes the request all the same.
+    /// The node still executes the request if this future is dropped.
     pub(crate) async fn send(&self, request: &Request) -> Result<Value, Failure> {
         let waits = !request.wait.is_zero();
         let connection = if waits { self.own().await } else { self.shared().await };
         let mut connection = connection.map_err(Failure::NotSent)?;
+
         connection.requests.set_response_timeout(ANSWER_TIME_MAX + request.wait);
         match connection.requests.send_packed_command(&request.command).await {
             Ok(answer) => {
@@ -96,15 +98,15 @@ impl Node {
                 Ok(answer)
             }
             Err(error) => {
-                // After a timeout the connection may still work, but the next reply on it is for
-                // this request.
+                // The connection may still work after a timeout, but it cannot be reused because
+                // its next reply would belong to this request.
                 connection.is_lost.store(true, Ordering::Relaxed);
                 Err(Failure::NoAnswer(error))
             }
         }
     }
 
-    /// Makes the next request open a new connection. Requests in progress keep theirs.
+    /// Forces the next request to open a new connection. In-flight requests keep their connection.
     pub(crate) fn disconnect(&self) {
         if let Ok(mut shared) = self.shared.try_lock() {
             shared.connection = None;
@@ -112,19 +114,21 @@ impl Node {
     }
 
     async fn shared(&self) -> RedisResult<Connection> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let mut shared = self.shared.lock().await;
         if let Some(connection) = shared.connection.as_ref().filter(|found| found.is_good()) {
             return Ok(connection.clone());
         }
+
         match &shared.failure {
-            // A request that waited for a failed attempt of another one does not start a second
-            // attempt.
-            Some((began, error)) if *began >= asked => return Err(error.clone()),
+            // If another request tried and failed to connect while this one was waiting, share its
+            // error instead of trying again.
+            Some((began, error)) if *began >= requested_at => return Err(error.clone()),
             _ => {}
         }
-        // It counts as unreachable until it is connected, so that other requests use another node
-        // meanwhile.
+
+        // Treat the node as unreachable until it is connected, so that other requests use a
+        // different node in the meantime.
         *self.unreachable_since.lock().expect(POISON) = Some(Instant::now());
         let began = Instant::now();
         let connected = self.connect().await;
@@ -147,16 +151,17 @@ impl Node {
 
     async fn connect(&self) -> RedisResult<Connection> {
         let is_lost = Arc::new(AtomicBool::new(false));
-        let told = is_lost.clone();
-        let hear = move |push: PushInfo| {
+        let lost_flag = is_lost.clone();
+        let on_push = move |push: PushInfo| {
             if push.kind == PushKind::Disconnection {
-                told.store(true, Ordering::Relaxed);
+                lost_flag.store(true, Ordering::Relaxed);
             }
             Ok::<_, ()>(())
         };
+
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIME_MAX))
-            .set_push_sender(hear);
+            .set_push_sender(on_push);
         let connected =
             self.address.client()?.get_multiplexed_async_connection_with_config(&config).await;
         *self.unreachable_since.lock().expect(POISON) = connected.is_err().then(Instant::now);

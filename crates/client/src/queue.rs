@@ -1,4 +1,5 @@
-//! Queues: messages are leased, and delivered again unless they are acknowledged in time.
+//! Queues, whose messages are leased to consumers and redelivered unless they are acknowledged in
+//! time.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::request::{Effect, Request, WAIT_MAX, ms};
 
-/// A queue of a cluster, created by its first message.
+/// A handle to a queue in the cluster. The queue is created when its first message is pushed.
 #[derive(Clone, Debug)]
 pub struct Queue {
     client: Client,
@@ -17,84 +18,86 @@ pub struct Queue {
     group: Option<Bytes>,
 }
 
-/// How a message is pushed.
+/// Options for pushing a message.
 #[derive(Clone, Debug, Default)]
 pub struct Push {
-    /// From 0 to 9: the highest is delivered first.
+    /// The priority, from 0 to 9. Messages with a higher priority are delivered first.
     pub priority: u8,
-    /// How long it takes until the message can be taken.
+    /// The delay before the message can be taken.
     pub delay: Duration,
-    /// After this time the message is not kept any longer. Without it the queue's settings decide.
+    /// The time after which the message is discarded. If `None`, the queue's settings apply.
     pub ttl: Option<Duration>,
-    /// An id for deduplication: the queue ignores other messages with the same one for five
-    /// minutes, unless its settings say otherwise. So the client can send such a message again when
-    /// an answer was lost.
+    /// An id for deduplication. The queue ignores further messages with the same id for five
+    /// minutes, unless it is configured otherwise. This lets the client safely retry the push when
+    /// a reply is lost.
     pub deduplication: Option<Bytes>,
-    /// What is told beside the payload.
+    /// Name-value pairs that are sent alongside the payload.
     pub headers: Vec<(Bytes, Bytes)>,
 }
 
-/// How a message is taken.
+/// Options for taking a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Take {
-    /// The length of the lease, during which no other consumer gets the message. Without it the
-    /// queue's settings decide; the default is 30 seconds.
+    /// The duration of the lease, during which no other consumer receives the message. If `None`,
+    /// the queue's setting applies, which defaults to 30 seconds.
     pub lease: Option<Duration>,
-    /// How long to wait for a message if there is none; [`Duration::MAX`] is for ever.
+    /// How long to wait for a message if none is ready. [`Duration::MAX`] waits forever.
     pub wait: Duration,
 }
 
-/// A leased message. It is delivered again when the lease ends, unless [`Message::ack`] has removed
+/// A leased message. It is redelivered when the lease expires, unless [`Message::ack`] has removed
 /// it.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Its number in the queue.
+    /// The message's id within the queue.
     pub id: u64,
-    /// What it carries.
+    /// The message body.
     pub payload: Bytes,
-    /// What was told beside the payload.
+    /// The name-value pairs that were sent alongside the payload.
     pub headers: Vec<(Bytes, Bytes)>,
-    /// How often it has been taken.
+    /// The number of times that the message has been delivered.
     pub deliveries: u32,
     receipt: String,
     queue: Queue,
 }
 
-/// How many messages a queue has.
+/// The number of messages in a queue, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lengths {
-    /// Those that can be taken.
+    /// The number of messages that are ready to be taken.
     pub ready: u64,
-    /// Those that somebody has.
+    /// The number of messages that are leased to a consumer.
     pub leased: u64,
-    /// Those that can be taken later.
+    /// The number of messages that will become ready later.
     pub delayed: u64,
-    /// Those that were taken too often.
+    /// The number of dead letters, which are messages that were delivered too many times.
     pub dead: u64,
 }
 
 /// The settings of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
-    /// After so many deliveries a message is dead; 0: never.
+    /// The number of deliveries after which a message becomes a dead letter. 0 means no limit.
     pub max_deliveries: u64,
-    /// The length of a lease that says nothing else.
+    /// The default lease duration.
     pub lease: Duration,
-    /// How long messages are kept that say nothing else; zero: for ever.
+    /// The retention time for messages that have no TTL of their own. Zero keeps them forever.
     pub retention: Duration,
-    /// The most messages that are not dead; 0: any number.
+    /// The maximum number of messages, excluding dead letters. 0 means no limit.
     pub max_length: u64,
-    /// Whether the oldest message makes room when there are too many, or the new one is refused.
+    /// Whether a full queue drops its oldest message to make space. If false, it rejects the new
+    /// message.
     pub drop_oldest: bool,
-    /// How long the words of [`Push::deduplication`] are remembered.
+    /// How long the queue remembers [`Push::deduplication`] ids.
     pub deduplication: Duration,
-    /// Over how many partitions the queue is spread, if one cannot carry it. The order of messages
-    /// is that of each shard. There can be more later, but not fewer.
+    /// The number of partitions that the queue is spread over, for when a single partition cannot
+    /// handle the load. Messages are ordered only within each shard. The number can be increased
+    /// later, but not decreased.
     pub shards: u64,
 }
 
 impl Client {
-    /// The queue at `key`.
+    /// Returns a handle to the queue at `key`.
     pub fn queue(&self, key: impl AsRef<[u8]>) -> Queue {
         Queue { client: self.clone(), key: Bytes::copy_from_slice(key.as_ref()), group: None }
     }
@@ -105,8 +108,8 @@ impl Queue {
         Request::of_key(name, &self.key, effect)
     }
 
-    /// The same queue, whose pushes go to the FIFO group `name`. Its messages are leased one at a
-    /// time, in order.
+    /// Returns a handle to the same queue that pushes to the FIFO group `name`. The messages of a
+    /// FIFO group are leased one at a time, in order.
     #[must_use]
     pub fn group(&self, name: impl AsRef<[u8]>) -> Queue {
         Queue { group: Some(Bytes::copy_from_slice(name.as_ref())), ..self.clone() }
@@ -117,10 +120,10 @@ impl Queue {
         self.push_with(payload, Push::default()).await
     }
 
-    /// The same, with priority, delay and so on.
+    /// Adds a message with options such as a priority or a delay, and returns its id.
     pub async fn push_with(&self, payload: impl AsRef<[u8]>, push: Push) -> Result<u64> {
-        let is_known_again = push.deduplication.is_some();
-        let effect = if is_known_again { Effect::Idempotent } else { Effect::NotIdempotent };
+        let is_deduplicated = push.deduplication.is_some();
+        let effect = if is_deduplicated { Effect::Idempotent } else { Effect::NotIdempotent };
         let mut request = self.request("Q.PUSH", effect).arg("PRIORITY").arg(push.priority);
         request = request.arg("DELAY").arg(ms(push.delay)).option("TTL", push.ttl.map(ms));
         request = request.option("ID", push.deduplication.as_deref());
@@ -132,31 +135,33 @@ impl Queue {
         Ok(id)
     }
 
-    /// Leases the next message; `None` if none comes in time.
+    /// Leases the next message. Returns `None` if no message arrives in time.
     ///
     /// If this future is dropped or the connection is lost, a message may have been leased without
-    /// being returned; it is delivered again when that lease ends.
+    /// being returned. That message is redelivered when its lease expires.
     pub async fn take(&self, take: Take) -> Result<Option<Message>> {
-        let mut left = take.wait;
+        let mut remaining = take.wait;
         loop {
-            let wait = left.min(WAIT_MAX);
-            left -= wait;
+            let wait = remaining.min(WAIT_MAX);
+            remaining -= wait;
             let taken = self.take_some(1, Take { wait, ..take }).await?.pop();
-            if taken.is_some() || left.is_zero() {
+            if taken.is_some() || remaining.is_zero() {
                 return Ok(taken);
             }
         }
     }
 
-    /// Leases at most `count` messages, with one request.
+    /// Leases up to `count` messages in a single request.
     pub(crate) async fn take_some(&self, count: usize, take: Take) -> Result<Vec<Message>> {
         type Taken = (u64, String, Bytes, u32, Vec<(Bytes, Bytes)>);
+
         let mut request = self.request("Q.TAKE", Effect::Repeatable);
         request = request.option("COUNT", (count > 1).then_some(count));
         request = request.option("VISIBLE", take.lease.map(ms));
         if !take.wait.is_zero() {
             request = request.waiting("WAIT", take.wait);
         }
+
         let message = |(id, receipt, payload, deliveries, headers): Taken| Message {
             id,
             payload,
@@ -168,21 +173,21 @@ impl Queue {
         Ok(self.client.ask::<Vec<Taken>>(request).await?.into_iter().map(message).collect())
     }
 
-    /// Removes a message that is ready, delayed or dead; false if there is none with this id, or it
-    /// is leased.
+    /// Removes a ready, delayed or dead-lettered message. Returns false if no message has this id,
+    /// or if the message is leased.
     pub async fn remove(&self, id: u64) -> Result<bool> {
         self.client.ask(self.request("Q.REMOVE", Effect::NotIdempotent).arg(id)).await
     }
 
-    /// Lets a message wait for `first` after its first delivery has failed, and twice as long each
-    /// further time, up to `longest`.
+    /// Configures the backoff for failed deliveries. A message is delayed by `first` after its
+    /// first failure, and the delay doubles with each further failure, up to `longest`.
     pub async fn set_retry_delay(&self, first: Duration, longest: Duration) -> Result<()> {
         let request =
             self.request("Q.CONFIG", Effect::Idempotent).arg(("retry-delay-ms", ms(first)));
         self.client.ask(request.arg(("retry-delay-max-ms", ms(longest)))).await
     }
 
-    /// How many messages there are.
+    /// Returns the number of messages in each state.
     pub async fn lengths(&self) -> Result<Lengths> {
         let counts: HashMap<String, u64> =
             self.client.ask(self.request("Q.LEN", Effect::ReadOnly)).await?;
@@ -195,7 +200,7 @@ impl Queue {
         })
     }
 
-    /// The settings of the queue.
+    /// Returns the queue's settings.
     pub async fn settings(&self) -> Result<QueueSettings> {
         let found: HashMap<String, u64> =
             self.client.ask(self.request("Q.CONFIG", Effect::ReadOnly)).await?;
@@ -212,7 +217,7 @@ impl Queue {
         })
     }
 
-    /// Changes all settings at once.
+    /// Replaces all of the queue's settings in a single request.
     pub async fn configure(&self, settings: QueueSettings) -> Result<()> {
         let values = [
             ("max-deliveries", settings.max_deliveries),
@@ -227,40 +232,42 @@ impl Queue {
         self.client.ask(request.arg(&values[..])).await
     }
 
-    /// Makes at most 1,000 dead messages ready again, and returns how many.
+    /// Makes up to 1,000 dead letters ready again, and returns how many were redriven.
     pub async fn redrive(&self) -> Result<u64> {
         self.redrive_some(1_000, "").await
     }
 
-    /// Makes at most `count` dead messages ready again whose reason contains `reason`, and returns
-    /// how many. If many thousands are dead, only the oldest are looked at.
+    /// Redrives up to `count` dead letters whose reason contains `reason`, making them ready again.
+    /// Returns how many were redriven. If the queue has many thousands of dead letters, only the
+    /// oldest are examined.
     pub async fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
         let request = self.request("Q.REDRIVE", Effect::NotIdempotent).arg("COUNT").arg(count);
         self.client.ask(request.arg("REASON").arg(reason.as_ref())).await
     }
 
-    /// Removes every message and returns how many there were. Settings stay.
+    /// Removes all messages and returns how many there were. The queue's settings are kept.
     pub async fn purge(&self) -> Result<u64> {
         self.client.ask(self.request("Q.PURGE", Effect::NotIdempotent)).await
     }
 
-    /// Deletes the queue with its messages and settings; returns whether it was there.
+    /// Deletes the queue, including its messages and settings. Returns whether the queue existed.
     pub async fn delete(&self) -> Result<bool> {
         self.client.ask(self.request("Q.DELETE", Effect::NotIdempotent)).await
     }
 }
 
-/// Each of these returns false if the lease had ended: another consumer has the message, or will
-/// get it.
+/// Each of these methods returns false if the lease has already ended. In that case, another
+/// consumer has received the message or will receive it.
 impl Message {
-    /// Removes the message, because it is done.
+    /// Acknowledges that the message has been processed, which removes it from the queue.
     pub async fn ack(&self) -> Result<bool> {
         let request = self.queue.request("Q.ACK", Effect::NotIdempotent).arg(&self.receipt);
         self.queue.client.ask(request).await
     }
 
-    /// Gives the message back, to be delivered again after `delay`; zero: after the retry delay of
-    /// the queue. After too many deliveries it is dead, with this reason.
+    /// Returns the message to the queue, to be redelivered after `delay`. If `delay` is zero, the
+    /// queue's retry delay applies. A message that has been delivered too many times becomes a dead
+    /// letter with the given `reason`.
     pub async fn nack(&self, delay: Duration, reason: &str) -> Result<bool> {
         let request =
             self.queue.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));

@@ -1,49 +1,50 @@
-//! A request, and whether it may be sent again when the answer is lost.
+//! Describes requests, including whether they can be retried when a reply is lost.
 
 use std::time::Duration;
 
 use redis::cluster_routing::Slot;
 use redis::{Arg, Cmd, ToRedisArgs};
 
-/// The longest that one blocking request waits. Longer waits are several requests, so that a dead
-/// node is noticed.
+/// The maximum time that a single blocking request waits. Longer waits are split into several
+/// requests, so that the client notices a dead node.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// A command with its routing and its retry policy.
+/// A command together with its routing information and retry policy.
 pub(crate) struct Request {
     pub(crate) name: &'static str,
     pub(crate) command: Cmd,
-    /// The slot of its key; without a key any node can answer.
+    /// The slot of the command's key. `None` if there is no key and any node can serve the command.
     pub(crate) slot: Option<Slot>,
     pub(crate) effect: Effect,
-    /// How long the node may wait before it answers.
+    /// How long the node may block before it replies.
     pub(crate) wait: Duration,
 }
 
-/// What a command changes, which decides whether it is sent again.
+/// A command's effect on the data, which determines whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     ReadOnly,
-    /// Repeating it changes nothing, so it is sent again when an answer takes long.
+    /// Repeating the command has no further effect, so it is retried even when a reply is merely
+    /// slow.
     Idempotent,
-    /// Repeating it does no harm but has a cost, so it is sent again only when the connection is
-    /// lost.
+    /// Repeating the command is harmless but has a cost, so it is retried only when the connection
+    /// is lost.
     Repeatable,
     NotIdempotent,
 }
 
 impl Request {
-    /// A command that any node answers alike.
+    /// Creates a request that any node can serve.
     pub(crate) fn new(name: &'static str, effect: Effect) -> Request {
         Request { name, command: redis::cmd(name), slot: None, effect, wait: Duration::ZERO }
     }
 
-    /// A command about one key.
+    /// Creates a request for a single key.
     pub(crate) fn of_key(name: &'static str, key: &[u8], effect: Effect) -> Request {
         Request { slot: Some(Slot::for_key(key)), ..Request::new(name, effect) }.arg(key)
     }
 
-    /// The same about another key.
+    /// Returns a copy of this request that targets a different key.
     pub(crate) fn about(&self, key: &[u8]) -> Request {
         let mut request = Request::of_key(self.name, key, self.effect);
         for argument in self.command.args_iter().skip(2) {
@@ -59,7 +60,7 @@ impl Request {
         self
     }
 
-    /// Adds a name and its value, if there is one.
+    /// Appends an option's name and value, unless `value` is `None`.
     pub(crate) fn option(self, name: &str, value: Option<impl ToRedisArgs>) -> Request {
         match value {
             Some(value) => self.arg(name).arg(value),
@@ -67,13 +68,13 @@ impl Request {
         }
     }
 
-    /// Makes it a blocking request.
+    /// Turns this into a blocking request, passing `wait` as the option `name`.
     pub(crate) fn waiting(self, name: &str, wait: Duration) -> Request {
         Request { wait, ..self.arg(name).arg(ms(wait)) }
     }
 }
 
-/// Milliseconds, rounded up so that a short time does not become zero.
+/// Converts a duration to milliseconds, rounding up so that a short duration does not become zero.
 pub(crate) fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

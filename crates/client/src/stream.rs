@@ -1,4 +1,4 @@
-//! Streams: append-only entries for any number of readers.
+//! Streams: append-only sequences of entries that any number of readers can consume.
 
 use std::collections::HashMap;
 use std::str::FromStr;
@@ -14,52 +14,54 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::request::{Effect, Request, WAIT_MAX};
 
-/// How many entries are read at once, of all streams together; of batches more.
+/// The number of entries to read per request, across all streams. A reply can contain more if the
+/// entries are stored in batches.
 const READ_COUNT: usize = 1_000;
 
-/// A stream of a cluster: a key, created by its first entry.
+/// A handle to a stream in the cluster. A stream is a key, and is created when its first entry is
+/// added.
 #[derive(Clone, Debug)]
 pub struct Stream {
     client: Client,
     key: Bytes,
 }
 
-/// The id of an entry, which is also its position in the stream: ids only grow.
+/// The id of an entry. Ids are strictly increasing, so an id is also a position in the stream.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
 )]
 #[display("{ms}-{sequence}")]
 pub struct EntryId {
-    /// When the entry was added, in milliseconds since 1970.
+    /// The time at which the entry was added, in milliseconds since the Unix epoch.
     pub ms: u64,
-    /// Tells the entries of one millisecond apart.
+    /// A sequence number that distinguishes entries added in the same millisecond.
     pub sequence: u64,
 }
 
-/// An entry of a stream.
+/// An entry in a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place.
+    /// The entry's id, which is its position in the stream.
     pub id: EntryId,
-    /// Names and values, in the order in which they were given.
+    /// The field names and values, in the order in which they were added.
     pub fields: Vec<(Bytes, Bytes)>,
 }
 
-/// Entries behind the names of their streams.
+/// The entries returned by a read, keyed by stream name.
 pub(crate) type Found = HashMap<Bytes, Vec<Entry>>;
 
-/// An element of the reply to `T.READ`: an entry, or a batch of them.
+/// An element of the `T.READ` reply, which is either a single entry or a batch of entries.
 struct Piece(Vec<Entry>);
 
 impl EntryId {
-    /// The place before every entry.
+    /// The position before the first entry.
     pub const START: EntryId = EntryId { ms: 0, sequence: 0 };
 }
 
 impl FromStr for EntryId {
     type Err = std::num::ParseIntError;
 
-    /// Reads `1700000000000-0`, or `1700000000000`.
+    /// Parses an id such as `1700000000000-0` or `1700000000000`.
     fn from_str(text: &str) -> std::result::Result<EntryId, Self::Err> {
         let (ms, sequence) = text.split_once('-').unwrap_or((text, "0"));
         Ok(EntryId { ms: ms.parse()?, sequence: sequence.parse()? })
@@ -85,8 +87,8 @@ impl FromRedisValue for Piece {
         if !matches!(&value, Value::Array(parts) if parts.len() == 3) {
             return Ok(Piece(vec![from_redis_value(value)?]));
         }
-        let (first, passed, batch): (EntryId, usize, Bytes) = from_redis_value(value)?;
-        let entries = unpack(&batch).map_err(|error| error.to_string())?.into_iter().skip(passed);
+        let (first, skipped, batch): (EntryId, usize, Bytes) = from_redis_value(value)?;
+        let entries = unpack(&batch).map_err(|error| error.to_string())?.into_iter().skip(skipped);
         let entries = entries.zip(first.sequence..).map(|(entry, sequence)| Entry {
             id: EntryId { sequence, ..first },
             fields: entry.fields.into_iter().map(|field| (field.name, field.value)).collect(),
@@ -96,14 +98,14 @@ impl FromRedisValue for Piece {
 }
 
 impl Entry {
-    /// The value of the first field with this name.
+    /// Returns the value of the first field with the given name.
     pub fn get(&self, name: impl AsRef<[u8]>) -> Option<&Bytes> {
         self.fields.iter().find(|(found, _)| found == name.as_ref()).map(|(_, value)| value)
     }
 }
 
 impl Client {
-    /// The stream at `key`.
+    /// Returns a handle to the stream at `key`.
     pub fn stream(&self, key: impl AsRef<[u8]>) -> Stream {
         Stream { client: self.clone(), key: Bytes::copy_from_slice(key.as_ref()) }
     }
@@ -119,24 +121,26 @@ impl Stream {
         self.client.ask(with_fields(request, fields)).await
     }
 
-    /// The entries after `after`, oldest first. The stream ends when no entry has come for `wait`:
-    /// with zero after the last one there is, with [`Duration::MAX`] never.
+    /// Returns the entries that follow `after`, oldest first. The returned stream ends once no
+    /// entry has arrived for `wait`. With a `wait` of zero it ends after the last existing entry,
+    /// and with [`Duration::MAX`] it never ends.
     pub fn read(&self, after: EntryId, wait: Duration) -> BoxStream<'static, Result<Entry>> {
         let stream = self.clone();
         let steps = stream::try_unfold(after, move |after| {
             let stream = stream.clone();
             async move {
                 let places = [(stream.key.clone(), after)];
-                let mut left = wait;
+                let mut remaining = wait;
                 let entries = loop {
-                    let slice = left.min(WAIT_MAX);
-                    left -= slice;
+                    let slice = remaining.min(WAIT_MAX);
+                    remaining -= slice;
                     let mut found = read(&stream.client, &places, slice).await?;
                     let entries = found.remove(&stream.key).unwrap_or_default();
-                    if !entries.is_empty() || left.is_zero() {
+                    if !entries.is_empty() || remaining.is_zero() {
                         break entries;
                     }
                 };
+
                 let Some(last) = entries.last().map(|entry| entry.id) else { return Ok(None) };
                 Ok(Some((stream::iter(entries.into_iter().map(Ok)), last)))
             }
@@ -144,7 +148,8 @@ impl Stream {
         steps.try_flatten().boxed()
     }
 
-    /// The position after the last entry: reading from there returns only new entries.
+    /// Returns the position at the end of the stream. Reading from this position returns only new
+    /// entries.
     pub async fn end(&self) -> Result<EntryId> {
         let request = Request::of_key("XREVRANGE", &self.key, Effect::ReadOnly);
         let last: Vec<Entry> =
@@ -152,20 +157,21 @@ impl Stream {
         Ok(last.first().map_or(EntryId::START, |entry| entry.id))
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries in the stream.
     pub async fn length(&self) -> Result<u64> {
         self.client.ask(Request::of_key("XLEN", &self.key, Effect::ReadOnly)).await
     }
 
-    /// Removes the oldest entries except for `keep`, and returns how many. At most 100,000 go at a
-    /// time, unless fewer stay.
+    /// Removes all but the newest `keep` entries, and returns how many were removed. A single call
+    /// removes at most 100,000 entries, unless `keep` is below 100,000.
     pub async fn trim(&self, keep: u64) -> Result<u64> {
         let request = Request::of_key("XTRIM", &self.key, Effect::NotIdempotent);
         self.client.ask(request.arg("MAXLEN").arg(keep)).await
     }
 }
 
-/// What is behind these places, and waits for the first entry if asked to.
+/// Reads the entries that follow the given position in each stream. If there are none, blocks for
+/// up to `wait` until one arrives.
 pub(crate) async fn read(
     client: &Client,
     places: &[(Bytes, EntryId)],
@@ -179,6 +185,7 @@ pub(crate) async fn read(
     if !wait.is_zero() {
         request = request.waiting("BLOCK", wait);
     }
+
     request = request.arg("STREAMS");
     for (stream, _) in places {
         request = request.arg(&stream[..]);
@@ -186,12 +193,13 @@ pub(crate) async fn read(
     for (_, after) in places {
         request = request.arg(after.to_string());
     }
+
     let found: HashMap<Bytes, Vec<Piece>> = client.ask(request).await?;
     let entries = |pieces: Vec<Piece>| pieces.into_iter().flat_map(|piece| piece.0).collect();
     Ok(found.into_iter().map(|(stream, pieces)| (stream, entries(pieces))).collect())
 }
 
-/// Adds what an entry has to a command.
+/// Appends an entry's fields to a request.
 pub(crate) fn with_fields<N: AsRef<[u8]>, V: AsRef<[u8]>>(
     request: Request,
     fields: impl IntoIterator<Item = (N, V)>,

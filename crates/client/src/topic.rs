@@ -1,4 +1,5 @@
-//! Topics: several streams, the shards, which are distributed over the members of a consumer group.
+//! Topics. A topic consists of several streams, called shards, which are distributed among the
+//! members of a consumer group.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,7 +14,8 @@ use crate::error::{Error, Result};
 use crate::request::{Effect, Request, ms};
 use crate::stream::{EntryId, with_fields};
 
-/// A topic of a cluster. The shards of `orders` are the streams `orders[0]`, `orders[1]` and so on.
+/// A handle to a topic in the cluster. The shards of `orders` are the streams `orders[0]`,
+/// `orders[1]` and so on.
 #[derive(Clone, Debug)]
 pub struct Topic {
     pub(crate) client: Client,
@@ -21,50 +23,52 @@ pub struct Topic {
     streams: Arc<Streams>,
 }
 
-/// The streams that are the shards of a topic, and until when this is cached.
+/// The cached names of a topic's shard streams, with the time at which the cache expires.
 #[derive(Debug, Default)]
 struct Streams {
     known: Mutex<Option<(Arc<[Bytes]>, Instant)>>,
     turn: AtomicU64,
 }
 
-/// How long the shards of a topic are cached. They only change when it is deleted and created
-/// again.
+/// How long a topic's shard list is cached. The list changes only if the topic is deleted and
+/// recreated.
 const KNOWN_TIME: Duration = Duration::from_secs(10);
 
-/// About how much a topic keeps of each shard. Without limits it keeps everything.
+/// Approximate limits on how much data a topic retains in each shard. Without limits, the topic
+/// retains everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The most entries.
+    /// The maximum number of entries.
     pub max_length: Option<u64>,
     /// How long an entry is kept.
     pub time: Option<Duration>,
-    /// The most bytes.
+    /// The maximum size in bytes.
     pub max_bytes: Option<u64>,
-    /// Whether only the last entry of each key is kept. Entries without a key stay.
+    /// Whether to keep only the latest entry for each key. Entries without a key are kept.
     pub compact: bool,
 }
 
-/// Identifies a publication, so that repeating it adds nothing twice.
+/// The identity of a publication, which ensures that a retry does not add duplicate entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Once<'a> {
     /// The name of the producer.
     pub producer: &'a str,
-    /// Greater than that of the producer's publications before.
+    /// A sequence number, which must be greater than in the producer's earlier publications.
     pub sequence: u64,
 }
 
-/// Where an entry is.
+/// The location of an entry in a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The stream that has it.
+    /// The stream that contains the entry.
     pub stream: Bytes,
-    /// Its place there.
+    /// The entry's id within that stream.
     pub id: EntryId,
 }
 
 impl Client {
-    /// The topic with this name. Keep it: it caches its shards, which a new one has to ask for.
+    /// Returns a handle to the named topic. Reuse the handle, because it caches the topic's shard
+    /// list, which a new handle has to fetch again.
     pub fn topic(&self, name: impl AsRef<[u8]>) -> Topic {
         let name = Bytes::copy_from_slice(name.as_ref());
         Topic { client: self.clone(), name, streams: Arc::default() }
@@ -76,8 +80,8 @@ impl Topic {
         Request::new(name, effect).arg(&self.name[..])
     }
 
-    /// Creates the topic with 1 to 256 shards, which cannot be changed. Returns false if it exists
-    /// already with as many.
+    /// Creates the topic with 1 to 256 shards. The number of shards cannot be changed later.
+    /// Returns false if the topic already exists with the same number of shards.
     pub async fn create(&self, shards: u32, retention: Retention) -> Result<bool> {
         let request = self.request("T.CREATE", Effect::NotIdempotent).arg(shards);
         let request = request.option("MAX-LENGTH", retention.max_length);
@@ -89,8 +93,8 @@ impl Topic {
         created
     }
 
-    /// Adds an entry. Entries with the same key are in the same shard, in order; an empty key means
-    /// any shard.
+    /// Publishes an entry. Entries with the same key go to the same shard, in order. An entry with
+    /// an empty key can go to any shard.
     pub async fn publish<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -101,22 +105,23 @@ impl Topic {
         let shard = self.shard_of(&shards, key, self.turn());
         let request = Request::of_key("T.PUBLISH", shard, Effect::NotIdempotent).arg(key);
         let request = with_fields(request, fields);
+
         let (stream, id) = match self.client.ask(&request).await {
-            // Nothing was done: the topic may be another one by now, and knows where the entry
-            // belongs.
+            // Nothing was added. The topic may have been recreated with different shards, so
+            // address the topic itself and let the node pick the shard.
             Err(Error::Refused(_)) if *shard != self.name => {
                 self.forget_shards();
                 self.client.ask(request.about(&self.name)).await?
             }
-            told => told?,
+            result => result?,
         };
         Ok(Place { stream, id })
     }
 
-    /// The same, but it can be repeated after every error, and the client does so when an answer
-    /// was lost.
+    /// Publishes an entry like `publish`, but is safe to retry after any error. The client retries
+    /// automatically if a reply is lost.
     ///
-    /// `None` if the entry was there already.
+    /// Returns `None` if the entry had already been published.
     pub async fn publish_once<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         once: Once<'_>,
@@ -130,33 +135,38 @@ impl Topic {
         Ok(id.map(|id| Place { stream, id }))
     }
 
-    /// Deletes the topic with its groups and entries; returns whether it was there.
+    /// Deletes the topic, including its consumer groups and entries. Returns whether the topic
+    /// existed.
     pub async fn delete(&self) -> Result<bool> {
         let deleted = self.client.ask(self.request("T.DELETE", Effect::NotIdempotent)).await;
         self.forget_shards();
         deleted
     }
 
-    /// The stream for the entries of a key, which the client sends to its leader; the name of the
-    /// topic if its shards are not known, and any node forwards them.
+    /// Returns the shard stream for entries with `key`, so that the client can send them directly
+    /// to that stream's leader. If the shards are unknown, returns the topic's name, in which case
+    /// any node can forward the entries.
     pub(crate) fn shard_of<'a>(&'a self, shards: &'a [Bytes], key: &[u8], turn: u64) -> &'a Bytes {
         let number = if key.is_empty() { turn } else { xxh3_64(key) };
         let shard = number % shards.len().max(1) as u64;
         shards.get(shard as usize).unwrap_or(&self.name)
     }
 
-    /// The next number for distributing entries without a key over the shards.
+    /// Returns the next value of the round-robin counter that spreads keyless entries over the
+    /// shards.
     pub(crate) fn turn(&self) -> u64 {
         self.streams.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The streams that are the shards; none if no node answers, which is tried again later.
+    /// Returns the names of the shard streams. If the lookup fails, returns an empty list and tries
+    /// again once the cache expires.
     pub(crate) async fn shards(&self) -> Arc<[Bytes]> {
         if let Some((shards, until)) = &*self.streams.known.lock().expect(POISON)
             && Instant::now() < *until
         {
             return shards.clone();
         }
+
         let shards = self.client.ask(self.request("T.SHARDS", Effect::ReadOnly)).await;
         let shards: Arc<[Bytes]> = shards.unwrap_or_else(|_| Vec::new()).into();
         let known = Some((shards.clone(), Instant::now() + KNOWN_TIME));
@@ -169,7 +179,7 @@ impl Topic {
     }
 }
 
-/// Adds producer and sequence number to a command that can be repeated.
+/// Appends the producer and sequence number, if given, which make the command safe to retry.
 pub(crate) fn with_once(request: Request, once: Option<Once<'_>>) -> Request {
     match once {
         Some(once) => request.arg("ONCE").arg(once.producer).arg(once.sequence),

@@ -1,4 +1,4 @@
-//! Transactions over any keys.
+//! Transactions across arbitrary keys.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::request::{Effect, Request, ms};
 
-/// A script takes one request, whereas WATCH would need a connection of its own. Each key has an
-/// action and an argument. The first loop also finds keys of other types, before anything is
-/// written.
+/// The Lua script that executes a transaction. A script needs only one request, whereas `WATCH`
+/// would need a dedicated connection. Each key comes with an action and an argument. The first loop
+/// checks the conditions, and also detects keys of the wrong type before anything is written.
 const SCRIPT: &str = "
 for i, key in ipairs(KEYS) do
   local action, value = ARGV[2 * i - 1], redis.call('GET', key)
@@ -24,7 +24,8 @@ for i, key in ipairs(KEYS) do
 end
 return 1";
 
-/// Writes of any keys that take effect together, if some keys have the expected values.
+/// A set of writes to arbitrary keys that take effect atomically, provided that certain keys have
+/// the expected values.
 ///
 /// ```no_run
 /// # async fn example(client: flin_client::Client) -> flin_client::Result<()> {
@@ -42,7 +43,8 @@ pub struct Transaction {
 }
 
 impl Client {
-    /// Begins a transaction. It needs nodes of version 0.2, and a user who may run scripts.
+    /// Begins a transaction. Transactions require nodes of version 0.2 or later, and a user who is
+    /// allowed to run scripts.
     pub fn transaction(&self) -> Transaction {
         Transaction { client: self.clone(), keys: Vec::new(), steps: Vec::new() }
     }
@@ -54,19 +56,19 @@ impl Transaction {
         self.step("equal", key, value)
     }
 
-    /// Commits only if there is no such key before the transaction.
+    /// Commits only if `key` does not exist before the transaction.
     pub fn if_absent(self, key: impl AsRef<[u8]>) -> Self {
         self.step("absent", key, "")
     }
 
-    /// Sets `key` to `value`, without expiry.
+    /// Sets `key` to `value` with no expiry.
     pub fn set(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.step("SET", key, value)
     }
 
-    /// Gives `key` a time to live, if it exists after the steps before this one.
+    /// Sets a time to live on `key`, if the key exists after the preceding steps.
     pub fn expire(self, key: impl AsRef<[u8]>, ttl: Duration) -> Self {
-        // Nodes refuse times that overflow.
+        // Cap the TTL, because nodes reject times that overflow.
         self.step("PEXPIRE", key, ms(ttl).min(u64::MAX / 4).to_string())
     }
 
@@ -75,12 +77,12 @@ impl Transaction {
         self.step("DEL", key, "")
     }
 
-    /// Applies the writes in their order if all conditions hold; returns whether they did.
+    /// Applies the writes in order if all conditions hold. Returns whether the writes were applied.
     ///
     /// # Errors
-    /// [`Error::WrongType`](crate::Error::WrongType) if a key holds anything but a value.
-    /// [`Error::Unknown`](crate::Error::Unknown) if the reply is lost, and if the user may do only
-    /// some of the writes.
+    /// Returns [`Error::WrongType`](crate::Error::WrongType) if a key holds anything other than a
+    /// plain value. Returns [`Error::Unknown`](crate::Error::Unknown) if the reply is lost, or if
+    /// the user is allowed to perform only some of the writes.
     pub async fn commit(self) -> Result<bool> {
         let request = Request::new("EVAL", Effect::NotIdempotent).arg(SCRIPT).arg(self.keys.len());
         self.client.ask(request.arg(self.keys).arg(self.steps)).await

@@ -1,4 +1,5 @@
-//! A worker: takes messages, runs several jobs at once, renews their leases, and ends cleanly.
+//! A queue worker that takes messages, runs jobs concurrently, renews their leases and shuts down
+//! cleanly.
 
 use std::fmt::Display;
 use std::pin::pin;
@@ -11,15 +12,15 @@ use tokio::time::sleep;
 use crate::error::{Error, Result};
 use crate::queue::{Message, Queue, Take};
 
-/// How long one request waits for messages. A worker that is stopped waits for its reply, so that
-/// no lease is left behind.
+/// How long each request waits for messages. A stopping worker waits for the pending reply, so that
+/// it does not abandon any leases.
 const WAIT: Duration = Duration::from_secs(1);
-/// The pause after a request that has failed.
+/// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The most characters of an error that a dead message keeps.
+/// The maximum number of characters of an error message that are stored with a dead letter.
 const REASON_CHARS_MAX: usize = 1_000;
 
-/// Runs a function for each message of a queue. [`Queue::worker`] makes one.
+/// A worker that runs a function for each message in a queue. Create one with [`Queue::worker`].
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Worker {
@@ -29,33 +30,34 @@ pub struct Worker {
 }
 
 impl Queue {
-    /// A worker that runs one job at a time, with leases of 30 seconds.
+    /// Creates a worker that runs one job at a time, with 30-second leases.
     pub fn worker(&self) -> Worker {
         Worker { queue: self.clone(), concurrency: 1, lease: Duration::from_secs(30) }
     }
 }
 
 impl Worker {
-    /// Runs up to so many `jobs` at once, and at least one.
+    /// Sets the maximum number of jobs that run concurrently. The minimum is 1.
     pub fn concurrency(self, jobs: usize) -> Worker {
         Worker { concurrency: jobs.max(1), ..self }
     }
 
-    /// After this time, at least a second, other workers get the jobs of one that has died. Jobs
-    /// may take longer.
+    /// Sets the lease duration, which is at least one second. If this worker dies, other workers
+    /// receive its jobs after this time. A job may run for longer, because the worker renews its
+    /// lease.
     pub fn lease(self, lease: Duration) -> Worker {
         Worker { lease: lease.max(Duration::from_secs(1)), ..self }
     }
 
-    /// Works until the process gets SIGTERM or SIGINT, and then finishes the jobs that it has
-    /// begun.
+    /// Runs until the process receives SIGTERM or SIGINT, then finishes the jobs that have already
+    /// started.
     ///
-    /// A message is acknowledged if its `job` returns `Ok`. After an error or a panic it is given
-    /// back, and waits for the retry delay of the queue. If its lease is lost, the job is dropped,
-    /// because another worker may have the message.
+    /// A message is acknowledged if its `job` returns `Ok`. If the job fails or panics, the message
+    /// is returned to the queue and redelivered after the queue's retry delay. If the lease is
+    /// lost, the job is dropped, because another worker may have received the message.
     ///
     /// # Errors
-    /// Only those that waiting cannot mend, such as a wrong password. The worker outlives
+    /// Returns only errors that retrying cannot fix, such as a wrong password. The worker survives
     /// failovers.
     pub async fn run<F, E>(self, job: impl Fn(Message) -> F) -> Result<()>
     where
@@ -63,11 +65,11 @@ impl Worker {
         E: Display + 'static,
     {
         let signals =
-            signals().map_err(|why| Error::Refused(format!("wait for signals: {why}")))?;
+            signals().map_err(|error| Error::Refused(format!("wait for signals: {error}")))?;
         self.run_until(signals, job).await
     }
 
-    /// As [`Worker::run`], but until `stop` resolves.
+    /// Runs like [`Worker::run`], but stops when `stop` resolves.
     pub async fn run_until<F, E>(
         self,
         stop: impl Future<Output = ()>,
@@ -80,6 +82,7 @@ impl Worker {
         let mut stop = pin!(stop);
         let mut running = JoinSet::new();
         let take = Take { lease: Some(self.lease), wait: WAIT };
+
         let result = loop {
             while running.try_join_next().is_some() {}
             if stop.as_mut().now_or_never().is_some() {
@@ -92,25 +95,28 @@ impl Worker {
 
             match self.queue.take_some(self.concurrency - running.len(), take).await {
                 Ok(messages) => messages.into_iter().for_each(|message| {
-                    let work = job(message.clone()).map(|it| it.map_err(|why| why.to_string()));
+                    let work = job(message.clone())
+                        .map(|result| result.map_err(|error| error.to_string()));
                     running.spawn(settle(message, self.lease, work));
                 }),
                 Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(PAUSE).await,
                 Err(error) => break Err(error),
             }
         };
+
         running.join_all().await;
         result
     }
 }
 
-/// Does the `work` for `message`, and tells the queue how it has ended.
+/// Runs `work` for `message`, then acknowledges the message or returns it to the queue.
 async fn settle(
     message: Message,
     lease: Duration,
     work: impl Future<Output = std::result::Result<(), String>> + Send + 'static,
 ) {
-    // In a task of its own, so that a job which keeps its thread busy does not delay the renewals.
+    // Run the job in its own task, so that a job that keeps its thread busy does not delay lease
+    // renewals.
     let mut job = JoinSet::new();
     job.spawn(work);
     let outcome = tokio::select! {
@@ -118,27 +124,28 @@ async fn settle(
         () = renew(&message, lease) => return tracing::warn!(id = message.id, "the lease of a job is lost"),
     };
 
-    let reason = outcome.err().map(|why| why.chars().take(REASON_CHARS_MAX).collect::<String>());
-    let tell = async {
+    let reason =
+        outcome.err().map(|error| error.chars().take(REASON_CHARS_MAX).collect::<String>());
+    let report = async {
         loop {
-            let told = match &reason {
+            let result = match &reason {
                 None => message.ack().await,
                 Some(reason) => message.nack(Duration::ZERO, reason).await,
             };
-            match told {
+            match result {
                 Err(Error::TryLater(_) | Error::Unknown(_)) => sleep(PAUSE).await,
-                told => return told.map(drop).map_err(|error| error.to_string()),
+                result => return result.map(drop).map_err(|error| error.to_string()),
             }
         }
     };
     if let Err(error) =
-        tokio::time::timeout(lease, tell).await.unwrap_or_else(|it| Err(it.to_string()))
+        tokio::time::timeout(lease, report).await.unwrap_or_else(|elapsed| Err(elapsed.to_string()))
     {
         tracing::warn!(id = message.id, error, "a job could not be settled, and will run again");
     }
 }
 
-/// Renews the lease of `message`, and returns once it is lost.
+/// Renews the lease on `message` periodically. Returns when the lease is lost.
 async fn renew(message: &Message, lease: Duration) {
     let mut pause = lease / 3;
     loop {

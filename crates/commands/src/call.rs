@@ -1,4 +1,4 @@
-//! One command as a client has sent it.
+//! A single command invocation, as sent by a client.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -9,27 +9,27 @@ use flin_resp::Value;
 
 use crate::{Command, Flag, Group, Procedure, Result, Stop, Tx, errors};
 
-/// A command with the right number of arguments.
+/// A command and its arguments. The number of arguments has already been checked.
 #[derive(Clone)]
 pub struct Call {
-    /// The command.
+    /// The command's table entry.
     pub command: &'static Command,
-    /// The database that was selected.
+    /// The database that the client had selected.
     pub database: Database,
-    /// As the client has sent them, the name first.
+    /// The arguments as the client sent them, starting with the command name.
     pub arguments: Vec<Bytes>,
-    /// The shard of its queue or topic that its pipeline has chosen, and which counts as its key
-    /// (ADR 65).
+    /// The queue or topic shard that the pipeline chose for this call. If it is set, the shard
+    /// counts as the call's key (docs/internals/transactions.md).
     pub shard: Option<u32>,
 }
 
 impl Call {
-    /// One for which no shard is chosen.
+    /// Creates a call with no shard chosen.
     pub fn new(command: &'static Command, database: Database, arguments: Vec<Bytes>) -> Self {
         Call { command, database, arguments, shard: None }
     }
 
-    /// Executes it. The error of a command is its reply.
+    /// Executes the call. If the command fails, the error is returned as an ordinary reply.
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
         (tx.database, tx.shard) = (self.database, self.shard);
         let reply = tx.call(self.command, &self.arguments)?;
@@ -37,10 +37,11 @@ impl Call {
         Ok(reply)
     }
 
-    /// What it does; `None` if it is a transaction.
+    /// Performs a dry run and returns the call's procedure, or `None` if the call has to run as a
+    /// transaction.
     ///
     /// # Errors
-    /// Its reply, if its arguments alone decide that.
+    /// Returns the call's reply if the arguments alone determine it.
     pub fn procedure(&self, partitioner: &Partitioner) -> Result<Option<Procedure>, Value> {
         match self.run(&mut Tx::dry(partitioner, None)) {
             Ok(reply) => Err(reply),
@@ -49,7 +50,7 @@ impl Call {
         }
     }
 
-    /// Its reply, once its procedure has ended with these `replies`.
+    /// Returns the call's reply, given the `replies` that its procedure produced.
     pub fn reply_to(&self, partitioner: &Partitioner, replies: Vec<Reply>) -> Value {
         let reply = self.run(&mut Tx::dry(partitioner, Some(replies)));
         reply.unwrap_or(errors::constant(
@@ -57,7 +58,7 @@ impl Call {
         ))
     }
 
-    /// The keys that it names, as they are stored.
+    /// Returns the keys that the call names, in their stored form.
     pub fn keys(&self) -> impl Iterator<Item = Bytes> {
         let names = self.command.keys(&self.arguments).map(|key| self.database.key(key));
         names.map(|name| match self.shard {
@@ -67,7 +68,7 @@ impl Call {
         })
     }
 
-    /// Visits the same keys.
+    /// Visits the keys that the call names, in their stored form.
     pub fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
         match (self.database, self.shard) {
             (Database::DEFAULT, None) => self.command.keys(&self.arguments).for_each(visit),
@@ -75,24 +76,29 @@ impl Call {
         }
     }
 
-    /// Whether it is sure to change nothing, so that it can be repeated.
+    /// Returns whether the call is guaranteed to change nothing, which makes it safe to retry.
     pub fn only_reads(&self) -> bool {
         self.command.group != Group::Scripting
-            && self.command.innermost(&self.arguments).is_some_and(|it| it.has(Flag::ReadOnly))
+            && self
+                .command
+                .innermost(&self.arguments)
+                .is_some_and(|command| command.has(Flag::ReadOnly))
     }
 
-    /// The size of its arguments.
+    /// Returns the total size of the arguments in bytes.
     pub fn size_bytes(&self) -> usize {
         self.arguments.iter().map(Bytes::len).sum()
     }
 
-    /// The same number for the calls of one command, or of one script.
+    /// Returns a hash that is equal for all calls of the same command, or of the same script.
     pub fn kind(&self, partitioner: &Partitioner) -> u64 {
         let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
-        // A rename within one partition runs in the executor, so it must not share the back-off of
-        // renames that copy.
+
+        // A rename within one partition runs in the executor, so it must not share a backoff with
+        // renames that have to copy the value.
         let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
             && self.keys().map(|key| partitioner.partition_of(&key)).is_sorted_by(PartialEq::eq);
+
         hash_of(script.map_or(self.command.name.as_bytes(), |script| script))
             ^ u64::from(renames_in_place)
     }

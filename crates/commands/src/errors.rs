@@ -1,4 +1,4 @@
-//! The error replies of commands.
+//! The error replies that commands return.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
@@ -9,54 +9,56 @@ use flin_resp::{ProtocolError, Value};
 
 use crate::Command;
 
-/// How many bytes of an unknown command the error quotes, as in Redis.
+/// The maximum number of bytes that an error quotes from an unknown command, as in Redis.
 const QUOTED_BYTES_MAX: usize = 128;
 
-/// The client has not logged in.
+/// The error for a client that has not authenticated.
 pub const NOAUTH: Value = constant("NOAUTH Authentication required.");
-/// The node is starting.
+/// The error that a node returns while it is starting.
 pub const LOADING: Value = constant("LOADING this node does not know its cluster yet");
-/// The arguments do not fit the command.
+/// The error for arguments that do not match the command's syntax.
 pub const SYNTAX: Value = constant("ERR syntax error");
-/// An argument has to be an integer.
+/// The error for an argument that must be an integer but is not.
 pub const NOT_AN_INTEGER: Value = constant("ERR value is not an integer or out of range");
 pub(crate) const NOT_POSITIVE: Value = constant("ERR value is out of range, must be positive");
-/// The keys of a request on port 6384 are in several slots.
+/// The error for a request on port 6384 whose keys are in different hash slots.
 pub const CROSSSLOT: Value = constant("CROSSSLOT Keys in request don't hash to the same slot");
-/// A login is refused.
+/// The error for a failed authentication.
 pub const WRONGPASS: Value =
     constant("WRONGPASS invalid username-password pair or user is disabled.");
 
-/// An error reply of constant text, which begins with the error code.
+/// Creates an error reply from a constant string, which must start with the error code.
 pub const fn constant(words: &'static str) -> Value {
     Value::Error(Cow::Borrowed(words))
 }
 
-/// The error reply to bytes that are no request.
+/// Returns the error reply for input that is not a valid RESP request.
 pub fn protocol(error: &ProtocolError) -> Value {
     Value::error(format!("ERR Protocol error: {error}"))
 }
 
-/// The error reply to a request whose first argument names no command.
+/// Returns the error reply for a request whose first argument is not a known command.
 pub fn unknown_command(arguments: &[Bytes]) -> Value {
-    let mut words = String::new();
+    let mut preview = String::new();
     for argument in &arguments[1..] {
-        if words.len() >= QUOTED_BYTES_MAX {
+        if preview.len() >= QUOTED_BYTES_MAX {
             break;
         }
-        words += &format!("{} ", quoted(argument));
+        preview += &format!("{} ", quoted(argument));
     }
+
     let name = quoted(&arguments[0]);
-    Value::error(format!("ERR unknown command {name}, with args beginning with: {words}"))
+    Value::error(format!("ERR unknown command {name}, with args beginning with: {preview}"))
 }
 
-/// The error reply to a wrong number of arguments; `container` is the command of a subcommand.
+/// Returns the error reply for a wrong number of arguments. If `command` is a subcommand,
+/// `container` is its parent command.
 pub fn wrong_arity(command: &Command, container: Option<&Command>) -> Value {
     let container = container.map_or(String::new(), |container| format!("{}|", container.name));
     Value::error(format!("ERR wrong number of arguments for '{container}{}' command", command.name))
 }
 
-/// The error reply to a `name` that is no subcommand of `container`.
+/// Returns the error reply for a `name` that is not a subcommand of `container`.
 pub fn unknown_subcommand(container: &Command, name: &Bytes) -> Value {
     let name = quoted(name);
     let container = container.name.to_uppercase();
@@ -67,7 +69,7 @@ fn quoted(bytes: &[u8]) -> String {
     format!("'{}'", String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES_MAX)]))
 }
 
-/// The error reply to arguments that the subcommand `name` of `container` does not take.
+/// Returns the error reply for arguments that the subcommand `name` of `container` does not accept.
 pub fn subcommand_syntax(container: &str, name: &Bytes) -> Value {
     let name = String::from_utf8_lossy(name);
     let container = container.to_uppercase();
@@ -76,17 +78,19 @@ pub fn subcommand_syntax(container: &str, name: &Bytes) -> Value {
     ))
 }
 
-/// The error reply to a refused operation, where the name of its command does not matter.
+/// Returns the error reply for a rejected operation, in cases where the message does not include
+/// the command name.
 pub(crate) fn refused(refusal: Refusal) -> Value {
     Value::error(refusal.error_for(""))
 }
 
-/// Says which numbers `name` takes, without an error code. `unit` may be empty.
+/// Returns a message, without an error code, that states which numbers `name` accepts. `unit` may
+/// be empty.
 pub fn out_of_range(name: &str, unit: &str, allowed: &RangeInclusive<u64>) -> String {
     let unit = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
     let range = match (*allowed.start(), *allowed.end()) {
-        (least, u64::MAX) => format!(", {least} or more"),
-        (least, most) => format!(" from {least} to {most}"),
+        (min, u64::MAX) => format!(", {min} or more"),
+        (min, max) => format!(" from {min} to {max}"),
     };
     format!("{name} must be a number{unit}{range}")
 }
@@ -95,7 +99,7 @@ pub(crate) fn invalid_expire(command: &str) -> Value {
     Value::error(format!("ERR invalid expire time in '{command}' command"))
 }
 
-/// The error reply to a command that cannot be a part of a transaction.
+/// Returns the error reply for a command that is not allowed inside a transaction.
 pub fn not_in_transaction(name: &str) -> Value {
     let name = name.to_uppercase();
     Value::error(format!("ERR {name} like this is not possible inside a transaction"))

@@ -1,4 +1,4 @@
-//! The requests that MULTI has queued.
+//! Executes the requests that a client has queued with `MULTI`.
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
@@ -6,33 +6,33 @@ use flin_resp::Value;
 
 use crate::{Call, Result, Tx};
 
-/// The requests between MULTI and EXEC.
+/// The requests between `MULTI` and `EXEC`.
 #[derive(Clone)]
 pub struct Exec {
-    /// The requests.
+    /// The queued requests, in order.
     pub steps: Vec<Step>,
-    /// Keys with their versions when they were first watched.
+    /// The watched keys, each with the version that it had when it was first watched.
     pub watched: Vec<(Bytes, u64)>,
 }
 
-/// One of these requests.
+/// A request that was queued with `MULTI`.
 #[derive(Clone)]
 pub enum Step {
-    /// The reply to one that is not about keys.
+    /// A request that accesses no keys, so its reply is already known.
     Known(Value),
-    /// One that runs in the transaction.
+    /// A request that runs in the transaction.
     Call(Call),
 }
 
 impl Exec {
-    /// Those that run in the transaction.
+    /// Returns the calls that run in the transaction.
     pub fn calls(&self) -> impl Iterator<Item = &Call> {
         self.steps
             .iter()
             .filter_map(|step| if let Step::Call(call) = step { Some(call) } else { None })
     }
 
-    /// The reply, if no key has to be looked at for it.
+    /// Returns the reply to `EXEC` if it can be built without accessing any keys.
     pub fn known_reply(&self) -> Option<Value> {
         let known =
             |step: &Step| if let Step::Known(reply) = step { Some(reply.clone()) } else { None };
@@ -40,7 +40,8 @@ impl Exec {
         is_known.then(|| Value::Array(self.steps.iter().filter_map(known).collect()))
     }
 
-    /// Executes the requests as a part of a transaction.
+    /// Executes the requests inside a transaction. Returns a null array if a watched key has
+    /// changed.
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
         for (key, version) in &self.watched {
             match tx.read(Read::Mark { key: key.clone() }) {

@@ -1,13 +1,14 @@
-//! The Redis commands: their table, and one function for each (ADR 60).
+//! Implements the Redis commands as a command table with one handler function per command
+//! (docs/internals/execution.md).
 //!
-//! A function parses its [arguments](Args), acts on a [`Tx`], and returns its reply. It knows no
-//! node and no Raft group, and works the same alone, in `MULTI` and in a script. Its row of the
-//! table stands in the same file of [`redis`]:
+//! A handler parses its [arguments](Args), operates on a [`Tx`], and returns a reply. It knows
+//! nothing about nodes or Raft groups, and behaves the same on its own, inside `MULTI` and inside a
+//! script. Each handler is defined in the same file under [`redis`] as its table entry:
 //!
 //! ```text
 //! command("llen", 2, &[ReadOnly, Fast], List)
 //!     .handler(llen)
-//!     .keys(ONE_KEY, Scope::Key)
+//!     .key_spec(ONE_KEY, Scope::Key)
 //!     .docs(..)
 //!
 //! fn llen(tx: &mut Tx, args: &mut Args) -> Result {
@@ -15,10 +16,11 @@
 //! }
 //! ```
 //!
-//! Some commands cannot finish in one transaction: they wait, or loop over shards or partitions.
-//! A [dry run](Call::procedure) of the same function tells the client's node what to do for them.
+//! Some commands cannot finish in one transaction, because they block or loop over shards or
+//! partitions. For these commands, a [dry run](Call::procedure) of the same handler tells the
+//! client's node what to do.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line and a test needs nothing more.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod call;

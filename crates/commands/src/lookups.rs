@@ -1,20 +1,20 @@
-//! Hits and misses, for INFO.
+//! Counts keyspace hits and misses for `INFO`.
 
 use flin_resp::Value;
 
 use crate::{Command, Flag, Group, Keys};
 
-/// How many reads have found something, and how many nothing.
+/// The number of reads that found data and the number that did not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lookups {
-    /// Those that have.
+    /// The number of reads that found data.
     pub hits: u64,
-    /// The others.
+    /// The number of reads that found nothing.
     pub misses: u64,
 }
 
 impl Lookups {
-    /// Counts the `reply` of a `command`, if that reads keys.
+    /// Counts `reply` as a hit or a miss if `command` reads keys.
     #[inline]
     pub fn count(&mut self, command: &Command, reply: &Value) {
         if command.has(Flag::ReadOnly)
@@ -44,6 +44,7 @@ impl Lookups {
             },
             _ => false,
         };
+
         if is_miss { self.misses += 1 } else { self.hits += 1 }
     }
 }

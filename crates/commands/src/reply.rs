@@ -1,11 +1,11 @@
-//! How the reply to an operation is written in RESP.
+//! Converts operation replies to RESP values.
 
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, Reply};
 use flin_resp::Value;
 
-/// As it is.
+/// Converts a reply to the corresponding RESP value, without reshaping it.
 pub(crate) fn plain(reply: Reply) -> Value {
     match reply {
         Reply::Ok => Value::OK,
@@ -23,29 +23,30 @@ pub(crate) fn plain(reply: Reply) -> Value {
     }
 }
 
-/// 1 if it was done, else 0.
+/// Returns 1 if the operation was applied, and 0 otherwise.
 pub(crate) fn one_or_zero(reply: Reply) -> Value {
     Value::Integer(i64::from(reply == Reply::Ok))
 }
 
-/// OK if it was done, else null, whatever value prevented it.
+/// Returns `OK` if the operation was applied. Otherwise returns null, regardless of which value
+/// prevented it.
 pub(crate) fn ok_or_null(reply: Reply) -> Value {
     if reply == Reply::Ok { Value::OK } else { Value::Null }
 }
 
-/// The first of several; null if there is none.
+/// Returns the first element of an array reply, or null if the array is empty.
 pub(crate) fn first(reply: Reply) -> Value {
     let Reply::Array(replies) = reply else { return plain(reply) };
     replies.into_iter().next().map_or(Value::Null, plain)
 }
 
-/// An array; a null array if there is no key.
+/// Returns an array, or a null array if the key does not exist.
 pub(crate) fn array_or_null_array(reply: Reply) -> Value {
     if reply == Reply::Nil { Value::NullArray } else { plain(reply) }
 }
 
-/// An array in which a missing array at the end of any level is a null array, as in entries that
-/// were deleted.
+/// Converts stream entries. At every nesting level, a missing last element becomes a null array,
+/// which is how deleted entries are represented.
 pub(crate) fn entries(reply: Reply) -> Value {
     let Reply::Array(mut replies) = reply else { return plain(reply) };
     let last = replies.pop().map(|last| match last {
@@ -55,58 +56,58 @@ pub(crate) fn entries(reply: Reply) -> Value {
     Value::Array(replies.into_iter().map(entries).chain(last).collect())
 }
 
-/// Elements without an order.
+/// Converts an array to an unordered set.
 pub(crate) fn set(reply: Reply) -> Value {
     let Reply::Array(replies) = reply else { return plain(reply) };
     Value::Set(values(replies))
 }
 
-/// Names and values in turn, as a map.
+/// Converts an array of alternating names and values to a map.
 pub(crate) fn map(reply: Reply) -> Value {
     let Reply::Array(replies) = reply else { return plain(reply) };
     Value::Map(in_pairs(values(replies)))
 }
 
-/// Names and values in turn, as pairs in their order.
+/// Converts an array of alternating names and values to an ordered list of pairs.
 pub(crate) fn pairs(reply: Reply) -> Value {
     let Reply::Array(replies) = reply else { return plain(reply) };
     Value::Pairs(in_pairs(values(replies)))
 }
 
-/// The values of fields with these `names`.
+/// Converts an array of values to a map with the given field `names`.
 pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
     let Reply::Array(replies) = reply else { return plain(reply) };
     Value::map(names.iter().copied().zip(values(replies)))
 }
 
-/// Rows, each with the values of fields with these `names`.
+/// Converts an array of rows to an array of maps with the given field `names`.
 pub(crate) fn table(reply: Reply, names: &[&'static str]) -> Value {
     let Reply::Array(rows) = reply else { return plain(reply) };
     Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())
 }
 
-/// A cursor and the elements that it has passed.
+/// Converts a page of keys to the next cursor and the page's elements.
 pub(crate) fn page(reply: Reply) -> Value {
     let Reply::Keys(page) = reply else { return plain(reply) };
     scan_page(page.next.unwrap_or(0), page.keys)
 }
 
-/// The reply of SCAN and its kin.
+/// Builds the reply for `SCAN` and related commands.
 pub(crate) fn scan_page(cursor: u64, elements: Vec<Bytes>) -> Value {
     Value::Array(vec![Value::bulk(cursor.to_string()), bulks(elements)])
 }
 
-/// An array of bulk strings.
+/// Builds an array of bulk strings.
 pub(crate) fn bulks(strings: Vec<Bytes>) -> Value {
     Value::Array(strings.into_iter().map(Value::Bulk).collect())
 }
 
-/// A stored `key` as the client has named it.
+/// Returns the name by which the client knows the stored `key`, without the database prefix.
 pub(crate) fn key_name(key: &Bytes) -> Value {
     Value::Bulk(Database::split(key).1)
 }
 
-/// Refuses a reply, or a result on the way to one, that has grown to so many `bytes`.
+/// Rejects a reply or an intermediate result if its size in `bytes` exceeds the reply limit.
 pub(crate) fn check_size(bytes: usize) -> Result<(), Refusal> {
     if bytes > REPLY_BYTES_MAX { Err(Refusal::ReplyTooLarge) } else { Ok(()) }
 }
@@ -120,7 +121,7 @@ fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {
     std::iter::from_fn(|| Some((values.next()?, values.next()?))).collect()
 }
 
-/// The reply of `TIME`.
+/// Builds the reply to `TIME`.
 pub fn time(now: flin_storage::ids::Timestamp) -> Value {
     let seconds = now.0 / 1_000;
     let microseconds = now.0 % 1_000 * 1_000;

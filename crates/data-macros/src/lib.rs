@@ -1,5 +1,5 @@
-//! The attribute `#[wire]`, which implements the trait `Wire` of `flin-data` for a struct or an
-//! enum. The module `codec` of that crate says how to use it. From this declaration:
+//! Provides the `#[wire]` attribute, which implements `flin-data`'s `Wire` trait for a struct or an
+//! enum. That crate's `codec` module explains how to use it. Given this declaration:
 //!
 //! ```text
 //! #[wire]
@@ -9,7 +9,7 @@
 //! }
 //! ```
 //!
-//! it makes these two functions:
+//! the macro generates these two functions:
 //!
 //! ```text
 //! fn put(&self, out: &mut impl Encoder) {
@@ -29,8 +29,9 @@
 //! }
 //! ```
 //!
-//! It is no derive, because it has to remove the numbers from an enum with fields. Rust allows
-//! them there only with `repr(u8)`, which would make every operation and reply larger in memory.
+//! This is an attribute rather than a derive macro because it has to remove the discriminants from
+//! enums with fields. Rust only allows them there with `repr(u8)`, which would make every operation
+//! and reply larger in memory.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -39,7 +40,7 @@ use syn::{
     Type, Variant, parse_quote,
 };
 
-/// Implements `Wire` for the struct or enum that follows.
+/// Implements `Wire` for the annotated struct or enum.
 #[proc_macro_attribute]
 pub fn wire(_: proc_macro::TokenStream, item: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(item).and_then(expand).unwrap_or_else(Error::into_compile_error).into()
@@ -57,7 +58,7 @@ fn expand(mut item: DeriveInput) -> Result<TokenStream> {
     };
 
     let name = &item.ident;
-    let parameters: Vec<_> = item.generics.type_params().map(|it| &it.ident).collect();
+    let parameters: Vec<_> = item.generics.type_params().map(|param| &param.ident).collect();
     Ok(quote! {
         #item
 
@@ -77,6 +78,7 @@ fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenS
     let mut used = Vec::new();
     let mut puts = Vec::new();
     let mut takes = Vec::new();
+
     for variant in &mut data.variants {
         let layout = Layout::of(&mut variant.fields)?;
         let ident = &variant.ident;
@@ -94,7 +96,7 @@ fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenS
         if has_fields {
             variant.discriminant = None;
         }
-        // The comment of a variant covers the fields whose names say enough.
+        // Fields with self-explanatory names are covered by the variant's doc comment.
         for field in &mut variant.fields {
             field.attrs.push(parse_quote!(#[allow(missing_docs)]));
         }
@@ -108,7 +110,8 @@ fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenS
     Ok((quote!(match self { #(#puts)* }), take))
 }
 
-/// The number of a variant. If it has two, each comes with the flag that it stands for.
+/// Returns the variant's tag. If the variant has two tags, each is paired with the flag value that
+/// it encodes.
 fn numbers(variant: &Variant) -> Result<Vec<(u8, Option<bool>)>> {
     let number = |expression: &Expr| syn::parse2::<LitInt>(quote!(#expression))?.base10_parse();
     match &variant.discriminant {
@@ -120,7 +123,7 @@ fn numbers(variant: &Variant) -> Result<Vec<(u8, Option<bool>)>> {
     }
 }
 
-/// `ListRead` as "list read".
+/// Converts a type name to lowercase words, so that `ListRead` becomes "list read".
 fn words(name: &Ident) -> String {
     let mut words = String::new();
     for letter in name.to_string().chars() {
@@ -135,25 +138,26 @@ fn words(name: &Ident) -> String {
 /// The fields of a struct or a variant.
 struct Layout {
     members: Vec<Member>,
-    /// The type that encodes them, and the variables of the fields that it encodes together.
+    /// The encoding steps. Each consists of the type that does the encoding and the variables of
+    /// the fields that it encodes together.
     steps: Vec<(Path, Vec<Ident>)>,
     ends_with_bool: bool,
 }
 
-/// The code for a struct, or for one number of a variant.
+/// The generated code for a struct, or for one tag of a variant.
 struct Code {
-    /// Binds the fields to their variables.
+    /// A pattern that binds the fields to their variables.
     pattern: TokenStream,
     put: TokenStream,
     take: TokenStream,
 }
 
 impl Layout {
-    /// Reads the attributes of `fields`, and removes them.
+    /// Builds the layout from the `#[wire]` attributes on `fields`, and removes those attributes.
     fn of(fields: &mut Fields) -> Result<Layout> {
         let mut steps: Vec<(Path, Vec<Ident>)> = Vec::new();
         for (index, field) in fields.iter_mut().enumerate() {
-            let attribute = field.attrs.extract_if(.., |it| it.path().is_ident("wire")).next();
+            let attribute = field.attrs.extract_if(.., |attr| attr.path().is_ident("wire")).next();
             let form = match attribute {
                 Some(attribute) => attribute.parse_args::<Path>()?,
                 None => parse_quote!(crate::codec::Wire),
@@ -167,11 +171,12 @@ impl Layout {
         }
 
         let last = fields.iter().last().map(|field| &field.ty);
-        let ends_with_bool = matches!(last, Some(Type::Path(it)) if it.path.is_ident("bool"));
+        let ends_with_bool = matches!(last, Some(Type::Path(ty)) if ty.path.is_ident("bool"));
         Ok(Layout { members: fields.members().collect(), steps, ends_with_bool })
     }
 
-    /// `flag` is what the number of the variant says about the last field, if anything.
+    /// Generates the code for these fields. `flag` is set if the variant's tag encodes the value or
+    /// presence of the last field.
     fn code(&self, path: &TokenStream, flag: Option<bool>) -> Code {
         let mut steps = &self.steps[..];
         let variables = steps.iter().flat_map(|(_, variables)| variables);
@@ -181,7 +186,7 @@ impl Layout {
             if flag && !self.ends_with_bool {
                 *last = quote!(Some(#last));
             } else {
-                // The number says all there is to say about this field.
+                // The tag fully determines this field, so the field is not encoded separately.
                 *last = if self.ends_with_bool { quote!(#flag) } else { quote!(None) };
                 steps = &steps[..steps.len() - 1];
             }
@@ -190,7 +195,8 @@ impl Layout {
         let members = &self.members;
         let pattern = quote!(#path { #(#members: #values),* });
         let puts = steps.iter().map(|(form, fields)| quote!(#form::put(#(#fields,)* out);));
-        let takes = steps.iter().map(|(form, it)| quote!(let (#(#it),*) = #form::take(input)?;));
+        let takes =
+            steps.iter().map(|(form, fields)| quote!(let (#(#fields),*) = #form::take(input)?;));
         Code { put: quote!(#(#puts)*), take: quote!(#(#takes)* Ok(#pattern)), pattern }
     }
 }

@@ -1,4 +1,4 @@
-//! The content of an entry of the replicated log, and the form in which it is applied.
+//! The content of an entry in the replicated log, and the decoded form in which it is applied.
 
 use bytes::{Buf, Bytes};
 
@@ -7,28 +7,29 @@ use crate::operation::{Condition, Expiry, Write};
 use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
-/// The first byte of an entry that is a bare command: below feature level 3, and in an embedded
-/// database.
+/// The first byte of an entry that is a bare command. Bare commands are used below feature level 3
+/// and in embedded databases.
 pub(crate) const VERSION: u8 = 1;
-/// The version, and two numbers: the timestamp, and how many writes follow.
+/// The maximum size of the header, which consists of the version, the timestamp and the number of
+/// writes.
 const HEAD_BYTES_MAX: usize = 21;
-/// What precedes the key in a [`Write::Set`], and in a [`Write::Delete`] of one key.
+/// The bytes that precede the key in a [`Write::Set`] and in a single-key [`Write::Delete`].
 const SET: &[u8] = &[1];
 const DELETE_ONE: &[u8] = &[5, 1];
 
-/// What one log entry has for a partition: the writes of any number of clients, applied in order at
-/// one point in time.
+/// One partition's share of a log entry. It contains writes from any number of clients, which are
+/// applied in order at a single point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The leader's clock when it proposed the command. Apply ignores a timestamp that is earlier
-    /// than one before it.
+    /// The leader's time when it proposed the command. A timestamp that is earlier than a previous
+    /// command's timestamp is ignored when the command is applied.
     pub stamp: Timestamp,
-    /// The writes, first to last.
+    /// The writes, in order.
     pub writes: Vec<Write>,
 }
 
 impl Command {
-    /// The binary form of an entry without sections.
+    /// Encodes the command as an entry without sections.
     pub fn encode(&self) -> Bytes {
         let write_bytes: usize = self.writes.iter().map(Write::size_bytes).sum();
         let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
@@ -38,12 +39,14 @@ impl Command {
         out.into()
     }
 
-    /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`. The log of
-    /// a node also has entries with sections, which are [envelopes](crate::envelope::Envelope).
+    /// Decodes the output of [`Command::encode`]. Keys and values share memory with `bytes`. A
+    /// node's log also contains entries with sections, which are
+    /// [envelopes](crate::envelope::Envelope).
     ///
     /// # Errors
-    /// [`Malformed`] for an unknown version or operation and for damage. If the entry is committed,
-    /// the node stops: a newer build wrote it, and replicas would differ if it were skipped.
+    /// Returns [`Malformed`] for an unknown version or operation, or for corrupted data. If the
+    /// entry is committed, the node stops, because a newer build wrote the entry and skipping it
+    /// would make the replicas diverge.
     pub fn decode(bytes: Bytes) -> Result<Command, Malformed> {
         let mut input = Decoder::new(bytes);
         input.version(VERSION)?;
@@ -52,17 +55,17 @@ impl Command {
     }
 }
 
-/// Encodes a [`Command`] of unconditional sets and deletes write by write, with one copy of each
-/// key and value.
+/// An incremental encoder for a [`Command`] that consists of unconditional sets and deletes. It
+/// copies each key and value only once.
 #[derive(Clone, Debug, Default)]
 pub struct CommandBuilder {
-    /// Room for the head, and the writes.
+    /// Reserved space for the header, followed by the encoded writes.
     bytes: Vec<u8>,
     count: u64,
 }
 
 impl CommandBuilder {
-    /// Adds a [`Write::Set`], and returns the position of its value.
+    /// Adds a [`Write::Set`] and returns the position of its value.
     pub fn set(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> usize {
         self.begin_write(SET, key, value.len());
         put_bytes(&mut self.bytes, value);
@@ -76,15 +79,17 @@ impl CommandBuilder {
         self.begin_write(DELETE_ONE, key, 0);
     }
 
-    /// The bytes of the writes.
+    /// Returns the total size of the encoded writes.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len().saturating_sub(HEAD_BYTES_MAX)
     }
 
-    /// Returns the encoded command, and the position of its first byte.
+    /// Returns the encoded command and the position of its first byte.
     pub fn finish(mut self, stamp: Timestamp) -> (Bytes, usize) {
         let end = self.bytes.len().max(HEAD_BYTES_MAX);
         self.bytes.resize(end, 0);
+
+        // Encode the header at the end of the buffer, then move it to just before the first write.
         (VERSION, stamp, self.count).append_to(&mut self.bytes);
         let start = HEAD_BYTES_MAX - (self.bytes.len() - end);
         self.bytes.copy_within(end.., start);
@@ -107,22 +112,22 @@ impl CommandBuilder {
 /// A committed entry, decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed<C> {
-    /// Its index, one after the last applied one.
+    /// The entry's index, which directly follows the last applied index.
     pub index: LogIndex,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// Its content.
+    /// The entry's content.
     pub content: Content<C>,
 }
 
 /// The content of a committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content<C> {
-    /// An empty entry, which a leader appends at the beginning of its term.
+    /// An empty entry, which a leader appends at the start of its term.
     Nothing,
-    /// A command of the group's state machine.
+    /// A command for the Raft group's state machine.
     Command(C),
-    /// A new configuration of the group.
+    /// A new configuration for the Raft group.
     Configuration(Configuration),
 }
 

@@ -1,15 +1,17 @@
-//! Patterns of keys as Redis matches them.
+//! Redis-compatible glob matching for keys.
 
-/// Whether the whole of `text` matches `pattern`: `*` any bytes, `?` any byte, `[a-c]` and `[^a-c]`
-/// one of some, `\` takes the next byte as it is. A class that is not closed ends with the pattern.
+/// Returns whether all of `text` matches `pattern`. `*` matches any sequence of bytes, `?` matches
+/// any single byte, `[a-c]` and `[^a-c]` match one byte inside or outside a class, and `\` escapes
+/// the next byte. An unclosed class extends to the end of the pattern.
 ///
-/// The work is at most the product of the lengths: only the last `*` met is ever tried again.
+/// The work is bounded by the product of the two lengths, because matching only ever backtracks to
+/// the most recent `*`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     match_end(pattern, text).is_some()
 }
 
-/// Whether `pattern` is sure to match every text that begins with `prefix`: it matches `prefix` and
-/// ends with a wildcard `*`.
+/// Returns whether `pattern` is guaranteed to match every text that starts with `prefix`. That is
+/// the case if it matches `prefix` and ends with the wildcard `*`.
 pub fn matches_all_under(pattern: &[u8], prefix: &[u8]) -> bool {
     match_end(pattern, prefix) == Some(End::Star)
 }
@@ -21,7 +23,7 @@ enum End {
     Other,
 }
 
-/// How `pattern` ends, if it matches `text`.
+/// Returns how `pattern` ends if it matches `text`, or `None` if it does not match.
 fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
     let mut at = 0;
     let mut read = 0;
@@ -32,22 +34,26 @@ fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
             star = Some((at, read));
             continue;
         }
+
         let Some(byte) = text.get(read) else {
             let is_star = star.is_some_and(|(after_star, _)| after_star == at);
             return (at == pattern.len()).then_some(if is_star { End::Star } else { End::Other });
         };
+
         if let Some(next) = one(pattern, at, *byte) {
             at = next;
             read += 1;
             continue;
         }
+
+        // Backtrack, and let the most recent `*` consume one more byte.
         let (after_star, begun) = star?;
         star = Some((after_star, begun + 1));
         (at, read) = (after_star, begun + 1);
     }
 }
 
-/// Where the pattern goes on if its item at `at` matches `byte`.
+/// Returns the next position in the pattern if the item at `at` matches `byte`.
 fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),
@@ -57,10 +63,12 @@ fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     }
 }
 
-/// The same for the class whose inside begins at `at`.
+/// Returns the next position in the pattern if the class whose contents start at `at` matches
+/// `byte`.
 fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);
+
     let mut found = false;
     loop {
         match &pattern[at.min(pattern.len())..] {
@@ -83,6 +91,7 @@ fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
             }
         }
     }
+
     if found == negated { None } else { Some(at) }
 }
 

@@ -1,5 +1,5 @@
-//! What a raft group stores about its partitions, and the log entries that change it.
-//! `flin_groups::handover` has the protocol.
+//! The state that a Raft group stores about its partitions, and the log entries that change that
+//! state. The protocol itself is in `flin_groups::handover`.
 
 use std::collections::BTreeSet;
 
@@ -10,70 +10,70 @@ use flin_storage::membership::Configuration;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 
-/// The partitions of a group, and how far its hand-overs are.
+/// The partitions that a Raft group owns, and the progress of its handovers.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ownership {
-    /// Those that it serves.
+    /// The partitions that the group serves.
     #[wire(Bitmap)]
     pub partitions: BTreeSet<PartitionId>,
-    /// Its last hand-over as the source.
+    /// The outcome of the group's last handover as the source.
     pub resolved: Outcome,
-    /// Its last hand-over as the target.
+    /// The outcome of the group's last handover as the target.
     pub decided: Outcome,
-    /// The partitions that it offers to another group.
+    /// The partitions that the group is offering to another group.
     pub frozen: Option<Frozen>,
 }
 
-/// Partitions that wait for the decision of a hand-over.
+/// Partitions that are waiting for a handover to be decided.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frozen {
-    /// The hand-over.
+    /// The id of the handover.
     pub id: HandoverId,
-    /// The group that decides.
+    /// The target group, which decides the outcome.
     pub target: GroupId,
-    /// The partitions.
+    /// The partitions being handed over.
     #[wire(Bitmap)]
     pub partitions: BTreeSet<PartitionId>,
-    /// The members of the source at the freeze.
+    /// The source group's members at the time of the freeze.
     pub replicas: BTreeSet<ReplicaId>,
 }
 
-/// How a hand-over has ended.
+/// The outcome of a handover.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The hand-over; zero for none.
+    /// The id of the handover, or zero if there has been none.
     pub id: HandoverId,
-    /// Whether the target has the partitions. Otherwise it was called off.
+    /// Whether the target took over the partitions. If not, the handover was cancelled.
     pub is_taken: bool,
 }
 
-/// A log entry of a hand-over. A step that is repeated, or comes after a later one, changes
-/// nothing.
+/// A log entry that advances a handover. A step that is duplicated, or that arrives after a later
+/// step, has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of `Frozen`")]
 pub enum HandoverStep {
-    /// In the source: stops serving the partitions.
+    /// Makes the source group stop serving the partitions.
     Freeze { id: HandoverId, target: GroupId, partitions: BTreeSet<PartitionId> },
-    /// In the target: begins to serve them, if all its members are among the replicas that have
-    /// `confirmed` the freeze.
+    /// Makes the target group start serving the partitions, provided that all its members are among
+    /// the replicas that have `confirmed` the freeze.
     TakeOver { id: HandoverId, partitions: BTreeSet<PartitionId>, confirmed: BTreeSet<ReplicaId> },
-    /// In the target: will never serve them.
+    /// Records in the target group that it will never serve the partitions in this handover.
     CallOff { id: HandoverId },
-    /// In the source: forgets the partitions, or serves them again.
+    /// Makes the source group either forget the partitions or resume serving them.
     Resolve(Outcome),
 }
 
 impl Ownership {
-    /// Whether the group serves `partition` or has frozen it.
+    /// Returns whether the group serves `partition` or has frozen it.
     pub fn lists(&self, partition: PartitionId) -> bool {
         self.partitions.contains(&partition)
             || self.frozen.as_ref().is_some_and(|frozen| frozen.partitions.contains(&partition))
     }
 
-    /// The ownership after `step`, in a group with these members.
+    /// Returns the ownership after applying `step` in a group with the given configuration.
     pub fn after(&self, step: &HandoverStep, configuration: &Configuration) -> Ownership {
         let mut next = self.clone();
         let members = configuration.nodes.keys();
@@ -100,7 +100,7 @@ impl Ownership {
             HandoverStep::Resolve(outcome) if outcome.id > self.resolved.id => {
                 let frozen = next.frozen.take_if(|frozen| frozen.id == outcome.id);
                 let returned = frozen.filter(|_| !outcome.is_taken);
-                next.partitions.extend(returned.into_iter().flat_map(|it| it.partitions));
+                next.partitions.extend(returned.into_iter().flat_map(|frozen| frozen.partitions));
                 // An earlier freeze has to be resolved first.
                 if next.frozen.as_ref().is_none_or(|frozen| frozen.id > outcome.id) {
                     next.resolved = outcome;
@@ -115,7 +115,7 @@ impl Ownership {
 }
 
 impl HandoverStep {
-    /// The hand-over that it belongs to.
+    /// Returns the id of the handover that this step belongs to.
     pub fn id(&self) -> HandoverId {
         let (HandoverStep::Freeze { id, .. }
         | HandoverStep::TakeOver { id, .. }
@@ -125,7 +125,7 @@ impl HandoverStep {
     }
 }
 
-/// The id comes before the number of the variant.
+/// The encoding puts the id before the variant's tag.
 impl Wire for HandoverStep {
     fn put(&self, out: &mut impl Encoder) {
         self.id().put(out);
@@ -157,8 +157,8 @@ impl Wire for HandoverStep {
     }
 }
 
-/// The form of a set of partitions. It is small, because a group's record is written with every
-/// batch of entries.
+/// The encoding of a set of partitions. It has to be compact, because a Raft group's record is
+/// written with every batch of entries.
 struct Bitmap;
 
 impl Bitmap {

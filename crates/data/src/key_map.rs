@@ -1,4 +1,4 @@
-//! A hash map of user keys that is the same on every replica.
+//! A hash map of user keys that behaves identically on every replica.
 
 use std::hash::BuildHasher;
 use std::sync::LazyLock;
@@ -6,11 +6,12 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use indexmap::IndexMap;
 
-/// Its order is that of insertion, so nothing depends on the seed of its hash function.
+/// A map that iterates in insertion order, so that nothing depends on the seed of its hash
+/// function.
 pub(crate) type KeyMap<V> = IndexMap<Bytes, V, SecretSeed>;
 
-/// Clients choose the keys, and must not know the seed. All maps share one, because a request makes
-/// several maps.
+/// A hasher with a secret seed. Clients choose the keys, so they must not know the seed. All maps
+/// share one seed, because a single request creates several maps.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SecretSeed;
 

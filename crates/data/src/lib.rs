@@ -1,15 +1,15 @@
-//! The data types of Flin, and the state machine of a partition, which every replica applies alike.
-//! Nothing here uses a clock, a disk, a network or random numbers of its own.
+//! Flin's data types and the partition state machine, which behaves identically on every replica.
+//! Nothing in this crate uses a clock, disk, network or random number generator of its own.
 //!
-//! A client's [`operation::Write`] becomes part of a [`command::Command`], which is a partition's
-//! share of an entry of the replicated log ([`envelope`]). [`apply`] turns committed commands into
+//! A client's [`operation::Write`] becomes part of a [`command::Command`], which is one partition's
+//! share of an entry in the replicated log ([`envelope`]). [`apply`] turns committed commands into
 //! one engine batch and one reply per write, [`read`] serves [`operation::Read`] from the engine,
 //! and [`keys`] defines the layout of engine keys.
 //!
-//! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`,
-//! `queue`, `stream` and `topic`. Its `operation` declares the reads and writes, and thereby their
-//! binary form. `layout` (or a more telling name) has the persisted elements, and `apply` and
-//! `read` what the operations do.
+//! Each data type has its own directory: `string`, `members` (hashes and sets), `sorted_set`,
+//! `list`, `queue`, `stream` and `topic`. In each directory, `operation` declares the reads and
+//! writes, which also defines their binary encoding. `layout` (or a module with a more specific
+//! name) defines the persisted elements, and `apply` and `read` implement the operations.
 
 pub mod apply;
 mod codec;

@@ -1,4 +1,5 @@
-//! Assigns keys to partitions: by their [slots](crate::slot), unless they belong to a key family.
+//! Assigns keys to partitions. A key is assigned by its [slot](crate::slot) unless it belongs to a
+//! key family.
 
 pub use flin_families::KeyFamilies;
 use flin_storage::ids::PartitionId;
@@ -7,48 +8,48 @@ use crate::database::Database;
 use crate::slot::{hash_tag, partition_of, slot_of_part};
 
 /// The rule by which a cluster assigns keys to partitions. It is fixed before the first key is
-/// stored, because a key never changes its partition.
+/// stored, because a key never moves to another partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partitioner {
     partitions: u16,
     families: KeyFamilies,
 }
 
-/// Where a key belongs.
+/// The slot and partition that a key maps to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyLocation {
     /// The slot that Redis Cluster clients compute.
     pub slot: u16,
     /// The partition that stores the key.
     pub partition: PartitionId,
-    /// Whether the partition follows from a family instead of the slot.
+    /// Whether the partition is determined by a key family rather than by the slot.
     pub has_family: bool,
 }
 
 impl Partitioner {
-    /// The rule of a cluster without key families.
+    /// Creates the rule for a cluster without key families.
     pub fn new(partitions: u16) -> Self {
         Partitioner { partitions, families: KeyFamilies::default() }
     }
 
-    /// The same number of partitions with these `families`.
+    /// Returns a rule with the same number of partitions and the given `families`.
     #[must_use]
     pub fn with_families(self, families: KeyFamilies) -> Self {
         Partitioner { families, ..self }
     }
 
-    /// The number of partitions.
+    /// Returns the number of partitions.
     pub fn partitions(&self) -> u16 {
         self.partitions
     }
 
-    /// The partition of a stored key.
+    /// Returns the partition of a stored key.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
         let hashed = self.shared_part(key).unwrap_or(key);
         partition_of(slot_of_part(hashed), self.partitions)
     }
 
-    /// The slot and the partition of a stored key.
+    /// Returns the slot and the partition of a stored key.
     pub fn locate(&self, key: &[u8]) -> KeyLocation {
         let tag = hash_tag(key);
         let slot = slot_of_part(tag.unwrap_or(key));
@@ -57,19 +58,20 @@ impl Partitioner {
         KeyLocation { slot, partition, has_family: family.is_some() }
     }
 
-    /// Whether a stored key belongs to a family.
+    /// Returns whether a stored key belongs to a key family.
     pub fn has_family(&self, key: &[u8]) -> bool {
         self.family_prefix(key, hash_tag(key)).is_some()
     }
 
-    /// The family prefix or the hash tag of a stored key. Keys with equal parts share a partition
-    /// in every layout.
+    /// Returns the family prefix or hash tag of a stored key. Keys for which this part is equal
+    /// share a partition in every layout.
     pub fn shared_part<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let tag = hash_tag(key);
         self.family_prefix(key, tag).or(tag)
     }
 
-    /// A hash tag takes the place of the name, so keys with equal tags always stay together.
+    /// Returns the key's family prefix, if any. A hash tag is matched in place of the key's name,
+    /// so keys with equal tags always stay together.
     fn family_prefix<'k>(&self, key: &'k [u8], tag: Option<&'k [u8]>) -> Option<&'k [u8]> {
         self.families.matched_prefix(tag.unwrap_or_else(|| Database::name_of(key)))
     }

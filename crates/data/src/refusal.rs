@@ -1,4 +1,4 @@
-//! Why an operation is refused, and the checks that all data types share.
+//! The reasons for rejecting an operation, and the checks that all data types share.
 
 use bytes::Bytes;
 
@@ -8,18 +8,19 @@ use crate::limits::{
     REPLY_BYTES_MAX, SESSION_MS, SHARDS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
-/// Why an operation is refused: every replica decides alike, and nothing is changed.
+/// The reason why an operation is rejected. Every replica makes the same decision, and the
+/// operation changes nothing.
 ///
-/// The message is that of Redis without the error code, where Redis has one. The numbers are sent
-/// between nodes.
+/// Where Redis has an equivalent error, the message matches the Redis message without its error
+/// code. The discriminants are sent between nodes.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[repr(u8)]
 pub enum Refusal {
-    /// A counter's value is not a decimal integer of 64 bits.
+    /// A counter's value is not a 64-bit decimal integer.
     #[error("value is not an integer or out of range")]
     NotAnInteger = 1,
-    /// The sum of a counter leaves 64 bits.
+    /// An increment or decrement would overflow 64 bits.
     #[error("increment or decrement would overflow")]
     Overflow = 2,
     /// A key is longer than [`KEY_BYTES_MAX`].
@@ -34,7 +35,7 @@ pub enum Refusal {
     /// An offset is negative.
     #[error("offset is out of range")]
     OffsetOutOfRange = 6,
-    /// A time to live is not positive where it must be, or too long.
+    /// A time to live is too long, or is not positive where a positive value is required.
     #[error("invalid expire time")]
     InvalidExpire = 7,
     /// A batch contains another batch.
@@ -49,7 +50,7 @@ pub enum Refusal {
     /// The key holds another data type.
     #[error("Operation against a key holding the wrong kind of value")]
     WrongType = 11,
-    /// The value of a hash's counter is not a decimal integer of 64 bits.
+    /// The value of a counter in a hash is not a 64-bit decimal integer.
     #[error("hash value is not an integer")]
     MemberNotAnInteger = 12,
     /// There is no such list or stream.
@@ -58,25 +59,25 @@ pub enum Refusal {
     /// The list has no value at the index.
     #[error("index out of range")]
     IndexOutOfRange = 14,
-    /// A text is not a receipt.
+    /// A string is not a valid receipt.
     #[error("malformed receipt, it looks like 1048576-1 and comes with a leased message")]
     MalformedReceipt = 15,
-    /// A setting, a priority or a time of a queue is out of range.
+    /// A queue setting, priority or duration is out of range.
     #[error("setting of a queue is out of range")]
     QueueSettingOutOfRange = 16,
     /// The queue has reached its maximum length.
     #[error("the queue is full")]
     QueueFull = 17,
-    /// A text is not an entry id.
+    /// A string is not a valid entry id.
     #[error("Invalid stream ID specified as stream command argument")]
     MalformedEntryId = 18,
     /// The id of a new entry is not greater than the last one.
     #[error("The ID specified in XADD is equal or smaller than the target stream top item")]
     EntryIdTooSmall = 19,
-    /// The greatest entry id is used.
+    /// The stream has already used the greatest possible entry id.
     #[error("The stream has exhausted the last possible ID, unable to add more items")]
     EntryIdsExhausted = 20,
-    /// A consumer group needs a stream, and there is none.
+    /// A consumer group requires a stream, but the stream does not exist.
     #[error(
         "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
          the MKSTREAM option to create an empty stream automatically."
@@ -85,31 +86,31 @@ pub enum Refusal {
     /// There is no such consumer group.
     #[error("No such key or consumer group")]
     NoGroup = 22,
-    /// There is a consumer group of this name.
+    /// A consumer group with this name already exists.
     #[error("Consumer Group name already exists")]
     GroupExists = 23,
-    /// A read of a whole partition inside a batch.
+    /// A batch contains a read of a whole partition.
     #[error("this is not possible inside a transaction")]
     NotInBatch = 24,
     /// A topic would have no shards, or too many.
     #[error("a topic has from 1 to {SHARDS_MAX} shards")]
     ShardsOutOfRange = 25,
-    /// The topic exists with another number of shards.
+    /// The topic already exists with a different number of shards.
     #[error("the topic exists with another number of shards, which is fixed: delete it first")]
     ShardsAreFixed = 26,
     /// There is no such topic.
     #[error("no such topic, create it first")]
     NoTopic = 27,
-    /// The group has reached the maximum number of members.
+    /// The consumer group has reached the maximum number of members.
     #[error("the group has {SHARDS_MAX} members, which is the most")]
     GroupFull = 28,
-    /// The position of a group with members cannot be changed.
+    /// The position of a consumer group cannot be changed while it has members.
     #[error("the group has members, which would go on where they are: let them leave first")]
     GroupInUse = 29,
     /// A session timeout is too short or too long.
     #[error("a session has from {} to {} milliseconds", SESSION_MS.start(), SESSION_MS.end())]
     SessionOutOfRange = 30,
-    /// The name has a hash tag, by which all shards of a topic or a queue would be in one
+    /// The name contains a hash tag, which would put all shards of the topic or queue in one
     /// partition.
     #[error(
         "a name with a {{ cannot have shards, because all would be in one partition: use a name \
@@ -122,7 +123,7 @@ pub enum Refusal {
          known: send one after the other"
     )]
     SequenceTooSmall = 32,
-    /// The topic has reached the maximum number of groups.
+    /// The topic has reached the maximum number of consumer groups.
     #[error("the topic has {GROUPS_MAX} groups, which is the most: remove one")]
     TooManyGroups = 33,
     /// A name is longer than [`NAME_BYTES_MAX`].
@@ -134,74 +135,74 @@ pub enum Refusal {
          delete it with Q.DELETE first"
     )]
     FewerShards = 35,
-    /// A message for a shard of a queue that has no shards any more.
+    /// A message is addressed to a shard of a queue that no longer has shards.
     #[error("the queue was deleted meanwhile, send the message again")]
     NoShard = 36,
-    /// An operation that would affect only the first of several shards of a queue.
+    /// The operation would affect only the first shard of a queue that has several.
     #[error(
         "a queue with several shards cannot expire or be replaced: remove it with Q.DELETE, or use \
          PERSIST before you add shards"
     )]
     SpreadQueue = 37,
-    /// A compressed batch has to be sent to one shard of a topic.
+    /// A compressed batch must be sent to a specific shard of a topic.
     #[error("a batch goes to one shard, and this topic has several: name the one, as in orders[0]")]
     BatchNeedsShard = 38,
-    /// A transaction has locked a key of this write, or of one before it. Nodes send the write
-    /// again for some seconds.
+    /// A transaction has locked a key that this write or an earlier write uses. Nodes retry the
+    /// write for a few seconds.
     #[error("a key is locked by a transaction that has not finished")]
     Locked = 39,
-    /// The sum of two infinite scores has no value.
+    /// The sum of two infinite scores is undefined.
     #[error("resulting score is not a number (NaN)")]
     ScoreNotANumber = 40,
-    /// A text is not a floating-point number.
+    /// A string is not a valid floating-point number.
     #[error("value is not a valid float")]
     NotAFloat = 45,
     /// The value of a field is not a floating-point number.
     #[error("hash value is not a float")]
     MemberNotAFloat = 46,
-    /// The sum of a floating-point counter is not finite.
+    /// Incrementing a floating-point counter would produce a non-finite result.
     #[error("increment would produce NaN or Infinity")]
     FloatOverflow = 47,
     /// The increment of a field is not finite.
     #[error("value is NaN or Infinity")]
     InfiniteIncrement = 48,
-    /// A string lacks the header of a HyperLogLog.
+    /// A string does not have a HyperLogLog header.
     #[error("Key is not a valid HyperLogLog string value.")]
     NotAHyperLogLog = 49,
     /// A HyperLogLog has too few or too many registers.
     #[error("Corrupted HLL object detected")]
     CorruptHyperLogLog = 50,
-    /// The new last id of a stream is smaller than that of an entry.
+    /// A stream's new last id is smaller than the id of an existing entry.
     #[error("The ID specified in XSETID is smaller than the target stream top item")]
     LastIdBeforeEntry = 51,
-    /// The new last id of a stream is smaller than that of a deleted entry.
+    /// A stream's new last id is smaller than the id of a deleted entry.
     #[error("The ID specified in XSETID is smaller than current max_deleted_entry_id")]
     LastIdBeforeDeleted = 52,
     /// A stream would have more entries than were ever added.
     #[error("The entries_added specified in XSETID is smaller than the target stream length")]
     TooFewEntriesAdded = 53,
-    /// A key of database 0 begins with the prefix of another database.
+    /// A key in database 0 starts with another database's prefix.
     #[error("the key begins with bytes that are reserved for numbered databases")]
     ReservedKey = 65,
-    /// A field would be stored where its hash keeps expiries.
+    /// A field's name collides with the space where its hash stores expiry times.
     #[error("a field has a name that is reserved in hashes whose fields expire")]
     ReservedField = 66,
-    /// A restore has begun and not finished.
+    /// A restore has started and has not finished.
     #[error(
         "a backup is being restored: wait for it, repeat it if it was interrupted, or abandon it \
          with FLUSHALL"
     )]
     Restoring = 80,
-    /// The write is of a feature level that the cluster has not reached.
+    /// The write requires a feature level that the cluster has not reached.
     #[error("this needs version 0.4.0 on all nodes: finish the upgrade, and finalize it")]
     NeedsUpgrade = 81,
-    /// A message would expire before its delay is over.
+    /// A message would expire before its delay has elapsed.
     #[error(
         "the message would expire before its delay is over: use a shorter DELAY, or a longer TTL \
          or retention-ms"
     )]
     DelayOutlastsTtl = 82,
-    /// New shards would divide FIFO groups.
+    /// Adding shards would split FIFO groups across shards.
     #[error(
         "shards cannot be added while the queue has messages of groups, dead ones included: stop \
          the producers until it has none"
@@ -213,16 +214,16 @@ pub enum Refusal {
     /// A consumer group would skip entries that do not exist yet.
     #[error("the position is beyond the end of the shard, so the group would skip entries to come")]
     PositionBeyondEnd = 85,
-    /// A commit would move a consumer group back.
+    /// A commit would move a consumer group's position backwards.
     #[error("the group has committed a later position: use T.SEEK to go back")]
     PositionBehindGroup = 86,
-    /// More messages are named than one operation removes.
+    /// The request names more messages than one operation can remove.
     #[error("at most 1000 messages can be removed at a time")]
     TooManyIds = 87,
     /// A string would become longer than [`STRING_BYTES_MAX`].
     #[error("string exceeds maximum allowed size ({STRING_BYTES_MAX} bytes)")]
     StringTooLong = 88,
-    /// The cluster follows another one.
+    /// The cluster is a standby that follows another cluster.
     #[error("this cluster is a standby, and serves no clients until it is promoted")]
     Standby = 89,
     /// The cluster is handing its clients over to its standby.
@@ -231,7 +232,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The error reply to the command `name` (in lower case), as in Redis.
+    /// Returns the Redis-compatible error reply for the command `name`, which must be in lower
+    /// case.
     pub fn error_for(&self, name: &str) -> String {
         match self {
             Refusal::InvalidExpire => format!("ERR {self} in '{name}' command"),
@@ -247,7 +249,7 @@ impl Refusal {
     }
 }
 
-/// Refuses a key that is too long.
+/// Rejects a key that is too long.
 pub fn check_key(key: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Refusal> {
     if key.as_ref().len() > KEY_BYTES_MAX { Err(Refusal::KeyTooLong) } else { Ok(()) }
 }
@@ -264,7 +266,7 @@ pub(crate) fn check_value(value: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Ref
     if value.as_ref().len() > VALUE_BYTES_MAX { Err(Refusal::ValueTooLong) } else { Ok(()) }
 }
 
-/// Refuses a key or a value that is too long.
+/// Rejects a key or value that is too long.
 pub fn check_pair(key: &[u8], value: &[u8]) -> Result<(), Refusal> {
     check_key(key).and_then(|()| check_value(value))
 }

@@ -6,13 +6,13 @@ use crate::codec::{self, Malformed, Nested, Nesting, ZeroIsNone, wire};
 use crate::keys::Kind;
 use crate::refusal::Refusal;
 
-/// The reply to one operation. The documentation of the operation says which one it returns.
+/// The reply to one operation. Each operation documents which variant it returns.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::From)]
 pub enum Reply {
-    /// Done.
+    /// The operation succeeded.
     Ok = 1,
-    /// Not found, or a condition did not hold.
+    /// Nothing was found, or a condition did not hold.
     Nil = 2,
     /// A number.
     Int(i64) = 3,
@@ -20,13 +20,13 @@ pub enum Reply {
     Bytes(Bytes) = 4,
     /// Several replies.
     Array(#[wire(Nested)] Vec<Reply>) = 5,
-    /// The data type of a key; `None`: there is no such key.
+    /// The data type of a key, or `None` if the key does not exist.
     Type(#[wire(ZeroIsNone)] Option<Kind>) = 6,
     /// A page of keys in hash order.
     Keys(KeyPage) = 7,
     /// A page of pairs in key order.
     Pairs(PairPage) = 8,
-    /// The operation was refused and changed nothing.
+    /// The operation was rejected and changed nothing.
     #[from]
     Refused(Refusal) = 9,
 }
@@ -35,10 +35,10 @@ pub enum Reply {
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPage {
-    /// The matching keys, or members and values in turn; a page can be empty even if more pages
+    /// The matching keys, or alternating members and values. A page can be empty even if more pages
     /// follow.
     pub keys: Vec<Bytes>,
-    /// The position of the next page, below 2^48; `None`: this was the last page.
+    /// The position of the next page, which is below 2^48, or `None` if this is the last page.
     pub next: Option<u64>,
 }
 
@@ -46,32 +46,33 @@ pub struct KeyPage {
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PairPage {
-    /// Keys and values; a page can be empty even if more pages follow.
+    /// The keys and their values. A page can be empty even if more pages follow.
     pub pairs: Vec<(Bytes, Bytes)>,
-    /// The first key of the next page; `None`: this was the last page.
+    /// The first key of the next page, or `None` if this is the last page.
     pub next: Option<Bytes>,
 }
 
 impl Reply {
-    /// The binary form of a list of replies.
+    /// Encodes a list of replies.
     pub fn encode_all(replies: &[Reply]) -> Bytes {
         codec::encode_all(replies)
     }
 
-    /// The inverse of [`Reply::encode_all`].
+    /// Decodes the output of [`Reply::encode_all`].
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    /// Returns [`Malformed`] for any input that the encoder does not produce, including input from
+    /// a later version.
     pub fn decode_all(bytes: Bytes) -> Result<Vec<Reply>, Malformed> {
         codec::decode_all(bytes)
     }
 
-    /// The value, or `Nil`.
+    /// Creates a reply that contains `value`, or `Nil` if there is no value.
     pub fn of_value(value: Option<Bytes>) -> Reply {
         value.map_or(Reply::Nil, Reply::Bytes)
     }
 
-    /// The total length of its keys and values.
+    /// Returns the total length of the keys and values in the reply.
     pub fn value_bytes(&self) -> usize {
         match self {
             Reply::Bytes(bytes) => bytes.len(),
@@ -82,52 +83,53 @@ impl Reply {
         }
     }
 
-    /// A count.
+    /// Creates an integer reply from a count.
     pub fn of_count(count: u64) -> Reply {
         Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
     }
 
-    /// A count or a length.
+    /// Creates an integer reply from a count or a length.
     pub(crate) fn of_size(size: usize) -> Reply {
         Reply::Int(i64::try_from(size).unwrap_or(i64::MAX))
     }
 }
 
-/// Why a reply does not have the form that its operation documents.
+/// The reason why a reply does not have the form that its operation documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnexpectedReply {
-    /// The operation was refused.
+    /// The operation was rejected.
     #[error(transparent)]
     Refused(Refusal),
-    /// The reply has this form instead: its sender has another version, or a bug.
+    /// The reply has this form instead, because its sender runs a different version or has a bug.
     #[error("the partition answered with {0}")]
     Form(&'static str),
 }
 
-/// The content of a reply whose form follows from its operation. Any other form is an
+/// Accessors for a reply whose form is known from its operation. Any other form results in an
 /// [`UnexpectedReply`].
 impl Reply {
-    /// The reply, unless it is a refusal.
+    /// Returns the reply, or an error if it is a rejection.
     pub fn accepted(self) -> Result<Reply, Refusal> {
         if let Reply::Refused(refusal) = self { Err(refusal) } else { Ok(self) }
     }
 
-    /// The number.
+    /// Returns the number in an integer reply.
     pub fn to_integer(&self) -> Result<i64, UnexpectedReply> {
         if let Reply::Int(number) = self { Ok(*number) } else { Err(self.unexpected()) }
     }
 
-    /// The elements of an array.
+    /// Returns the elements of an array.
     pub fn into_array(self) -> Result<Vec<Reply>, UnexpectedReply> {
         if let Reply::Array(replies) = self { Ok(replies) } else { Err(self.unexpected()) }
     }
 
-    /// The elements of an array that has `N` of them.
+    /// Returns the elements of an array that must have exactly `N` elements.
     pub fn into_parts<const N: usize>(self) -> Result<[Reply; N], UnexpectedReply> {
         <[Reply; N]>::try_from(self.into_array()?).map_err(|all| Reply::Array(all).unexpected())
     }
 
-    /// The error for a caller that expected another form. It leaves out keys and values.
+    /// Returns the error for a caller that expected another form. The error does not include keys
+    /// or values.
     pub fn unexpected(&self) -> UnexpectedReply {
         UnexpectedReply::Form(match self {
             Reply::Refused(refusal) => return UnexpectedReply::Refused(*refusal),
@@ -143,7 +145,8 @@ impl Reply {
 }
 
 impl Nesting for Reply {
-    /// No operation has so deep a reply.
+    /// Replaces an array that is nested too deeply with an error. No operation returns such a
+    /// reply.
     fn stand_in(&self) -> Option<Reply> {
         matches!(self, Reply::Array(_)).then(|| Refusal::ReplyTooLarge.into())
     }

@@ -1,33 +1,33 @@
 //! Converts the results of operations to and from a [`Reply`].
 //!
-//! A result with several fields is a struct in the file `results.rs` of its data type. Its reply is
-//! an array without names, and `reply_array!` gives the order of the fields for both directions.
-//! Digests hash replies and other nodes read them, so a released result keeps its fields and their
-//! order.
+//! A result with several fields is a struct in its data type's `results.rs`. Its reply is an array
+//! without field names, and `reply_array!` defines the field order for both directions. Replies are
+//! hashed into digests and read by other nodes, so once a result has been released, its fields and
+//! their order must not change.
 
 use bytes::Bytes;
 
 use crate::reply::{Reply, UnexpectedReply};
 
-/// A type that is a result of an operation, or a field of one.
+/// A type that can be the result of an operation, or a field of such a result.
 pub trait ReplyForm: Sized {
-    /// Use [`Reply::of`].
+    /// Converts the result to a reply. Callers should use [`Reply::of`].
     fn into_reply(self) -> Reply;
 
-    /// Use [`Reply::parse`].
+    /// Converts a reply to the result. Callers should use [`Reply::parse`].
     fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply>;
 }
 
 impl Reply {
-    /// The reply that carries `result`.
+    /// Creates the reply that carries `result`.
     pub fn of(result: impl ReplyForm) -> Reply {
         result.into_reply()
     }
 
-    /// The result that this reply carries.
+    /// Extracts the result that this reply carries.
     ///
     /// # Errors
-    /// [`UnexpectedReply`] if the reply is a refusal, or has another form.
+    /// Returns [`UnexpectedReply`] if the reply is a rejection or has a different form.
     pub fn parse<T: ReplyForm>(self) -> Result<T, UnexpectedReply> {
         T::from_reply(self)
     }

@@ -1,32 +1,33 @@
-//! The hash slots of Redis Cluster, by which its clients route, and the partitions that own them.
+//! The Redis Cluster hash slots that clients use for routing, and the partitions that own them.
 
 use std::ops::Range;
 
 use flin_storage::ids::PartitionId;
 
-/// The number of hash slots, fixed by the protocol of Redis Cluster.
+/// The number of hash slots, which is fixed by the Redis Cluster protocol.
 pub const SLOTS: u16 = 16_384;
 
 pub use flin_storage::ids::PARTITIONS_MAX;
 
-/// The hash slot of `key`: CRC16/XMODEM of the part inside the first `{braces}` when that is not
-/// empty, else of the whole key, modulo [`SLOTS`] (Redis Cluster specification, "hash tags").
+/// Returns the hash slot of `key`, which is a CRC16/XMODEM checksum modulo [`SLOTS`]. The checksum
+/// covers the part inside the first `{braces}` if that part is not empty, and the whole key
+/// otherwise. See "hash tags" in the Redis Cluster specification.
 pub fn slot_of(key: &[u8]) -> u16 {
     slot_of_part(hash_tag(key).unwrap_or(key))
 }
 
-/// The slot of the part of a key that is hashed.
+/// Returns the slot for the hashed part of a key.
 pub(crate) fn slot_of_part(part: &[u8]) -> u16 {
     crc16(part) % SLOTS
 }
 
-/// The partition that owns `slot` when the cluster has `partitions` of them.
+/// Returns the partition that owns `slot` in a cluster with `partitions` partitions.
 pub fn partition_of(slot: u16, partitions: u16) -> PartitionId {
     let owner = u32::from(slot) * u32::from(partitions) / u32::from(SLOTS);
     PartitionId(u16::try_from(owner).expect("a slot below SLOTS maps below `partitions`, a u16"))
 }
 
-/// The slots that `partition` owns, the inverse of [`partition_of`].
+/// Returns the slots that `partition` owns. This is the inverse of [`partition_of`].
 pub fn slots_of(partition: PartitionId, partitions: u16) -> Range<u16> {
     let start = |p: u32| {
         let first = (p * u32::from(SLOTS)).div_ceil(u32::from(partitions));
@@ -35,14 +36,15 @@ pub fn slots_of(partition: PartitionId, partitions: u16) -> Range<u16> {
     start(u32::from(partition.0))..start(u32::from(partition.0) + 1)
 }
 
-/// The text inside the first pair of braces, unless it is empty.
+/// Returns the text inside the first pair of braces, unless it is empty.
 pub(crate) fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let tail = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
     let close = tail.iter().position(|byte| *byte == b'}')?;
     (close > 0).then(|| &tail[..close])
 }
 
-/// Takes four bytes at a time ("slicing by 4"), so that their lookups need not wait for each other.
+/// Computes the checksum four bytes at a time ("slicing by 4"), so that the table lookups do not
+/// have to wait for each other.
 fn crc16(bytes: &[u8]) -> u16 {
     let lookup = |zeros: usize, byte: u8| CRC16_TABLES[zeros][usize::from(byte)];
     let (words, rest) = bytes.as_chunks();
@@ -53,7 +55,8 @@ fn crc16(bytes: &[u8]) -> u16 {
     rest.iter().fold(crc, |crc, byte| (crc << 8) ^ lookup(0, byte ^ (crc >> 8) as u8))
 }
 
-/// CRC16/XMODEM (polynomial 0x1021, initial value 0) of each byte, followed by 0 to 3 zero bytes.
+/// The CRC16/XMODEM (polynomial 0x1021, initial value 0) of each byte followed by 0 to 3 zero
+/// bytes.
 static CRC16_TABLES: [[u16; 256]; 4] = {
     let mut tables = [[0_u16; 256]; 4];
     let mut byte = 0;

@@ -1,4 +1,4 @@
-//! What commands need to know of the client that has sent them.
+//! The interface through which commands learn about the client that sent them.
 
 use std::sync::Arc;
 
@@ -8,30 +8,30 @@ use flin_commands::Command;
 use flin_resp::Value;
 use futures::future::BoxFuture;
 
-/// The connection whose pipeline runs.
+/// The client connection that a pipeline runs for.
 pub trait Client: Sync {
-    /// Its user; `None` before it has logged in.
+    /// Returns the connection's user, or `None` if the client has not authenticated yet.
     fn caller(&self) -> Option<Arc<dyn Caller>>;
 
-    /// Resolves when a blocking command has to stop waiting, because what it takes would not reach
-    /// the client.
+    /// Resolves when a blocking command must stop waiting, because a value that it popped would no
+    /// longer reach the client.
     fn gone(&self) -> BoxFuture<'_, ()>;
 }
 
-/// The user of a client. The node has checked the requests themselves; this is for what they go on
-/// to do.
+/// A client's authenticated user. The node has already authorized the requests themselves. This
+/// trait authorizes what they do while they run, such as the commands that a script calls.
 pub trait Caller: Send + Sync {
-    /// Its rights.
+    /// Returns the user's permissions.
     fn user(&self) -> &User;
 
-    /// Checks a `request` that a script makes, and records a refusal.
+    /// Authorizes a `request` made by a script, and logs the request if it is denied.
     ///
     /// # Errors
-    /// The right that is missing, in words.
+    /// Returns a description of the missing permission.
     fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String>;
 
-    /// The node's reply to INFO, PUBSUB, OBJECT IDLETIME or FUNCTION with the arguments `rest`;
-    /// `None` if the client has no RESP port.
+    /// Returns the node's reply to `INFO`, `PUBSUB`, `OBJECT IDLETIME` or `FUNCTION` with the
+    /// arguments `rest`. Returns `None` if the client is not connected to a RESP port.
     fn ask_node(
         &self,
         _command: &'static Command,

@@ -1,10 +1,10 @@
-//! Limits the memory that requests and replies of clients take on a node.
+//! Limits the memory that client requests and replies use on a node.
 //!
-//! Every port reserves from one [`ClientMemory`], whose limit is a part of the setting
-//! `memory_bytes`. A request is counted until it is answered, a reply until the client has received
-//! it. What does not fit is refused before it is executed, so that a client can safely retry. A
-//! client that makes the node wait while it holds memory is disconnected after a while
-//! ([`progress_timeout`]): otherwise a few stalled clients would use up the limit.
+//! All ports reserve memory from one [`ClientMemory`], whose limit is a share of the `memory_bytes`
+//! setting. A request counts against the limit until it is answered, and a reply counts until the
+//! client has received it. A request that does not fit is rejected before it runs, so the client
+//! can safely retry it. A client that stalls while it holds memory is eventually disconnected
+//! ([`progress_timeout`]), because a few stalled clients could otherwise exhaust the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,34 +12,37 @@ use std::time::Duration;
 
 use flin_groups::snapshot::ProgressTimeout;
 
-/// Requests and replies of at most this many bytes are small. The last quarter of the limit is kept
-/// for them: small requests are served while other clients move large values.
+/// The maximum size of a small request or reply. The last 25% of the limit is reserved for small
+/// ones, so that they are still served while other clients transfer large values.
 const SMALL_BYTES: u64 = 64 << 10;
 
-/// A pipeline may hold so many bytes of replies to writes however short memory is.
+/// The number of bytes of write replies that a pipeline may always hold, even when memory is
+/// exhausted.
 const REPLIES_BYTES_MIN: u64 = 1 << 20;
 
-/// A client that sends or receives a large value more slowly than this is disconnected in time.
+/// The minimum transfer rate. A client that sends or receives a large value more slowly is
+/// eventually disconnected.
 const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
 
-/// How long a client may hold memory without making progress: for `stall` when nothing moves at
-/// all, longer the more it sends or receives.
+/// Returns the timeout for a client that holds memory. The timeout is `stall` if the client
+/// transfers nothing at all, and is extended as the client sends or receives data.
 pub fn progress_timeout(stall: Duration) -> ProgressTimeout {
     ProgressTimeout::new(stall, LEAST_BYTES_PER_SECOND)
 }
 
-/// The memory that clients of this node may use, and how much of it they do.
+/// The memory budget for this node's clients, and how much of it is in use.
 #[derive(Debug, Default)]
 pub struct ClientMemory {
     bytes_max: u64,
     reserved: AtomicU64,
-    /// The part of `reserved` that connections hold also while they are idle.
+    /// The share of `reserved` that connections hold even while they are idle.
     connections: AtomicU64,
     refusals: AtomicU64,
     slow_clients: AtomicU64,
 }
 
-/// A request was refused because the limit is reached; it was not executed.
+/// The error for a request that was rejected, without being executed, because the memory limit was
+/// reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node's memory for clients is in use ({bytes_max} bytes), try later")]
 pub struct Exhausted {
@@ -47,24 +50,24 @@ pub struct Exhausted {
 }
 
 impl ClientMemory {
-    /// A limit of `bytes_max` with nothing reserved.
+    /// Creates a budget of `bytes_max` with nothing reserved.
     pub fn new(bytes_max: u64) -> Arc<Self> {
         Arc::new(ClientMemory { bytes_max, ..ClientMemory::default() })
     }
 
-    /// An empty reservation, to be resized as needed.
+    /// Returns an empty reservation that the caller can resize as needed.
     pub fn reservation(self: &Arc<Self>) -> MemoryReservation {
         self.reservation_above(0)
     }
 
-    /// An empty reservation that counts only once it is larger than `free_bytes`, which every
-    /// connection may use.
+    /// Returns an empty reservation that only counts against the limit once it exceeds
+    /// `free_bytes`, the allowance that every connection gets.
     pub fn reservation_above(self: &Arc<Self>, free_bytes: u64) -> MemoryReservation {
         MemoryReservation { memory: self.clone(), free_bytes, bytes: AtomicU64::new(0) }
     }
 
-    /// Reserves memory that only makes a client faster; `None` if requests and replies would have
-    /// more than a quarter of the limit.
+    /// Reserves optional memory that only serves to speed up a client. Returns `None` if requests
+    /// and replies would then use more than 25% of the limit.
     pub fn reserve_spare(self: &Arc<Self>, bytes: u64) -> Option<MemoryReservation> {
         let reservation = self.reservation();
         reservation.resize(bytes);
@@ -72,37 +75,39 @@ impl ClientMemory {
         (in_use <= self.bytes_max / 4).then_some(reservation)
     }
 
-    /// Reserves memory for the lifetime of a connection; `None` if connections would have more than
-    /// half of the limit. Requests in progress keep nobody from connecting.
+    /// Reserves memory for the lifetime of a connection. Returns `None` if connections would then
+    /// use more than half of the limit. Requests in progress never prevent a client from
+    /// connecting.
     pub fn reserve_connection(self: &Arc<Self>, bytes: u64) -> Option<ConnectionMemory> {
-        let grown = |all: u64| Some(all + bytes).filter(|next| *next <= self.bytes_max / 2);
+        let grown = |total: u64| Some(total + bytes).filter(|next| *next <= self.bytes_max / 2);
         self.connections.fetch_update(Relaxed, Relaxed, grown).ok()?;
+
         let reservation = self.reservation();
         reservation.resize(bytes);
         Some(ConnectionMemory(reservation))
     }
 
-    /// The limit.
+    /// Returns the limit in bytes.
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// How much is reserved now.
+    /// Returns the number of bytes that are currently reserved.
     pub fn reserved_bytes(&self) -> u64 {
         self.reserved.load(Relaxed)
     }
 
-    /// How many requests were refused because the limit was reached.
+    /// Returns the number of requests that were rejected because the limit was reached.
     pub fn refusals(&self) -> u64 {
         self.refusals.load(Relaxed)
     }
 
-    /// How many clients were disconnected because they made no progress while they held memory.
+    /// Returns the number of clients that were disconnected for stalling while they held memory.
     pub fn slow_clients(&self) -> u64 {
         self.slow_clients.load(Relaxed)
     }
 
-    /// Counts a client that is disconnected for making no progress.
+    /// Records that a client was disconnected for stalling.
     pub fn record_slow_client(&self) {
         self.slow_clients.fetch_add(1, Relaxed);
     }
@@ -118,36 +123,38 @@ impl Drop for ConnectionMemory {
     }
 }
 
-/// The memory of one request, reply or connection; released when dropped.
+/// The memory reserved for one request, reply or connection. It is released on drop.
 #[derive(Debug)]
 pub struct MemoryReservation {
     memory: Arc<ClientMemory>,
     free_bytes: u64,
-    /// What is in use, whether or not it counts against the limit.
+    /// The number of bytes in use, whether or not they count against the limit.
     bytes: AtomicU64,
 }
 
 impl MemoryReservation {
-    /// Its present size.
+    /// Returns the current size of the reservation.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 
-    /// Whether any of it counts against the limit.
+    /// Returns whether the reservation currently counts against the limit.
     pub fn is_open(&self) -> bool {
         self.counted(self.bytes()) > 0
     }
 
+    /// Returns how much a reservation of `bytes` counts against the limit.
     fn counted(&self, bytes: u64) -> u64 {
         if bytes > self.free_bytes { bytes } else { 0 }
     }
 
-    /// Resizes it to `bytes`, if the limit allows. Shrinking always succeeds, and so does growing
-    /// the only reservation there is: a request larger than the limit would otherwise be refused
-    /// for ever.
+    /// Resizes the reservation to `bytes` if the limit allows it.
+    ///
+    /// Shrinking always succeeds. Growing also succeeds if no other request or reply holds a
+    /// reservation, because a request larger than the limit could otherwise never be served.
     ///
     /// # Errors
-    /// [`Exhausted`], and the reservation keeps its size.
+    /// Returns [`Exhausted`] if the limit would be exceeded. The reservation then keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
         let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
         let before = self.counted(self.bytes());
@@ -156,21 +163,25 @@ impl MemoryReservation {
             self.resize(bytes);
             return Ok(());
         }
+
+        // Large reservations must leave the last 25% of the limit to small ones.
         let limit = if bytes <= SMALL_BYTES { *bytes_max } else { bytes_max - bytes_max / 4 };
-        let grown = |all: u64| {
-            let next = all + (after - before);
-            (next <= limit || all <= before + connections.load(Relaxed)).then_some(next)
+        let grown = |total: u64| {
+            let next = total + (after - before);
+            (next <= limit || total <= before + connections.load(Relaxed)).then_some(next)
         };
+
         reserved.fetch_update(Relaxed, Relaxed, grown).map_err(|_| self.refuse())?;
         self.bytes.store(bytes, Relaxed);
         Ok(())
     }
 
-    /// Whether its client may cause further replies. Those of writes cannot be refused once they
-    /// exist, so a pipeline stops when it holds many and all memory for clients is in use.
+    /// Checks whether the client may run more requests. The reply to a write cannot be rejected
+    /// once the write has run, so a pipeline has to stop when it holds a lot of reply data and the
+    /// client memory is exhausted.
     ///
     /// # Errors
-    /// [`Exhausted`].
+    /// Returns [`Exhausted`] if the pipeline has to stop.
     pub fn check_room(&self) -> Result<(), Exhausted> {
         let is_full = || self.memory.reserved_bytes() > self.memory.bytes_max;
         if self.bytes() > REPLIES_BYTES_MIN && is_full() { Err(self.refuse()) } else { Ok(()) }
@@ -181,12 +192,14 @@ impl MemoryReservation {
         Exhausted { bytes_max: self.memory.bytes_max }
     }
 
-    /// Resizes it to `bytes` that are in use already, whatever the limit.
+    /// Resizes the reservation to `bytes` regardless of the limit. Use this for memory that is
+    /// already allocated.
     pub fn resize(&self, bytes: u64) {
         let before = self.counted(self.bytes.swap(bytes, Relaxed));
         let after = self.counted(bytes);
         if after != before {
-            // The sum wraps around when the reservation shrinks, and comes out right.
+            // When the reservation shrinks, the difference wraps around, so adding it subtracts the
+            // right amount.
             self.memory.reserved.fetch_add(after.wrapping_sub(before), Relaxed);
         }
     }

@@ -1,8 +1,9 @@
-//! Errors in RESP: the one place where a [`RequestError`] gets its error code.
+//! Converts errors to RESP replies. This is the only place that assigns an error code to a
+//! [`RequestError`].
 //!
-//! MOVED, TRYAGAIN and CLUSTERDOWN are only returned if the command was surely not executed,
-//! because clients send it again on their own. UNKNOWNOUTCOME is returned if a write may still take
-//! effect.
+//! Clients automatically retry after `MOVED`, `TRYAGAIN` and `CLUSTERDOWN`, so these codes are only
+//! returned if the command was definitely not executed. If a write may still take effect, the code
+//! is `UNKNOWNOUTCOME`.
 
 use flin_commands::Mode;
 use flin_commands::errors::constant;
@@ -12,8 +13,8 @@ use flin_resp::Value;
 
 use crate::client_memory::Exhausted;
 
-/// The error reply to a failed request: `slot` is the hash slot of its first key, if it has one,
-/// and `write` whether it would have changed something.
+/// Returns the error reply for a failed request. `write` is whether the request would have changed
+/// data, and `slot` is the hash slot of its first key, if it has one.
 pub fn failed(
     error: &RequestError,
     write: bool,
@@ -25,7 +26,7 @@ pub fn failed(
         RequestError::NotLeader { leader: Some(leader) } if mode == Mode::Redirect => {
             let members = topology.cluster.as_ref().map(|cluster| &cluster.members);
             match (slot, members.and_then(|members| members.get(leader))) {
-                // While the leadership moves, two nodes must not redirect a client to each other.
+                // During a leadership transfer, two nodes must not redirect a client to each other.
                 _ if *leader == topology.node => {
                     constant("TRYAGAIN the partition's leadership is moving")
                 }
@@ -38,21 +39,23 @@ pub fn failed(
         RequestError::NotLeader { .. } => {
             constant("CLUSTERDOWN Hash slot not served: it has no leader")
         }
-        RequestError::TryLater(words) => Value::error(format!("TRYAGAIN {words}")),
-        RequestError::NoSpace(words) if words == CACHE_IS_FULL => {
+        RequestError::TryLater(message) => Value::error(format!("TRYAGAIN {message}")),
+        RequestError::NoSpace(message) if message == CACHE_IS_FULL => {
             constant("OOM command not allowed when used memory > 'maxmemory'.")
         }
-        // The error code of Redis for a full memory, which clients know.
-        RequestError::NoSpace(words) => Value::error(format!("OOM command not allowed: {words}")),
-        RequestError::Unknown(words) if write => Value::error(format!(
-            "UNKNOWNOUTCOME the write may or may not have been applied: {words}"
+        // Clients recognize `OOM`, the error code that Redis uses when it is out of memory.
+        RequestError::NoSpace(message) => {
+            Value::error(format!("OOM command not allowed: {message}"))
+        }
+        RequestError::Unknown(message) if write => Value::error(format!(
+            "UNKNOWNOUTCOME the write may or may not have been applied: {message}"
         )),
-        RequestError::Unknown(words) => Value::error(format!("TRYAGAIN {words}")),
-        RequestError::Refused(words) => Value::error(format!("ERR {words}")),
+        RequestError::Unknown(message) => Value::error(format!("TRYAGAIN {message}")),
+        RequestError::Refused(message) => Value::error(format!("ERR {message}")),
     }
 }
 
-/// The error reply to a request that there is no memory for.
+/// Returns the error reply for a request that was rejected for lack of memory.
 pub fn exhausted(exhausted: Exhausted) -> Value {
     Value::error(format!("TRYAGAIN {exhausted}"))
 }

@@ -1,15 +1,15 @@
-//! Brings the requests of clients to their data, without sockets or sessions. RESP, gRPC, the
-//! console and the simulation all use it.
+//! Routes client requests to the nodes that store their data. The crate knows nothing about sockets
+//! or sessions, so RESP, gRPC, the console and the simulation can all use it.
 //!
-//! A [`pipeline`] has the requests that arrived together. It divides them by Raft group into
-//! [parts](part), and the leaders of these groups run the functions of [`flin_commands`].
-//! [`keyspace`] does the same for typed operations, and is the store of the queues and topics
-//! that span partitions.
+//! A [`pipeline`] holds the requests that arrived together. It splits them into one [request
+//! batch](part) per Raft group, and each group's leader runs the command handlers from
+//! [`flin_commands`]. [`keyspace`] does the same for typed operations, and also serves as the store
+//! for queues and topics that span partitions.
 //!
-//! The cluster is a parameter, and so are the clock, the rights of users and the delivery of
-//! messages ([`Dependencies`], [`Client`]).
+//! The cluster, the clock, user permissions and message delivery are all injected by the caller
+//! ([`Dependencies`], [`Client`]).
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line and a test needs nothing more.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod client;
@@ -39,23 +39,24 @@ use crate::transaction::backoff::Backoff;
 use crate::transaction::{TransactionMetrics, Transactions};
 use crate::usage::{KeyUsage, now_s};
 
-/// What commands use of their node.
+/// The node components that commands depend on.
 pub struct Dependencies {
-    /// The way to the Raft groups.
+    /// The router that sends requests to the Raft groups.
     pub router: Router,
-    /// The clock of `TIME` and of caches.
+    /// The clock used by `TIME` and for cache expiry.
     pub clock: Arc<dyn Clock>,
-    /// Where messages go.
+    /// The sink for pub/sub messages, keyspace events and `MONITOR` output.
     pub messages: Arc<dyn Messages>,
-    /// The memory for the replies to forwarded requests.
+    /// The memory budget that replies to forwarded requests are charged to.
     pub memory: Arc<ClientMemory>,
-    /// The counters of transactions.
+    /// The transaction counters.
     pub metrics: TransactionMetrics,
-    /// The runner of optimistic transactions.
+    /// The runner for optimistic transactions.
     pub transactions: Transactions,
 }
 
-/// The dependencies and caches of commands. A node has one for all its ports.
+/// The dependencies and caches that commands use. Each node has one instance, shared by all its
+/// ports.
 pub struct Services {
     router: Router,
     clock: Arc<dyn Clock>,
@@ -63,9 +64,10 @@ pub struct Services {
     memory: Arc<ClientMemory>,
     metrics: TransactionMetrics,
     transactions: Transactions,
-    /// The kinds of transactions that the executors of this node have declined.
+    /// The backoff for kinds of transactions that this node's executors have declined.
     declined: Backoff,
-    /// The scripts that have held up an executor as bulk scripts, and have not ended there.
+    /// The backoff for scripts that blocked an executor as bulk scripts and still failed to finish
+    /// there.
     failed_bulk: Backoff,
     scripting: Arc<Scripting>,
     shard_counts: ShardCounts,
@@ -75,7 +77,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// With empty caches.
+    /// Creates the services with empty caches.
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
         let Dependencies { router, clock, messages, memory, metrics, transactions } = dependencies;
         let monotonic = clock.clone();
@@ -96,37 +98,38 @@ impl Services {
         })
     }
 
-    /// The way to the Raft groups.
+    /// Returns the router that sends requests to the Raft groups.
     pub fn router(&self) -> &Router {
         &self.router
     }
 
-    /// The clock of the node.
+    /// Returns the node's clock.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
 
-    /// The runner of optimistic transactions.
+    /// Returns the runner for optimistic transactions.
     pub fn transactions(&self) -> &Transactions {
         &self.transactions
     }
 
-    /// The scripts and functions of this node.
+    /// Returns this node's scripts and functions.
     pub fn scripting(&self) -> &Scripting {
         &self.scripting
     }
 
-    /// The hits and misses of the reads that have run on this node.
+    /// Returns the hit and miss counts of the reads that have run on this node.
     pub fn lookups(&self) -> Lookups {
         self.usage.lookups()
     }
 
-    /// How many requests have come from cluster-aware clients.
+    /// Returns the number of requests received from cluster-aware clients.
     pub fn routed_requests(&self) -> u64 {
         self.routed_requests.load(Relaxed)
     }
 
-    /// For at least so many seconds no command has used `key` through this node.
+    /// Returns a lower bound on the number of seconds since a command last used `key` through this
+    /// node.
     pub fn idle_seconds(&self, key: &[u8]) -> u32 {
         self.usage.idle_s(key, now_s(&*self.clock))
     }

@@ -1,5 +1,4 @@
-//! What a node notes about the use of keys: hits and misses for INFO, and idle times for OBJECT
-//! IDLETIME.
+//! Tracks key usage on a node: hits and misses for `INFO`, and idle times for `OBJECT IDLETIME`.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -7,21 +6,24 @@ use flin_commands::{Command, Flag, Group, Lookups};
 use flin_data::keys::hash_of;
 use flin_groups::clock::Clock;
 
-/// Keys share so many times of last use by their hashes, which takes 1 MiB.
+/// The number of last-use timestamps, which take 1 MiB in total. Keys that hash to the same bucket
+/// share a timestamp.
 const BUCKETS: usize = 1 << 18;
 
-/// The counters and times of one node. Times are seconds of the monotonic clock.
+/// A node's hit and miss counters and last-use timestamps. Timestamps are in seconds on the
+/// monotonic clock.
 pub(crate) struct KeyUsage {
     hits: AtomicU64,
     misses: AtomicU64,
     used_s: Box<[AtomicU32]>,
 }
 
-/// Where the time of a key's last use is.
+/// The index of a key's last-use timestamp.
 pub(crate) struct Bucket(usize);
 
 impl KeyUsage {
-    /// Any key may have been used until now.
+    /// Creates a tracker that treats every key as last used at `now_s`, because earlier usage is
+    /// unknown.
     pub(crate) fn new(now_s: u32) -> Self {
         let used_s = (0..BUCKETS).map(|_| AtomicU32::new(now_s)).collect();
         KeyUsage { hits: AtomicU64::new(0), misses: AtomicU64::new(0), used_s }
@@ -41,8 +43,8 @@ impl KeyUsage {
         Lookups { hits: self.hits.load(Relaxed), misses: self.misses.load(Relaxed) }
     }
 
-    /// Notes that the keys of these `buckets` are used. Each is a miss of the processor's cache,
-    /// and those of one call overlap.
+    /// Records that the keys in `buckets` were used at `now_s`. Each store is a CPU cache miss, so
+    /// passing many buckets in one call lets the misses overlap.
     pub(crate) fn touch(&self, buckets: impl IntoIterator<Item = Bucket>, now_s: u32) {
         buckets.into_iter().for_each(|bucket| self.used_s[bucket.0].store(now_s, Relaxed));
     }
@@ -53,12 +55,13 @@ impl KeyUsage {
 }
 
 impl Bucket {
-    /// That of `key`, if `command` uses it. As in Redis, asking about a key is no use of it.
+    /// Returns the bucket of `key` if `command` counts as a use of the key. As in Redis, a command
+    /// that only inspects a key's metadata does not count.
     pub(crate) fn used_by(command: &Command, key: &[u8]) -> Option<Bucket> {
-        let only_asks = matches!(command.group, Group::Generic | Group::Server)
+        let only_inspects = matches!(command.group, Group::Generic | Group::Server)
             && command.has(Flag::ReadOnly)
             && !matches!(command.name, "dump" | "sort_ro" | "touch");
-        (!only_asks).then(|| Bucket::of(key))
+        (!only_inspects).then(|| Bucket::of(key))
     }
 
     fn of(key: &[u8]) -> Bucket {

@@ -1,26 +1,27 @@
-//! A node's data directory. It belongs to one node of one cluster, and one process at a time uses
-//! it.
+//! A node's data directory. The directory belongs to one node of one cluster, and only one process
+//! can use it at a time.
 //!
 //! ```text
 //! identity       the cluster and the node that the data belongs to, as text
 //! founding       exists while the node bootstraps its first groups; the node writes and removes it
-//! joining        the nonce with which a node without an identity asks to join its cluster
-//! retired        the node was removed or gives up its data; the next process empties the directory
+//! joining        the nonce that a node without an identity sends in its join request
+//! retired        the node was removed or discards its data; the next start empties the directory
 //! damaged        the node has found a corrupt file; a clean scrub removes the mark
-//! log-lost       the node has learned that its log lacks entries which it has acknowledged
-//! differs        the node has computed another result than a leader
-//! copy           the node is a copy of a running one; it lists the addresses of that cluster
+//! log-lost       the node has learned that its log is missing entries that it acknowledged
+//! differs        the node computed a different result from a leader
+//! copy           the node is a copy of a running node; lists the original cluster's addresses
 //! cluster.json   the last known state of the cluster; the node writes it
-//! recovery.json  what the node has to do first at its next start; the node writes and removes it
+//! recovery.json  recovery steps to run first at the next start; the node writes and removes it
 //! secrets.json   the digests of secrets that were replaced; the node writes it
 //! lock           locked while a process uses the directory
 //! log/           the shared log
 //! state/         the engine
-//! set-aside/     the data from before a repair, until the node has caught up
+//! set-aside/     the data from before a repair, kept until the node has caught up
 //! ```
 //!
-//! An embedded database has the same layout ([`EmbeddedDir`]). The identity tells which of the two
-//! it is, and neither opens the directory of the other.
+//! An embedded database uses the same layout ([`EmbeddedDir`]). The identity file records whether
+//! the directory belongs to a node or to an embedded database, and neither will open the other's
+//! directory.
 
 mod embedded;
 mod identity;
@@ -44,15 +45,15 @@ pub use pinned::with_real_paths;
 use set_aside::SET_ASIDE;
 
 const IDENTITY: &str = "identity";
-/// The file that exists while the node bootstraps its first groups. It may be older than the
-/// identity.
+/// The marker file that exists while the node bootstraps its first groups. It may be created before
+/// the identity file.
 pub const BOOTSTRAP_MARKER_FILE: &str = "founding";
-/// The file with the last known state of the cluster.
+/// The file that stores the last known cluster state.
 pub const CLUSTER_STATE_FILE: &str = "cluster.json";
-/// The file with what a node has to do first at its next start, after other nodes were lost for
-/// good.
+/// The file that lists the recovery steps a node must run first at its next start, after other
+/// nodes have been permanently lost.
 pub const RECOVERY_FILE: &str = "recovery.json";
-/// The file with the digests of the secrets that are still valid.
+/// The file that stores the digests of the secrets that are still valid.
 pub const ROTATIONS_FILE: &str = "secrets.json";
 /// The file that marks the directory as a copy.
 pub const COPY_FILE: &str = "copy";
@@ -63,14 +64,14 @@ const LOG: &str = "log";
 const STATE: &str = "state";
 const TITLE: &str = "flin data directory";
 
-/// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS,
-/// and ZFS.
+/// The directories that file systems create in an otherwise empty volume. In order, they come from
+/// ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
 const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 
 type Result<T> = std::result::Result<T, DataDirError>;
 
-/// Why a directory cannot be used. The message says what to do. A retry can help only with
-/// [`DataDirError::InUse`].
+/// The reason why a data directory cannot be used. The error message tells the user what to do.
+/// Only [`DataDirError::InUse`] is worth retrying.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum DataDirError {
@@ -80,13 +81,13 @@ pub enum DataDirError {
          directory"
     )]
     InUse { path: PathBuf },
-    /// The directory has files, but no identity that says that they are Flin's.
+    /// The directory contains files, but has no identity file to show that they belong to Flin.
     #[error(
         "{path} is not a data directory of Flin: it has `{found}`, but no identity; choose an \
          empty directory"
     )]
     Foreign { path: PathBuf, found: String },
-    /// A newer version of Flin wrote it.
+    /// The directory was written by a newer version of Flin.
     #[error(
         "the data directory {path} has format {found}, this version reads up to {}; start the \
          newer version of Flin again",
@@ -96,15 +97,15 @@ pub enum DataDirError {
     /// A node tried to open the directory of an embedded database.
     #[error("{path} has the data of an embedded database, not of a node; choose another directory")]
     Embedded { path: PathBuf },
-    /// An embedded database was to be opened in the directory of a node.
+    /// An embedded database tried to open a node's directory.
     #[error(
         "{path} has the data of a Flin node, not of an embedded database; choose another directory"
     )]
     NodeData { path: PathBuf },
-    /// The identity file is damaged.
+    /// The identity file is corrupted.
     #[error("the identity file {path} is damaged: {what}")]
     BadIdentity { path: PathBuf, what: String },
-    /// The directory already has another identity.
+    /// The directory already has a different identity.
     #[error(
         "the data directory {path} belongs to node {} of cluster {}, not to node {} of cluster {}",
         present.node_id, present.cluster_id, wanted.node_id, wanted.cluster_id
@@ -115,7 +116,7 @@ pub enum DataDirError {
     Disk { act: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// The data directory of a node that this process has locked. Dropping it unlocks the directory.
+/// A node's data directory, locked by this process. Dropping the value unlocks the directory.
 #[derive(Debug, derive_more::Deref)]
 pub struct DataDir {
     #[deref]
@@ -124,47 +125,47 @@ pub struct DataDir {
     emptied: bool,
 }
 
-/// What the directories of nodes and of embedded databases have in common: the lock, and the
-/// layout.
+/// A locked directory with the layout that nodes and embedded databases share.
 #[derive(Debug)]
 pub struct LockedDir {
     path: PathBuf,
-    /// It has an `flock`, which the kernel releases when the process ends.
+    /// The lock file. The kernel releases its `flock` when the process exits.
     lock: File,
-    /// Keeps a [pinned] `path` valid.
+    /// The open directory handle that keeps a [pinned] `path` valid.
     pin: Option<File>,
 }
 
 impl LockedDir {
-    /// The path of the directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The directory of the log.
+    /// Returns the path of the log directory.
     pub fn log_dir(&self) -> PathBuf {
         self.path.join(LOG)
     }
 
-    /// The directory of the engine.
+    /// Returns the path of the engine's directory.
     pub fn state_dir(&self) -> PathBuf {
         self.path.join(STATE)
     }
 }
 
 impl Drop for LockedDir {
-    /// Closing the file is not enough: a child process that is just being started has it open too,
-    /// until it executes its program.
+    /// Releases the lock explicitly. Closing the file is not enough, because a newly forked child
+    /// process also has the file open until it calls `exec`.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
 }
 
 impl DataDir {
-    /// Locks the directory at `path`. It is created if it is missing, and emptied if it is retired.
+    /// Locks the directory at `path`, creating it if it is missing and emptying it if it is
+    /// retired.
     ///
     /// # Errors
-    /// See [`DataDirError`]. A directory that is refused is not changed.
+    /// See [`DataDirError`]. A rejected directory is left unchanged.
     pub fn open(path: impl AsRef<Path>) -> Result<DataDir> {
         let dir = create_and_lock(path.as_ref())?;
         let path = dir.path.clone();
@@ -178,35 +179,34 @@ impl DataDir {
         Ok(DataDir { dir, identity, emptied })
     }
 
-    /// Locks the directory at `path` without reading its identity. It is only good for being
-    /// [retired](Self::retire).
+    /// Locks the directory at `path` without reading its identity. The returned directory is only
+    /// meant to be [retired](Self::retire).
     ///
     /// # Errors
-    /// [`DataDirError::InUse`], or an error of the disk.
+    /// Returns [`DataDirError::InUse`] or a disk error.
     pub fn lock_damaged(path: impl AsRef<Path>) -> Result<DataDir> {
         Ok(DataDir { dir: take_lock(path.as_ref())?, identity: None, emptied: false })
     }
 
-    /// Reads the identity again, for a directory that [`Self::open`] has rejected.
+    /// Rechecks the identity of a directory that [`Self::open`] rejected.
     ///
     /// # Errors
-    /// Why it is still rejected.
+    /// Returns the reason why the directory is still rejected.
     pub fn check_identity(&self) -> Result<()> {
         refuse_foreign(&self.path)?;
         read_owner(&self.path).map(drop)
     }
 
-    /// The node that the directory belongs to; `None` if it is new.
+    /// Returns the identity of the node that owns the directory, or `None` if the directory is new.
     pub fn identity(&self) -> Option<Identity> {
         self.identity
     }
 
-    /// Gives the directory an identity, which is durable on return. To be called before any data is
-    /// written; calling it again with the same identity does nothing. `format` is the feature level
-    /// of the cluster.
+    /// Durably writes the directory's identity. Call this before writing any data. Calling it again
+    /// with the same identity does nothing. `format` is the cluster's feature level.
     ///
     /// # Errors
-    /// [`DataDirError::OtherIdentity`] if the directory has another identity.
+    /// Returns [`DataDirError::OtherIdentity`] if the directory has a different identity.
     pub fn write_identity(
         &mut self,
         cluster_id: ClusterId,
@@ -215,20 +215,21 @@ impl DataDir {
     ) -> Result<()> {
         let wanted = Identity { cluster_id, node_id, format };
         match self.identity {
-            Some(it) if (it.cluster_id, it.node_id) == (cluster_id, node_id) => return Ok(()),
+            Some(own) if (own.cluster_id, own.node_id) == (cluster_id, node_id) => return Ok(()),
             Some(present) => {
                 let path = self.path.clone();
                 return Err(DataDirError::OtherIdentity { path, present, wanted });
             }
             None => {}
         }
+
         write_identity_file(&self.path, wanted)?;
         self.identity = Some(wanted);
         Ok(())
     }
 
-    /// Marks the directory with a newer format, durably: from now on, versions that do not know it
-    /// refuse the directory. A newer mark stays. The directory has an identity.
+    /// Durably raises the directory's format, so that versions that do not support `format` reject
+    /// the directory. The format is never lowered. The directory must already have an identity.
     pub fn raise_format(&self, format: FeatureLevel) -> Result<()> {
         match read_owner(&self.path)? {
             Some(Owner::Node(identity)) if identity.format < format => {
@@ -238,41 +239,41 @@ impl DataDir {
         }
     }
 
-    /// Whether the directory was retired, and has been emptied by [`Self::open`].
+    /// Returns whether [`Self::open`] found the directory retired and emptied it.
     pub fn was_emptied(&self) -> bool {
         self.emptied
     }
 
-    /// The nonce with which the node asked to join its cluster; `None` if it never asked, or is a
-    /// member.
+    /// Returns the nonce that the node sent in its request to join the cluster. Returns `None` if
+    /// the node never asked to join or is already a member.
     pub fn nonce(&self) -> Result<Option<String>> {
         let file = self.path.join(JOINING);
         if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))
     }
 
-    /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on
-    /// return.
+    /// Durably saves the nonce that the node is about to send in its request to join the cluster.
     pub fn save_nonce(&self, nonce: &str) -> Result<()> {
         write_atomically(&self.path, JOINING, nonce, "write the nonce in")
     }
 
-    /// Removes the nonce, after the node has an identity. It is no error if there is none.
+    /// Removes the nonce once the node has an identity. Succeeds even if there is no nonce.
     pub fn clear_nonce(&self) -> Result<()> {
         remove(&self.path.join(JOINING))?;
         sync_dir(&self.path)
     }
 
-    /// Marks the directory as retired, durably. The next process that opens it sets the data aside
-    /// if there is room, and deletes it otherwise.
+    /// Durably marks the directory as retired. The next process that opens the directory sets the
+    /// data aside if there is enough free space, and deletes it otherwise.
     ///
-    /// The emptied directory has the `nonce`, so its node joins the cluster, and never forms one
-    /// under its old id.
+    /// The emptied directory keeps `nonce`, which ensures that the node joins the existing cluster
+    /// and never forms a new cluster under its old id.
     pub fn retire(&self, nonce: &str) -> Result<()> {
         self.delete_set_aside()?;
         write_atomically(&self.path, RETIRED, nonce, "write the mark in")
     }
 
-    /// Marks the directory, durably. `cause` is for people, and a crash or a full disk may lose it.
+    /// Durably sets a mark on the directory. `cause` is a human-readable explanation, which may be
+    /// lost if the node crashes or the disk is full.
     pub fn mark(&self, mark: Mark, cause: &str) -> Result<()> {
         let path = self.path.join(mark.file());
         let write = || {
@@ -284,13 +285,14 @@ impl DataDir {
         sync_dir(&self.path)
     }
 
-    /// Removes a mark, durably. It is no error if there is none.
+    /// Durably removes a mark. Succeeds even if the mark is not set.
     pub fn unmark(&self, mark: Mark) -> Result<()> {
         remove(&self.path.join(mark.file()))?;
         sync_dir(&self.path)
     }
 
-    /// The cause of a mark, which is never empty; `None` if the directory does not have it.
+    /// Returns the cause recorded for a mark, or `None` if the mark is not set. The cause is never
+    /// an empty string.
     pub fn marked(&self, mark: Mark) -> Result<Option<String>> {
         let file = self.path.join(mark.file());
         let cause = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
@@ -300,30 +302,32 @@ impl DataDir {
         }))
     }
 
-    /// The addresses of the cluster that this directory was copied from; none unless it is a copy.
+    /// Returns the addresses of the cluster that this directory was copied from. The list is empty
+    /// if the directory is not a copy.
     pub fn original_addresses(&self) -> Result<Vec<String>> {
         let file = self.path.join(COPY_FILE);
         let text = if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))?;
         Ok(text.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
     }
 
-    /// Marks the directory durably as a copy from the cluster at these `addresses`.
+    /// Durably marks the directory as having been copied from the cluster at `addresses`.
     pub fn mark_as_copy(&self, addresses: &[&str]) -> Result<()> {
         write_atomically(&self.path, COPY_FILE, &addresses.join("\n"), "write the mark in")
     }
 }
 
-/// Creates the directory if it is missing, and locks it unless it is foreign.
+/// Creates the directory if it is missing and locks it. Fails if the directory contains foreign
+/// files.
 fn create_and_lock(path: &Path) -> Result<LockedDir> {
     fs::create_dir_all(path).map_err(failed("create the data directory", path))?;
     refuse_foreign(path)?;
     let dir = take_lock(path)?;
-    // Another process may have used the directory before it was locked.
+    // Check again, because another process may have used the directory before the lock was taken.
     refuse_foreign(&dir.path)?;
     Ok(dir)
 }
 
-/// Creates the directories of log and engine.
+/// Creates the subdirectories for the log and the engine.
 fn create_subdirs(path: &Path) -> Result<()> {
     for name in [LOG, STATE] {
         let dir = path.join(name);
@@ -332,15 +336,16 @@ fn create_subdirs(path: &Path) -> Result<()> {
     sync_dir(path)
 }
 
-/// As [`disk::write_durably`], with an error of its own for each of the two steps.
+/// Writes a file like [`disk::write_durably`], but reports a distinct error for each of the two
+/// steps.
 fn write_atomically(path: &Path, name: &str, text: &str, act: &'static str) -> Result<()> {
     disk::replace_file(&path.join(name), text.as_bytes()).map_err(failed(act, path))?;
     sync_dir(path)
 }
 
-/// Deletes all files of Flin from a retired directory. The mark is deleted last, so that this is
-/// repeated after a crash. Other files stay, and are reported as foreign when the directory is
-/// opened.
+/// Deletes all of Flin's files from the directory if it is retired. The marker file is deleted
+/// last, so the cleanup runs again after a crash. Any other files are left in place and are
+/// reported as foreign when the directory is opened.
 fn empty_if_retired(path: &Path) -> Result<bool> {
     if !has_file(path, RETIRED)? {
         return Ok(false);
@@ -351,7 +356,7 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
     let mark = file(RETIRED);
     let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
 
-    // A removed node of 0.4.0 or earlier has left no nonce.
+    // In 0.4.0 and earlier, a removed node leaves no nonce.
     if !nonce.is_empty() {
         set_aside::move_if_room(path).map_err(failed("set aside the data in", path))?;
     }
@@ -362,7 +367,7 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
     let written_by_node = [CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE];
     let mut files = Vec::from(written_by_node.map(file));
     for name in written_by_node {
-        // The first is the name that versions up to 0.3.0 give a draft.
+        // Versions up to 0.3.0 use the first of these two names for the temporary file.
         files.extend([file(name).with_extension("new"), draft(name)]);
     }
     files.extend(Mark::ALL.map(Mark::file).map(file));
@@ -384,11 +389,12 @@ fn remove(file: &Path) -> Result<()> {
     if_exists(fs::remove_file(file)).map(drop).map_err(failed("remove", file))
 }
 
-/// Refuses a directory that has files, but no identity of Flin.
+/// Rejects a directory that contains files but has no Flin identity.
 fn refuse_foreign(path: &Path) -> Result<()> {
     if has_file(path, IDENTITY)? || has_file(path, RETIRED)? {
         return Ok(());
     }
+
     let unreadable = || failed("read the data directory", path);
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
@@ -425,8 +431,8 @@ fn is_empty_dir(path: &Path) -> Result<bool> {
 }
 
 fn take_lock(path: &Path) -> Result<LockedDir> {
-    // Files are opened by path for as long as the directory is used. The working directory or a
-    // symbolic link may change meanwhile.
+    // Files are opened by path for as long as the directory is in use. Resolve the path up front,
+    // because the working directory or a symbolic link may change in the meantime.
     let path = fs::canonicalize(path).map_err(failed("find the data directory", path))?;
 
     let lock_path = path.join(LOCK);
@@ -449,15 +455,16 @@ fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirEr
     move |source| DataDirError::Disk { act, path, source }
 }
 
-/// Something that is wrong with the data of a directory. A file keeps it across restarts.
+/// A problem with the data in a directory. Each mark is stored as a file so that it survives
+/// restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// A file is corrupt.
     Damaged,
-    /// The log lacks entries that the node has acknowledged, although it can be read. The node must
-    /// not vote with it.
+    /// The log is readable but is missing entries that the node acknowledged. The node must not
+    /// vote with this log.
     LogLost,
-    /// A replica has computed another result than its leader.
+    /// A replica computed a different result from its leader.
     Differs,
 }
 

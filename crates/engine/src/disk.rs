@@ -1,4 +1,4 @@
-//! The file system of the operating system.
+//! The disk implementation that uses the operating system's file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -13,28 +13,30 @@ use rustix::io::Errno;
 
 use crate::mapping::Mapping;
 
-/// For a longer write a system call costs less than the faults of its pages.
+/// The maximum size of a write through a mapping. For larger writes, a system call is cheaper than
+/// the page faults.
 pub(crate) const MAPPED_WRITE_BYTES_MAX: usize = 8 << 10;
-/// So much of a mapping is made writable at a time.
+/// The number of bytes of a mapping that are made writable at a time.
 pub(crate) const MAPPED_BLOCK_BYTES: usize = 64 << 10;
 
-/// What [`replace_file`] appends to the name of a file for its draft. A crash may leave the draft.
+/// The suffix that [`replace_file`] appends to a file name to name its temporary file. A crash may
+/// leave the temporary file behind.
 pub const DRAFT_SUFFIX: &str = ".new";
 
-/// The permissions of [`File::create`], before the umask.
+/// The permissions that [`File::create`] uses, before the umask is applied.
 const DEFAULT_MODE: u32 = 0o666;
 
-/// The file system of the machine.
+/// The host's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
-/// A file of [`RealDisk`].
+/// An open file on a [`RealDisk`].
 #[derive(Debug)]
 pub struct RealFile {
     file: File,
     /// See [`DiskFile::expect_unsynced_writes`].
     mapping: OnceLock<Mapping>,
-    /// The end of the block that it has last written to.
+    /// The end offset of the mapped block that was written to most recently.
     block_end: AtomicUsize,
 }
 
@@ -81,19 +83,20 @@ impl Disk for RealDisk {
     }
 }
 
-/// Replaces a small file atomically, by way of a draft. After a crash the file is complete, or as
-/// it was. The new one is durable only after [`sync_dir`].
+/// Atomically replaces a small file by writing a temporary file and renaming it. After a crash, the
+/// file has either its old content or the complete new content. The replacement is only durable
+/// after [`sync_dir`].
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_file_with_mode(path, bytes, DEFAULT_MODE)
 }
 
-/// As [`replace_file`], with the permissions of `mode`.
+/// Replaces a file like [`replace_file`], but gives it the permissions in `mode`.
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn replace_file_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
     draft.push(DRAFT_SUFFIX);
@@ -105,19 +108,21 @@ pub fn replace_file_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Resul
     fs::rename(&draft, path)
 }
 
-/// As [`replace_file`], for the file `name` in `dir`, which is durable on return.
+/// Replaces the file `name` in `dir` like [`replace_file`], and makes the change durable before
+/// returning.
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     replace_file(&dir.join(name), bytes)?;
     sync_dir(dir)
 }
 
-/// The outcome of an operation on a file; `None` if there is no such file.
+/// Converts the result of a file operation to an `Option` that is `None` if the file does not
+/// exist.
 ///
 /// # Errors
-/// Any other error of the operation.
+/// Returns any other error from the operation.
 pub fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -125,10 +130,10 @@ pub fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Makes the names in `dir` durable.
+/// Makes the directory entries in `dir` durable.
 ///
 /// # Errors
-/// Those of the file system.
+/// Returns any file system error.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
@@ -143,6 +148,8 @@ impl DiskFile for RealFile {
         else {
             return self.file.write_all_at(bytes, offset);
         };
+
+        // Populate a whole block when a write first reaches it, to avoid a fault for every page.
         let offset = offset as usize;
         let block_end = (offset + bytes.len()).next_multiple_of(MAPPED_BLOCK_BYTES);
         if self.block_end.swap(block_end, Ordering::Relaxed) != block_end {
@@ -152,7 +159,7 @@ impl DiskFile for RealFile {
     }
 
     fn expect_unsynced_writes(&self) {
-        // Only Linux promises that `fdatasync` covers a mapping.
+        // Only Linux guarantees that `fdatasync` covers writes made through a mapping.
         if cfg!(target_os = "linux")
             && let Ok(mapping) = Mapping::new(&self.file, true)
         {
@@ -167,8 +174,8 @@ impl DiskFile for RealFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
-            // Some file systems (overlays, network mounts) cannot allocate. A full disk is then
-            // noticed by the first write.
+            // Some file systems, such as overlays and network mounts, cannot preallocate space. On
+            // those, a full disk is only detected by the first write.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) if self.len()? < len => self.file.set_len(len),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             other => other.map_err(io::Error::from),

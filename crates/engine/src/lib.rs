@@ -1,15 +1,17 @@
-//! Storage of a node: the log that all its groups share, the engine with the state of all groups,
-//! and the data directory that holds both.
+//! A node's storage: the log that all of its Raft groups share, the engine that stores their state,
+//! and the data directory that contains both.
 //!
-//! - [`log::SharedLog`] implements [`flin_storage::log::Log`] over segment files.
-//! - `rocks::RocksEngine`, with the feature `rocksdb`, implements [`flin_storage::engine::Engine`].
-//! - [`table::Table`] keeps recent writes and hot records in memory, in front of an engine.
-//! - [`data_dir::DataDir`] makes sure that the directory belongs to this node and that no other
-//!   process uses it.
-//! - [`space`] decides when a disk is short of space.
+//! - [`log::SharedLog`] implements [`flin_storage::log::Log`] on top of segment files.
+//! - `rocks::RocksEngine` implements [`flin_storage::engine::Engine`]. It requires the `rocksdb`
+//!   feature.
+//! - [`table::Table`] is the row cache. It sits in front of an engine and keeps recent writes and
+//!   hot records in memory.
+//! - [`data_dir::DataDir`] ensures that the directory belongs to this node and that no other
+//!   process is using it.
+//! - [`space`] decides when a disk is low on space.
 //!
-//! The disk under the log is a parameter: [`disk::RealDisk`] in production, and that of
-//! `flin-fakes` in tests and simulations that need power failures and disk errors.
+//! The log is generic over its disk. Production uses [`disk::RealDisk`], while tests and
+//! simulations that need power failures and disk errors use the fake disk from `flin-fakes`.
 
 pub mod data_dir;
 pub mod disk;

@@ -1,10 +1,10 @@
-//! Files that are mapped into memory, and whose failures are errors.
+//! Memory-mapped files that report I/O failures as errors.
 //!
-//! The kernel reports a failed access to a mapping with `SIGBUS`: the disk is broken or full, or
-//! the file was truncated. So bytes are only ever copied in or out, and a thread notes the range
-//! that it copies. The signal handler replaces a failed page in that range with zeros, so that the
-//! copy ends, and marks the mapping as failed. All other signals go to the handler that was there
-//! before.
+//! The kernel raises `SIGBUS` when an access to a mapping fails because the disk is broken or full
+//! or the file was truncated. To handle this, bytes are only ever copied into or out of a mapping,
+//! and each thread records which mapping it is copying. The signal handler replaces a failed page
+//! in that mapping with zeros so that the copy can finish, and marks the mapping as failed. Any
+//! other `SIGBUS` is forwarded to the previously installed handler.
 
 #![expect(unsafe_code, reason = "mappings and signal handlers have no safe interface")]
 
@@ -16,7 +16,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst, compiler_fence};
 use std::{io, mem, ptr};
 
-/// The kernel ignores what one call asks for beyond its read-ahead, which is this by default.
+/// The maximum size of one prefetch call. The kernel ignores the part of a request that exceeds its
+/// read-ahead size, which defaults to this value.
 const PREFETCH_BYTES_MAX: usize = 128 << 10;
 
 thread_local! {
@@ -24,36 +25,39 @@ thread_local! {
     static IN_USE: Cell<*const Mapping> = const { Cell::new(ptr::null()) };
 }
 
-/// What handled `SIGBUS` before.
+/// The previously installed `SIGBUS` handler.
 static PREVIOUS: OnceLock<libc::sigaction> = OnceLock::new();
 
-/// A whole file in memory. It needs no file descriptor, and outlives the removal of the file.
+/// A memory mapping of a whole file. It needs no file descriptor and stays valid after the file is
+/// deleted.
 #[derive(Debug)]
 pub struct Mapping {
     start: *mut u8,
     length: usize,
     page_bytes: usize,
     protection: c_int,
-    /// Whether a page is no longer that of the file.
+    /// Whether a page has been replaced with zeros and no longer reflects the file.
     has_failed: AtomicBool,
 }
 
-// SAFETY: the memory belongs to no thread, and no reference to it is ever made. Only the log
-// writes, under its lock, and never to bytes that a pointer leads to.
+// SAFETY: the memory is not tied to any thread, and no reference to it is ever created. Only the
+// log writes to it, while holding its lock, and never to bytes that a pointer refers to.
 unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
 
 impl Mapping {
-    /// Maps `file` at its present length. A missing page is read without its neighbours.
+    /// Maps `file` at its current length. Read-ahead is disabled, so a page fault reads only the
+    /// missing page.
     ///
     /// # Errors
-    /// If the system refuses it.
+    /// Fails if the operating system cannot create the mapping.
     pub fn new(file: &File, is_writable: bool) -> io::Result<Mapping> {
         PREVIOUS.get_or_init(install_handler);
         let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
         let protection = libc::PROT_READ | if is_writable { libc::PROT_WRITE } else { 0 };
-        // SAFETY: the kernel chooses an address that nothing uses, and advice changes no content.
+
+        // SAFETY: the kernel chooses an unused address, and `madvise` does not change the content.
         unsafe {
             let start = libc::mmap(
                 ptr::null_mut(),
@@ -66,6 +70,7 @@ impl Mapping {
             if start == libc::MAP_FAILED {
                 return Err(io::Error::last_os_error());
             }
+
             libc::madvise(start, length, libc::MADV_RANDOM);
             let start = start.cast();
             let page_bytes = libc::sysconf(libc::_SC_PAGESIZE) as usize;
@@ -73,32 +78,34 @@ impl Mapping {
         }
     }
 
-    /// The length of the file.
+    /// Returns the length of the mapped file.
     pub fn size_bytes(&self) -> usize {
         self.length
     }
 
-    /// Appends `length` bytes from `offset` on to `out`.
+    /// Appends `length` bytes, starting at `offset`, to `out`.
     ///
     /// # Errors
-    /// If they are beyond the end, or this or an earlier access has failed.
+    /// Fails if the range extends past the end of the file, or if this access or an earlier one
+    /// failed.
     pub fn read(&self, offset: usize, length: usize, out: &mut Vec<u8>) -> io::Result<()> {
         out.reserve(length);
-        // SAFETY: `access` has checked the source, and `out` has room for the bytes that are
-        // initialized here.
+        // SAFETY: `access` has checked the source range, and `out` has capacity for the bytes that
+        // are initialized here.
         self.access(offset, length, |from| unsafe {
             ptr::copy_nonoverlapping(from, out.as_mut_ptr().add(out.len()), length);
             out.set_len(out.len() + length);
         })
     }
 
-    /// Writes `bytes` at `offset`. They are in the page cache then, as after `pwrite`.
+    /// Writes `bytes` at `offset`. On return the bytes are in the page cache, as they would be
+    /// after `pwrite`.
     ///
     /// # Errors
-    /// As [`Mapping::read`].
+    /// Fails in the same cases as [`Mapping::read`].
     pub(crate) fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
         assert!(self.protection & libc::PROT_WRITE != 0, "the mapping is for reads");
-        // SAFETY: `access` has checked the target, to which `bytes` cannot refer.
+        // SAFETY: `access` has checked the destination range, and `bytes` cannot overlap it.
         self.access(offset, bytes.len(), |to| unsafe {
             ptr::copy_nonoverlapping(bytes.as_ptr(), to, bytes.len())
         })
@@ -111,14 +118,14 @@ impl Mapping {
         }
     }
 
-    /// Makes a range writable in one step, and not with a fault for each page.
+    /// Makes a range writable with one call, which avoids a page fault for each page.
     pub fn populate(&self, _offset: usize, _length: usize) {
         #[cfg(target_os = "linux")]
         self.advise(_offset, _length, libc::MADV_POPULATE_WRITE);
     }
 
-    /// Leaves all pages to the page cache. A sync would otherwise interrupt every processor for
-    /// each page that it writes.
+    /// Unmaps all pages, leaving them in the page cache. Otherwise a sync would interrupt every CPU
+    /// for each page that it writes.
     pub fn release_pages(&self) {
         self.advise(0, self.length, libc::MADV_DONTNEED);
     }
@@ -127,8 +134,8 @@ impl Mapping {
         let from = offset - offset % self.page_bytes;
         let to = offset.saturating_add(length).min(self.length);
         if from < to {
-            // SAFETY: the range is within the mapping, and no advice that is given here changes a
-            // shared one.
+            // SAFETY: the range is within the mapping, and none of the advice values used here
+            // change the content of a shared mapping.
             unsafe { libc::madvise(self.start.add(from).cast(), to - from, advice) };
         }
     }
@@ -137,28 +144,34 @@ impl Mapping {
         if offset.saturating_add(length) > self.length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
+        // The fences keep the compiler from moving the copy outside the window in which the signal
+        // handler can find this mapping.
         IN_USE.set(self);
         compiler_fence(SeqCst);
         copy(self.start.wrapping_add(offset));
         compiler_fence(SeqCst);
         IN_USE.set(ptr::null());
+
         if self.has_failed.load(SeqCst) {
             return Err(io::Error::other("the disk failed or is full, or the file was truncated"));
         }
         Ok(())
     }
 
-    /// Replaces the page at `address` with zeros. Returns false unless it is of this mapping.
+    /// Replaces the page at `address` with zeros. Returns false if the address is outside this
+    /// mapping.
     fn replace_page(&self, address: usize) -> bool {
         let offset = address.wrapping_sub(self.start.addr());
         if offset >= self.length {
             return false;
         }
+
         self.has_failed.store(true, SeqCst);
         let page = self.start.wrapping_add(offset - offset % self.page_bytes).cast();
         let flags = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-        // SAFETY: the page is within the mapping, and this is a plain system call, which a signal
-        // handler may make.
+        // SAFETY: the page is within the mapping, and `mmap` is a plain system call that is safe to
+        // make from a signal handler.
         unsafe { libc::mmap(page, self.page_bytes, self.protection, flags, -1, 0) == page }
     }
 }
@@ -170,10 +183,10 @@ impl Drop for Mapping {
     }
 }
 
-/// Returns the previous handler.
+/// Installs the `SIGBUS` handler and returns the previous handler.
 fn install_handler() -> libc::sigaction {
-    // SAFETY: zeros are the default action, and the handler has the signature that `SA_SIGINFO`
-    // asks for.
+    // SAFETY: an all-zero `sigaction` is the default action, and the handler has the signature that
+    // `SA_SIGINFO` requires.
     unsafe {
         let [mut action, mut previous]: [libc::sigaction; 2] = mem::zeroed();
         action.sa_sigaction = on_sigbus as Handler as usize;
@@ -186,13 +199,22 @@ fn install_handler() -> libc::sigaction {
 type Handler = unsafe extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
 
 unsafe extern "C" fn on_sigbus(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
-    // SAFETY: the kernel passes a valid `info`, `IN_USE` is borrowed by the interrupted call, and
-    // the flags of the previous handler tell its signature.
+    // SAFETY: the kernel passes a valid `info`, the mapping in `IN_USE` is borrowed by the
+    // interrupted call, and the previous handler's flags determine its signature.
     unsafe {
-        if IN_USE.get().as_ref().is_some_and(|it| it.replace_page((*info).si_addr().addr())) {
+        if IN_USE
+            .get()
+            .as_ref()
+            .is_some_and(|mapping| mapping.replace_page((*info).si_addr().addr()))
+        {
             return;
         }
-        match PREVIOUS.get().map(|it| (it.sa_sigaction, it.sa_flags & libc::SA_SIGINFO != 0)) {
+
+        // The fault did not come from a copy in this module, so forward the signal.
+        match PREVIOUS
+            .get()
+            .map(|action| (action.sa_sigaction, action.sa_flags & libc::SA_SIGINFO != 0))
+        {
             None | Some((libc::SIG_DFL | libc::SIG_IGN, _)) => {
                 libc::signal(signal, libc::SIG_DFL);
                 libc::raise(signal);
@@ -219,7 +241,8 @@ mod tests {
     fn mapped() -> (File, Mapping, Mapping) {
         let file = tempfile::tempfile().unwrap();
         file.set_len(LENGTH as u64).unwrap();
-        let [writable, readable] = [true, false].map(|it| Mapping::new(&file, it).unwrap());
+        let [writable, readable] =
+            [true, false].map(|is_writable| Mapping::new(&file, is_writable).unwrap());
         (file, writable, readable)
     }
 
@@ -250,13 +273,14 @@ mod tests {
         if std::env::var_os("FLIN_TEST_FAULT").is_some() {
             let (file, _, readable) = mapped();
             file.set_len(0).unwrap();
-            // SAFETY: it is mapped, and the fault is wanted.
+            // SAFETY: the address is mapped, and the fault is intentional.
             unsafe { readable.start.read_volatile() };
             return;
         }
-        let folder = tempfile::tempdir().unwrap();
+
+        let dir = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.arg("fault_of_other_code").env("FLIN_TEST_FAULT", "1").current_dir(&folder);
+        child.arg("fault_of_other_code").env("FLIN_TEST_FAULT", "1").current_dir(&dir);
         assert_eq!(child.output().unwrap().status.signal(), Some(libc::SIGBUS));
     }
 }

@@ -1,8 +1,8 @@
-//! The scheduling priority of drains, flushes, compactions and snapshots.
+//! Lowers the scheduling priority of row cache flushes, engine flushes, compactions and snapshots.
 //!
-//! They work in bursts, and on all replicas at about the same time. At the priority of clients'
-//! threads, each burst makes requests queue up. Writes that have to wait for them leave the
-//! processor to them.
+//! This background work comes in bursts, at roughly the same time on all replicas. If it ran at the
+//! same priority as the threads that serve clients, each burst would make requests queue up. Writes
+//! that have to wait for the background work are blocked, so they leave the CPU free for it.
 
 use std::panic::resume_unwind;
 use std::{io, thread};
@@ -11,16 +11,18 @@ use rocksdb::Env;
 
 use crate::rocks::RocksOptions;
 
-/// Such a thread gets a ninth of the processor time of a normal one. RocksDB itself offers only 19,
-/// which gives it a seventieth.
+/// The nice value of background threads, which gives them about 1/9 of the CPU time of a normal
+/// thread. RocksDB itself only offers a nice value of 19, which gives them about 1/70.
 const NICE: i32 = 10;
 
-/// Calls `start` on a thread that gives way to others, as do the threads that it starts.
+/// Calls `start` on a low-priority thread. Any threads that `start` spawns inherit the low
+/// priority.
 ///
 /// # Errors
-/// If the system refuses a thread.
+/// Fails if the operating system cannot create a thread.
 pub fn with_low_priority<T: Send>(start: impl FnOnce() -> T + Send) -> io::Result<T> {
-    // On Linux each thread has a nice value, and inherits it from the one that starts it.
+    // On Linux each thread has its own nice value, which it inherits from the thread that spawns
+    // it.
     let start = || {
         let _ = rustix::process::nice(NICE);
         start()
@@ -31,11 +33,11 @@ pub fn with_low_priority<T: Send>(start: impl FnOnce() -> T + Send) -> io::Resul
     })
 }
 
-/// Makes the threads of RocksDB give way to others, in all engines of this process. It has an
-/// effect only before the first one is opened. While all cores are busy compactions then take
-/// longer, and merge more files at once.
+/// Lowers the priority of RocksDB's background threads for all engines in this process. This only
+/// has an effect if it is called before the first engine is opened. While all cores are busy,
+/// compactions then take longer and merge more files at a time.
 pub fn lower_rocksdb_priority(options: &RocksOptions) {
-    // After a failure the engine starts its threads itself.
+    // If this fails, the engine starts its own threads.
     let _ = with_low_priority(|| {
         if let Ok(mut env) = Env::new() {
             env.set_high_priority_background_threads(1);

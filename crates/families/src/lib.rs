@@ -1,8 +1,9 @@
-//! Key families: patterns of key names whose keys share a partition (ADR 71).
+//! Defines key families, which are key name patterns whose matching keys share a partition
+//! (docs/internals/placement.md).
 //!
-//! A family is a prefix in which one `*` stands for a name. With the family `bull:*:`, the keys
-//! `bull:mails:wait` and `bull:mails:17` both have the prefix `bull:mails:`, and only that prefix
-//! is hashed.
+//! A family is a prefix pattern in which a single `*` stands for a name. With the family `bull:*:`,
+//! the keys `bull:mails:wait` and `bull:mails:17` both have the prefix `bull:mails:`, and only that
+//! prefix is hashed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,18 +11,20 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of families. Every key of every request is compared with each family.
+/// The maximum number of families. It is low because every key in every request is compared with
+/// each family.
 pub const FAMILIES_MAX: usize = 16;
 
-/// The maximum length of a pattern.
+/// The maximum length of a pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 64;
 
 /// The text form of an empty list.
 const NONE: &str = "none";
 
-/// A valid list of families, in which no key can match two. Cheap to clone.
+/// A validated list of families, in which no key can match more than one family. It is cheap to
+/// clone.
 ///
-/// Its text form is the patterns separated by commas, or `none`.
+/// Its text form is a comma-separated list of patterns, or `none`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
 pub struct KeyFamilies(Arc<[Family]>);
@@ -33,15 +36,15 @@ struct Family {
     end: String,
 }
 
-/// Why a list of families is invalid.
+/// The reason why a list of families is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFamilies {
     /// A pattern is malformed.
     #[error("the key family {pattern:?} {problem}, as in \"bull:*:\"")]
     Malformed {
-        /// The pattern.
+        /// The malformed pattern.
         pattern: String,
-        /// What the pattern must do instead.
+        /// The requirement that the pattern violates.
         problem: &'static str,
     },
     /// Some key would match both patterns.
@@ -53,10 +56,10 @@ pub enum BadFamilies {
 }
 
 impl KeyFamilies {
-    /// Validates a list of patterns. Their order does not matter.
+    /// Creates the families from a list of patterns, whose order does not matter.
     ///
     /// # Errors
-    /// The first rule that the list breaks.
+    /// Returns the first rule that the list violates.
     pub fn new(patterns: &[impl AsRef<str>]) -> Result<Self, BadFamilies> {
         if patterns.len() > FAMILIES_MAX {
             return Err(BadFamilies::TooMany(patterns.len()));
@@ -73,23 +76,24 @@ impl KeyFamilies {
         }
     }
 
-    /// The families of a new cluster whose settings name none: the queues of BullMQ.
+    /// Returns the default families for a new cluster, which cover BullMQ's queues.
     pub fn of_new_cluster() -> Self {
         KeyFamilies([Family { start: "bull:".into(), end: ":".into() }].into())
     }
 
-    /// Whether the list has no family.
+    /// Returns whether the list has no families.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The patterns, sorted.
+    /// Returns the patterns in sorted order.
     pub fn patterns(&self) -> Vec<String> {
         self.0.iter().map(Family::pattern).collect()
     }
 
-    /// The prefix of `name` that a family matches. The `*` matches as little as possible, but at
-    /// least one byte. Stored keys depend on this rule, so it must never change.
+    /// Returns the prefix of `name` that matches a family, if any. The `*` matches as few bytes as
+    /// possible, but at least one. This rule must never change, because the partitions of stored
+    /// keys depend on it.
     pub fn matched_prefix<'n>(&self, name: &'n [u8]) -> Option<&'n [u8]> {
         let family = self.0.iter().find(|family| name.starts_with(family.start.as_bytes()))?;
         let end = family.end.as_bytes();

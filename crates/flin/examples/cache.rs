@@ -1,12 +1,12 @@
-//! A cache on disk for results that are slow to compute. It is warm after a restart, and its
-//! entries expire.
+//! An on-disk cache for results that are slow to compute. The cache stays warm across restarts, and
+//! its entries expire.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use flin::{Bytes, Durability, Flin, Options};
 
-/// Computed results by key.
+/// A cache of computed results, indexed by key.
 struct Cache {
     db: Flin,
     ttl: Duration,
@@ -24,15 +24,17 @@ impl Cache {
     }
 }
 
-/// Asks for the same hundred squares before and after a restart.
+/// Requests the same hundred squares before and after a restart.
 pub fn main() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let mut computed = 0;
     for start in 1..=2 {
-        // What a power failure loses can be computed again, so writes need not wait for the disk.
+        // Anything lost in a power failure can be recomputed, so writes do not need to wait for the
+        // disk.
         let options = Options::new().durability(Durability::Relaxed).cache_bytes(16 << 20);
         let db = options.open(directory.path())?;
         let cache = Cache { db, ttl: Duration::from_secs(3600) };
+
         for number in 0..100_u64 {
             let square = cache.get(&format!("square/{number}"), || {
                 computed += 1;
@@ -42,6 +44,7 @@ pub fn main() -> Result<()> {
         }
         println!("after start {start}: {computed} squares computed");
     }
+
     anyhow::ensure!(computed == 100, "the second start finds all of them");
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! An event store: events are appended to a stream with optimistic concurrency control, and the
-//! current state is computed from them.
+//! An event store. Events are appended to a stream with optimistic concurrency control, and the
+//! current state is computed from the events.
 
 use std::thread;
 
 use anyhow::{Context, Result};
 use flin::Flin;
 
-/// Events by stream and number. Numbers have twenty digits, so that keys are in the order of the
-/// events.
+/// The events, keyed by stream and event number. The numbers are padded to twenty digits so that
+/// the keys sort in event order.
 #[derive(Clone)]
 struct Events(Flin);
 
@@ -20,19 +20,20 @@ impl Events {
         self.0.scan_prefix(format!("event/{stream}/")).map(event).collect()
     }
 
-    /// Appends `event` with the number `version`. Returns false if there is one with that number:
-    /// then the caller has decided on an old state, and has to read again.
+    /// Appends `event` as event number `version`. Returns false if that number is already taken,
+    /// which means that the caller acted on stale state and has to read the stream again.
     fn append(&self, stream: &str, version: usize, event: &str) -> Result<bool> {
         Ok(self.0.insert(format!("event/{stream}/{version:020}"), event)?)
     }
 }
 
-/// The balance of an account after `events`.
+/// Returns an account's balance after applying `events`.
 fn balance(events: &[String]) -> i64 {
     events.iter().filter_map(|event| event.parse::<i64>().ok()).sum()
 }
 
-/// Withdraws `amount` if the balance allows it. Any number of threads can do so at the same time.
+/// Withdraws `amount` if the balance is sufficient. Any number of threads can call this
+/// concurrently.
 fn withdraw(events: &Events, account: &str, amount: i64) -> Result<bool> {
     loop {
         let history = events.read(account)?;
@@ -45,7 +46,7 @@ fn withdraw(events: &Events, account: &str, amount: i64) -> Result<bool> {
     }
 }
 
-/// Four threads withdraw 30 each from an account with 100.
+/// Runs four threads that each try to withdraw 30 from an account with a balance of 100.
 pub fn main() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let events = Events(Flin::open(directory.path())?);

@@ -1,5 +1,5 @@
-//! Sessions of a web server. Each expires half an hour after it was last used, and all survive a
-//! restart.
+//! A session store for a web server. Each session expires 30 minutes after its last use, and
+//! sessions survive restarts.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ impl Sessions {
         Ok(self.0.set_with_ttl(key(token), user, IDLE)?)
     }
 
-    /// Returns the user of a session, and extends it.
+    /// Returns the session's user and extends the session.
     fn user(&self, token: &str) -> Result<Option<String>> {
         if !self.0.expire(key(token), IDLE)? {
             return Ok(None);
@@ -34,7 +34,7 @@ fn key(token: &str) -> String {
     format!("session/{token}")
 }
 
-/// Two users log in, one logs out, and the server is started again.
+/// Logs in two users, logs one of them out, and restarts the server.
 pub fn main() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let sessions = Sessions(Flin::open(directory.path())?);
@@ -43,11 +43,12 @@ pub fn main() -> Result<()> {
     anyhow::ensure!(sessions.log_out("4712")?, "grace was logged in");
     drop(sessions);
 
-    // The server is started again.
+    // Simulate a server restart.
     let sessions = Sessions(Flin::open(directory.path())?);
     for token in ["4711", "4712"] {
         println!("session {token}: {:?}", sessions.user(token)?);
     }
+
     anyhow::ensure!(sessions.user("4711")?.as_deref() == Some("ada"), "ada is still logged in");
     anyhow::ensure!(sessions.user("4712")?.is_none(), "grace is not");
     let Some(Ttl::Left(left)) = sessions.0.ttl(key("4711"))? else {

@@ -1,4 +1,4 @@
-//! Backups in a folder, in the format of a cluster's.
+//! Backups to a directory, in the same format as cluster backups.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -13,24 +13,27 @@ use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::handle::Flin;
 
-/// The backups in a folder. `flin backup` lists, verifies and prunes them, and restores them into a
-/// cluster.
+/// A directory of backups. The `flin backup` command can list, verify and prune these backups, and
+/// restore them into a cluster.
 pub struct Backups(Repository);
 
 impl Backups {
-    /// The backups in the folder `path`, which is created with the first. Each database needs a
-    /// folder of its own.
+    /// Returns the backups in the directory `path`, which is created when the first backup is made.
+    /// Each database needs its own backup directory.
     pub fn folder(path: impl AsRef<Path>) -> Backups {
-        // The program may change its working directory before it makes a backup.
+        // Make the path absolute, because the application may change its working directory before
+        // it makes a backup.
         let path = path.as_ref();
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         Backups(Repository::new(Folder::new(&path)))
     }
 
-    /// Encrypts new backups, and restores only those that are encrypted with this passphrase.
+    /// Encrypts new backups with this passphrase, and only restores backups that are encrypted with
+    /// it.
     ///
     /// # Errors
-    /// [`Error::Unusable`] unless it is one line of at least 12 characters.
+    /// Returns [`Error::Unusable`] unless the passphrase is a single line of at least 12
+    /// characters.
     pub fn encrypted(self, passphrase: &str) -> Result<Backups> {
         let passphrase = Some(Passphrase::new(passphrase).map_err(failure)?);
         Ok(Backups(Repository { passphrase, ..self.0 }))
@@ -38,15 +41,19 @@ impl Backups {
 }
 
 impl Flin {
-    /// Writes a backup of this moment while other threads go on, and returns its name.
+    /// Writes a point-in-time backup and returns its name. Other threads can continue to use the
+    /// database in the meantime.
     ///
     /// # Errors
-    /// [`Error::TryLater`] if the folder cannot be written; [`Error::Unusable`] if a value is
-    /// damaged.
+    /// Returns [`Error::TryLater`] if the backup directory cannot be written, or
+    /// [`Error::Unusable`] if a value is corrupted.
     pub fn backup(&self, backups: &Backups) -> Result<String> {
-        // The backup would count the keys with their values.
+        // Count the keys first. Otherwise the backup would count them with a scan that also reads
+        // their values.
         self.database.engine.recount(PARTITION)?;
-        // A restore raises the format before it stores a row.
+
+        // Read the format after taking the snapshot, because a restore raises the format before it
+        // stores any rows.
         let created = self.database.with_lasting_snapshot(|view| {
             let now = self.database.clock.now();
             Ok(backups.0.create_embedded(view, self.database.format_of_rows()?, now.0))
@@ -54,13 +61,13 @@ impl Flin {
         Ok(created.map_err(failure)?.name)
     }
 
-    /// Fills this empty database from the backup `name`, or from the newest; it may be that of a
-    /// cluster. If it is interrupted, the database refuses writes until it is repeated. Repeating a
-    /// finished restore changes nothing.
+    /// Restores the backup `name`, or the newest backup, into this empty database. The backup may
+    /// come from a cluster. If the restore is interrupted, the database rejects writes until the
+    /// restore is run again. Repeating a finished restore changes nothing.
     ///
     /// # Errors
-    /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has
-    /// another passphrase.
+    /// Returns [`Error::Unusable`] if the database contains other keys, or if the backup is
+    /// missing, is corrupted or has a different passphrase.
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
         self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
@@ -73,11 +80,11 @@ impl Flin {
     }
 }
 
-/// A database that is being restored, and its first error.
+/// A database that is being restored, along with the first error that it returned.
 struct DatabaseTarget<'a> {
     database: &'a Database,
-    /// The format of the backup, if it is newer than the third. A restore that is refused does not
-    /// raise the directory to it.
+    /// The backup's format, if it is newer than format 3. The directory is not raised to this
+    /// format if the restore is rejected.
     format: OnceLock<FeatureLevel>,
     error: OnceLock<Error>,
 }
@@ -98,6 +105,7 @@ impl Target for DatabaseTarget<'_> {
             }
             _ => Ok(()),
         };
+
         let reply = ready.and_then(|()| self.database.write(write));
         reply.map(|reply| vec![reply]).map_err(|error| {
             flin_backup::Error::Unavailable(self.error.get_or_init(|| error).to_string())

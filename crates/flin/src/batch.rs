@@ -1,4 +1,4 @@
-//! Batches: writes that are done atomically.
+//! Batches of writes that are applied atomically.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use flin_data::keys::EngineKey;
 use flin_data::operation::{COMMAND_BYTES_MAX, Expiry, Refusal, check_pair};
 use flin_storage::ids::PartitionId;
 
-/// All keys are in a cluster's first partition.
+/// The partition that stores all keys, which corresponds to a cluster's first partition.
 pub(crate) const PARTITION: PartitionId = PartitionId(0);
 
-/// The longest time to live, about 146 million years. Longer ones are shortened to it.
+/// The maximum time to live, about 146 million years. Longer values are clamped to it.
 const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;
 
-/// Writes that are done atomically: readers see all of them or none, and so it is after a crash.
+/// A set of writes that are applied atomically. Readers see either all of the writes or none of
+/// them, and the same is true after a crash.
 ///
-/// All keys and values of a batch together take at most [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX)
+/// The keys and values in a batch can total at most [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX)
 /// bytes.
 ///
 /// ```
@@ -34,32 +35,32 @@ const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// Its entry of the log, which is so made before any lock is taken.
+    /// The batch's log entry. Building it here means that it is ready before any lock is taken.
     pub(crate) command: CommandBuilder,
     pub(crate) writes: Vec<KeyWrite>,
-    /// The first limit that a write exceeds.
+    /// The error for the first limit that a write exceeded.
     refusal: Option<Refusal>,
 }
 
-/// What a batch does with one key.
+/// A batch's write to a single key.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyWrite {
-    /// The engine key of its record.
+    /// The engine key of the key's record.
     pub key: Bytes,
-    /// `None` deletes it.
+    /// The new value, or `None` to delete the key.
     pub value: Option<NewValue>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct NewValue {
-    /// Its positions in the command.
+    /// The value's byte range within the command.
     pub range: Range<usize>,
     pub expiry: Expiry,
     pub checksum: u32,
 }
 
 impl Batch {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> Self {
         Batch::default()
     }
@@ -86,17 +87,17 @@ impl Batch {
         self.put(key.as_ref(), None, Expiry::None)
     }
 
-    /// The number of writes.
+    /// Returns the number of writes in the batch.
     pub fn len(&self) -> usize {
         self.writes.len()
     }
 
-    /// Whether there are no writes.
+    /// Returns whether the batch contains no writes.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
-    /// A batch that sets or deletes one key.
+    /// Creates a batch that sets or deletes a single key.
     pub(crate) fn of(key: &[u8], value: Option<&[u8]>, ttl: Option<Duration>) -> Batch {
         let mut batch = Batch::new();
         batch.put(key, value, ttl.map_or(Expiry::None, |ttl| Expiry::In(ttl_ms(ttl))));
@@ -117,12 +118,16 @@ impl Batch {
         self
     }
 
-    /// Checks the limits, and leaves the last write of each key, in the order of the keys.
+    /// Checks the size limits, then sorts the writes by key and keeps only the last write to each
+    /// key.
     pub(crate) fn seal(&mut self) -> Result<(), Refusal> {
         if self.writes.len() > 1 {
             if self.command.size_bytes() > COMMAND_BYTES_MAX {
                 return Err(Refusal::BatchTooLarge);
             }
+
+            // Reverse first, so that the stable sort puts each key's last write first and
+            // `dedup_by` keeps it.
             self.writes.reverse();
             self.writes.sort_by(|a, b| a.key.cmp(&b.key));
             self.writes.dedup_by(|a, b| a.key == b.key);
@@ -135,13 +140,14 @@ pub(crate) fn bytes(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())
 }
 
-/// `ttl` in milliseconds, rounded up and at least one: zero would delete the key.
+/// Converts `ttl` to milliseconds, rounding up. The result is at least 1, because zero would delete
+/// the key.
 pub(crate) fn ttl_ms(ttl: Duration) -> i64 {
     let ms = ttl.as_nanos().div_ceil(1_000_000).clamp(1, TTL_MS_MAX);
     i64::try_from(ms).expect("it is at most half of that")
 }
 
-/// The engine key of the record of `key`.
+/// Returns the engine key of the record for `key`.
 pub(crate) fn record_key(key: &[u8]) -> Bytes {
     EngineKey::Data(key).to_bytes(PARTITION)
 }

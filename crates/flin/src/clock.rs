@@ -1,18 +1,19 @@
-//! A clock that goes back only when the database resets it.
+//! A clock that only goes backward when the database resets it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use flin_storage::ids::Timestamp;
 
-/// The system clock, made monotonic: if it is set back, a key that has expired does not come back.
+/// A monotonic wrapper around the system clock. It ensures that expired keys do not come back if
+/// the system clock is set back.
 pub(crate) struct Clock {
     source: Box<dyn Fn() -> Timestamp + Send + Sync>,
     latest: AtomicU64,
 }
 
 impl Clock {
-    /// The system clock.
+    /// Creates a clock that reads the system clock.
     pub fn system() -> Self {
         Clock::from(|| {
             let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -20,19 +21,22 @@ impl Clock {
         })
     }
 
-    /// A clock with another source.
+    /// Creates a clock with a custom time source.
     pub fn from(source: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
         Clock { source: Box::new(source), latest: AtomicU64::new(0) }
     }
 
-    /// Returns the time, which is never before an earlier result, except after a reset.
+    /// Returns the current time. The result is never earlier than a previous result, except after a
+    /// reset.
     pub fn now(&self) -> Timestamp {
         loop {
-            // In this order, so that a time from before a reset is never stored after it.
+            // Load `latest` before reading the source, so that a time from before a reset is never
+            // stored after the reset.
             let latest = self.latest.load(Ordering::Acquire);
             let Timestamp(now) = (self.source)();
 
-            // Most calls are within the same millisecond, and only read.
+            // Most calls fall within the same millisecond as the previous call and do not need to
+            // write.
             if now <= latest {
                 return Timestamp(latest);
             }
@@ -44,18 +48,18 @@ impl Clock {
         }
     }
 
-    /// How far this clock is ahead of its source.
+    /// Returns how far this clock is ahead of its source.
     pub fn lead_ms(&self) -> u64 {
         let latest = self.latest.load(Ordering::Acquire);
         latest.saturating_sub((self.source)().0)
     }
 
-    /// Sets the clock back to its source.
+    /// Resets the clock to its source's current time.
     pub fn reset(&self) {
         self.latest.store((self.source)().0, Ordering::Release);
     }
 
-    /// Makes sure that the clock is never before `moment` from now on.
+    /// Advances the clock so that it does not return a time before `moment`.
     pub fn advance_to(&self, moment: Timestamp) {
         self.latest.fetch_max(moment.0, Ordering::AcqRel);
     }

@@ -1,4 +1,4 @@
-//! Errors, by what the caller can do about them.
+//! Errors, classified by what the caller can do about them.
 
 use std::io::{self, ErrorKind};
 use std::iter;
@@ -11,51 +11,53 @@ use rustix::io::Errno;
 
 type BoxedError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The cause of an error, with its own causes.
+/// The underlying cause of an error, which may have causes of its own.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The result of all operations of a database.
+/// The result type of all database operations.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why an operation failed. The variants differ in what the caller can do.
+/// The reason why an operation failed. The variants are distinguished by what the caller can do
+/// about them.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The request is invalid: for example, a limit is exceeded, or a counter is not a number.
-    /// Nothing was changed.
+    /// The request is invalid, for example because it exceeds a limit or because a counter is not a
+    /// number. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Try again later: the database is open already, or the disk is full. Nothing was changed.
+    /// The operation can be retried later, because the database is already open or the disk is
+    /// full. Nothing was changed.
     #[error(transparent)]
     TryLater(Cause),
-    /// The directory has other files, or its database is damaged. Choose another directory, or
-    /// restore this one. The message says what was found. If it names a key, only that value is
-    /// damaged.
+    /// The directory contains unrelated files, or its database is corrupted. Choose another
+    /// directory or restore from a backup. The message describes the problem. If it names a key,
+    /// only that key's value is corrupted.
     #[error(transparent)]
     Unusable(Cause),
-    /// The disk failed. Drop every handle and open the database again: all acknowledged writes are
-    /// there then, and a write that returned this error may be.
+    /// The disk failed. Drop every handle and reopen the database. It will then contain all
+    /// acknowledged writes, and may or may not contain a write that returned this error.
     #[error(transparent)]
     Stopped(Cause),
 }
 
 impl Error {
-    /// The error of an open database that cannot be used any more.
+    /// Creates the error for an open database that can no longer be used.
     pub(crate) fn stopped(error: impl Into<BoxedError>) -> Error {
         Error::Stopped(cause(error.into()))
     }
 
-    /// The error of a database that cannot be opened.
+    /// Creates the error for a database that cannot be opened.
     pub(crate) fn unusable(error: impl Into<BoxedError>) -> Error {
         Error::Unusable(cause(error.into()))
     }
 
-    /// The error of an operation that can be tried again.
+    /// Creates the error for an operation that can be retried.
     pub(crate) fn try_later(error: impl Into<BoxedError>) -> Error {
         Error::TryLater(cause(error.into()))
     }
 
-    /// Converts an error that has prevented opening the database.
+    /// Converts an error that prevented the database from opening.
     pub(crate) fn of_opening(error: impl std::error::Error + Send + Sync + 'static) -> Error {
         let is_any = |codes: &[Errno]| codes.iter().any(|code| is_caused_by(&error, *code));
 
@@ -73,32 +75,34 @@ impl Error {
         }
     }
 
-    /// Converts an error of the engine while the database is opened.
+    /// Converts an engine error that occurred while opening the database.
     pub(crate) fn of_opened_engine(error: EngineError) -> Error {
         if is_damage(&error) { Error::unusable(Damaged(error)) } else { Error::of_opening(error) }
     }
 
-    /// Converts an error of a read.
+    /// Converts an error from a read.
     pub(crate) fn of_read(error: EngineError) -> Error {
         if is_damage(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
     }
 }
 
-/// An error and its causes.
+/// Iterates over an error and its causes.
 fn chain<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
     iter::successors(Some(error), |error| error.source())
 }
 
-/// Whether a system call has failed with `code`. RocksDB reports only the text of such an error.
+/// Returns whether the error was caused by a system call that failed with `code`. This compares
+/// messages, because RocksDB only reports the text of such errors.
 fn is_caused_by(error: &(dyn std::error::Error + 'static), code: Errno) -> bool {
     let text = io::Error::from(code).to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
     chain(error).any(|cause| cause.to_string().contains(text))
 }
 
-/// Prepares an error for the program, whose users do not know the pinned path of the directory.
+/// Prepares an error for the application by replacing pinned directory paths, which mean nothing to
+/// its users.
 fn cause(error: BoxedError) -> Cause {
     let has_pinned_path = chain(&*error).any(|cause| {
         let message = cause.to_string();
@@ -107,7 +111,8 @@ fn cause(error: BoxedError) -> Cause {
     if has_pinned_path { rewritten(&*error).into() } else { error.into() }
 }
 
-/// A copy of an error with real paths. An error of the system keeps its type.
+/// Returns a copy of an error with real paths in its messages. Operating system errors keep their
+/// type.
 fn rewritten(error: &(dyn std::error::Error + 'static)) -> BoxedError {
     if let Some(code) = error.downcast_ref().and_then(io::Error::raw_os_error) {
         return io::Error::from_raw_os_error(code).into();
@@ -154,7 +159,7 @@ impl From<DataDirError> for Error {
     }
 }
 
-/// An error of the engine of an open database.
+/// Converts an engine error from an open database.
 impl From<EngineError> for Error {
     fn from(error: EngineError) -> Error {
         Error::stopped(error)

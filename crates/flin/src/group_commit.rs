@@ -1,9 +1,9 @@
-//! Group commit: threads that write at the same time share one `fdatasync`.
+//! Group commit, which lets threads that write concurrently share one `fdatasync`.
 //!
-//! It works like the write queue of LevelDB and RocksDB. A thread that finds no other thread
-//! writing becomes the leader and writes at once. Threads that come meanwhile wait. When the leader
-//! is done, the first of them becomes the next leader, and writes for all that are waiting by then.
-//! There is no separate writer thread.
+//! This works like the write queue in LevelDB and RocksDB. A thread that finds no other thread
+//! writing becomes the leader and writes immediately. Threads that arrive in the meantime wait.
+//! When the leader finishes, the first waiting thread becomes the next leader and writes on behalf
+//! of all threads that are waiting by then. There is no separate writer thread.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -13,11 +13,11 @@ use flin_data::operation::Reply;
 
 use crate::error::{Error, Result};
 
-/// A group is complete once the writes after the first take this many bytes. A single write can be
-/// longer.
+/// The size at which a commit group stops taking more writes, not counting the leader's own write.
+/// A single write can be larger.
 const GROUP_BYTES: usize = 1 << 20;
 
-/// The queue of writing threads. It is never longer than the number of threads.
+/// The queue of writing threads. Its length is bounded by the number of threads.
 pub(crate) struct GroupCommit<W> {
     queue: Mutex<Queue<W>>,
 }
@@ -27,18 +27,18 @@ struct Queue<W> {
     followers: VecDeque<Follower<W>>,
 }
 
-/// A thread that waits, and its write.
+/// A waiting thread and its write.
 struct Follower<W> {
     bytes: usize,
     write: W,
     wake: SyncSender<Role<W>>,
 }
 
-/// What a thread does next.
+/// The next action for a writing thread.
 enum Role<W> {
-    /// Return: the leader has written for this thread.
+    /// Return this result, because the leader has committed the thread's write.
     Done(Result<Reply>),
-    /// Write, for itself and for the threads behind it.
+    /// Become the leader, and commit this write together with the writes queued behind it.
     Lead(W),
 }
 
@@ -47,9 +47,9 @@ impl<W> GroupCommit<W> {
         GroupCommit { queue: Mutex::new(Queue { has_leader: false, followers: VecDeque::new() }) }
     }
 
-    /// Commits a `write` of so many `bytes` in a group with those of other threads, and returns its
-    /// reply. `commit` is called if this thread becomes the leader: with the writes of the group in
-    /// order, to return a reply for each.
+    /// Commits a `write` of size `bytes` together with other threads' writes, and returns its
+    /// reply. If this thread becomes the leader, `commit` is called with the group's writes in
+    /// order, and must return one reply per write.
     pub fn write(
         &self,
         bytes: usize,
@@ -62,13 +62,14 @@ impl<W> GroupCommit<W> {
         }
     }
 
-    /// Waits until the write is done, or this thread is the leader.
+    /// Blocks until the write has been committed or this thread becomes the leader.
     fn enqueue(&self, bytes: usize, write: W) -> Role<W> {
         let mut queue = self.queue();
         if !queue.has_leader {
             queue.has_leader = true;
             return Role::Lead(write);
         }
+
         let (wake, woken) = sync_channel(1);
         queue.followers.push_back(Follower { bytes, write, wake });
         drop(queue);
@@ -85,15 +86,18 @@ impl<W> GroupCommit<W> {
         let next_leader = NextLeader(self);
         let (writes, followers) = self.take_group(own);
         let result = commit(writes);
-        // The next group can be written while this one gets its replies.
+
+        // Hand over leadership first, so that the next group can be written while this group's
+        // replies are delivered.
         drop(next_leader);
-        // A follower whose thread is gone needs no reply; its write took effect all the same.
+
+        // A follower whose thread is gone needs no reply. Its write has taken effect regardless.
         let reply = |wake: SyncSender<Role<W>>, result| drop(wake.send(Role::Done(result)));
         match result {
             Ok(replies) => {
                 let mut replies = replies.into_iter();
                 let own = replies.next().expect("there is a reply for each write");
-                followers.into_iter().zip(replies).for_each(|(wake, it)| reply(wake, it));
+                followers.into_iter().zip(replies).for_each(|(wake, result)| reply(wake, result));
                 own
             }
             Err(error) => {
@@ -124,8 +128,8 @@ impl<W> GroupCommit<W> {
     }
 }
 
-/// Makes the first waiting thread the leader when it is dropped, also if the current leader
-/// panicked.
+/// A guard that makes the first waiting thread the leader when it is dropped, even if the current
+/// leader panicked.
 struct NextLeader<'a, W>(&'a GroupCommit<W>);
 
 impl<W> Drop for NextLeader<'_, W> {
@@ -163,7 +167,7 @@ mod tests {
         }
     }
 
-    /// Replies to each write with the size of its group.
+    /// Replies to each write with the number of writes in its group.
     fn commit(writes: Vec<&str>) -> Result<Vec<Result<Reply>>> {
         Ok(writes.iter().map(|_| Ok(Reply::Int(writes.len() as i64))).collect())
     }
@@ -200,15 +204,16 @@ mod tests {
             };
             catch_unwind(AssertUnwindSafe(write))
         };
+
         thread::scope(|scope| {
             let first = scope.spawn(|| panicking(2));
             await_leader(&group);
             let others = [scope.spawn(|| panicking(0)), scope.spawn(|| panicking(0))];
             assert!(first.join().unwrap().is_err());
-            // One of them writes for both; the other gets an error.
-            let ends = others.map(|other| other.join().unwrap());
-            assert_eq!(ends.iter().filter(|end| end.is_err()).count(), 1);
-            assert!(ends.iter().flatten().all(|reply| matches!(reply, Err(Error::Stopped(_)))));
+            // One of the two threads leads the group and panics, and the other receives an error.
+            let outcomes = others.map(|other| other.join().unwrap());
+            assert_eq!(outcomes.iter().filter(|outcome| outcome.is_err()).count(), 1);
+            assert!(outcomes.iter().flatten().all(|reply| matches!(reply, Err(Error::Stopped(_)))));
         });
         assert_eq!(group.write(1, "later", commit).unwrap(), Reply::Int(1));
     }

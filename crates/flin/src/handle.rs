@@ -1,4 +1,4 @@
-//! The handle of an open database, with the operations on keys.
+//! The database handle and its key-value operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::database::{Condition, Database};
 use crate::error::Result;
 use crate::maintenance::Maintenance;
 
-/// An open database. Clones are handles to the same one, for any number of threads. Dropping the
-/// last one closes it.
+/// A handle to an open database. Clones refer to the same database and can be used from any number
+/// of threads. Dropping the last handle closes the database.
 ///
-/// Every call blocks until it is done. No read but [`Flin::count`] waits for writes.
+/// Every call blocks until it completes. Reads never wait for writes, except for [`Flin::count`].
 #[derive(Clone, derive_more::Debug)]
 #[debug("Flin {{ .. }}")]
 pub struct Flin {
@@ -27,9 +27,9 @@ pub struct Flin {
 /// The time to live of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ttl {
-    /// It does not expire.
+    /// The key does not expire.
     Forever,
-    /// It expires after this time, to the millisecond.
+    /// The key expires after this duration, which has millisecond precision.
     Left(Duration),
 }
 
@@ -37,24 +37,25 @@ pub enum Ttl {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Swap {
-    /// The value was the expected one, and has been replaced.
+    /// The key had the expected value, which has been replaced.
     Done,
-    /// The key has this value instead, and keeps it.
+    /// The key has this value instead of the expected one, and was left unchanged.
     Found(Option<Bytes>),
 }
 
 impl Flin {
-    /// The handle of an open database, whose background threads it starts.
+    /// Starts the background threads of an open database and returns a handle to it.
     pub(crate) fn start(database: Arc<Database>) -> Result<Self> {
         Ok(Flin { _maintenance: Arc::new(Maintenance::start(database.clone())?), database })
     }
 
-    /// Returns the value of `key`; `None` if there is no such key, or it has expired.
+    /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         self.database.get(&record_key(key.as_ref()))
     }
 
-    /// Returns the values of `keys`, all as of the same moment. Together they are at most 64 MiB.
+    /// Returns the values of `keys` from a single point in time. Their total size is limited to 64
+    /// MiB.
     pub fn get_many<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -68,7 +69,7 @@ impl Flin {
         Ok(number(&self.database.read_header(&Read::Exists { keys: vec![bytes(key)] })?) == 1)
     }
 
-    /// Returns the time to live of `key`; `None` if there is no such key.
+    /// Returns the time to live of `key`, or `None` if the key does not exist.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Ttl>> {
         let read = Read::Ttl { key: bytes(key), unit: TtlUnit::Milliseconds, absolute: false };
         Ok(match number(&self.database.read_header(&read)?) {
@@ -78,13 +79,14 @@ impl Flin {
         })
     }
 
-    /// Returns the number of keys. The database keeps count, but may have to sync and check the
-    /// latest writes first, and after many overwrites in a large database scan all keys.
+    /// Returns the number of keys. The database maintains a counter, but it may first have to sync
+    /// and check the latest writes. After many overwrites in a large database, it may have to scan
+    /// all keys.
     pub fn count(&self) -> Result<u64> {
         Ok(number(&self.database.count()?).unsigned_abs())
     }
 
-    /// Sets `key` to `value`, without a time to live, whatever it was before.
+    /// Sets `key` to `value`, replacing any previous value and removing any time to live.
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.put(key.as_ref(), Some(value.as_ref()), None, Condition::Always).map(drop)
     }
@@ -102,14 +104,14 @@ impl Flin {
         self.put(key.as_ref(), Some(value.as_ref()), Some(ttl), Condition::Always).map(drop)
     }
 
-    /// Sets `key` to `value` if there is no such key, and returns whether it did.
+    /// Sets `key` to `value` if the key does not exist. Returns whether the key was set.
     pub fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
         let reply = self.put(key.as_ref(), Some(value.as_ref()), None, Condition::Absent)?;
         Ok(reply == Reply::Ok)
     }
 
-    /// The same as [`Flin::insert`] with a time to live, for example for a lock that is released if
-    /// its owner dies.
+    /// Works like [`Flin::insert`], but also sets a time to live. This is useful, for example, for
+    /// a lock that must be released if its owner dies.
     pub fn insert_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -131,18 +133,18 @@ impl Flin {
         Ok(parse(self.put(key.as_ref(), None, None, Condition::String)?))
     }
 
-    /// Adds `by` to the counter `key` and returns the sum. A missing counter is 0. A counter keeps
-    /// its time to live. Its value is the number in decimal digits.
+    /// Adds `by` to the counter at `key` and returns the new value. A missing key counts as 0, and
+    /// an existing key keeps its time to live. The counter is stored as a decimal string.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) if the value is not such a number, or the sum does
-    /// not fit into 64 bits.
+    /// Returns [`Error::Refused`](crate::Error::Refused) if the value is not a decimal integer, or
+    /// if the result does not fit in 64 bits.
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
         Ok(number(&self.database.write(Write::Increment { key: bytes(key), by })?))
     }
 
-    /// Sets `key` to `new`, without a time to live, if its value is `expected`. `None` stands for a
-    /// missing key.
+    /// Sets `key` to `new`, without a time to live, if its current value is `expected`. In both
+    /// arguments, `None` represents a missing key.
     ///
     /// ```
     /// use flin::Swap;
@@ -180,11 +182,11 @@ impl Flin {
         Ok(number(&self.database.write(Write::Persist { key: bytes(key) })?) == 1)
     }
 
-    /// Does all writes of `batch` atomically.
+    /// Applies all writes in `batch` atomically.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) if one write or the whole batch exceeds a limit.
-    /// Then none is done.
+    /// Returns [`Error::Refused`](crate::Error::Refused) if a single write or the batch as a whole
+    /// exceeds a limit. In that case, none of the writes is applied.
     pub fn write(&self, batch: Batch) -> Result<()> {
         self.database.write_batch(batch, Condition::Always).map(drop)
     }
@@ -194,8 +196,8 @@ impl Flin {
         self.database.write(Write::Flush).map(drop)
     }
 
-    /// Returns when everything written so far is on the disk. With
-    /// [`Durability::Fsync`](crate::Durability::Fsync) it always is.
+    /// Blocks until everything written so far is durable on disk. With
+    /// [`Durability::Fsync`](crate::Durability::Fsync), every completed write is already durable.
     pub fn sync(&self) -> Result<()> {
         self.database.sync()
     }
@@ -212,7 +214,8 @@ impl Flin {
     }
 }
 
-/// The result in a reply. Each operation documents its result, so another one is a bug.
+/// Extracts the typed result from a reply. Each operation documents its result type, so a mismatch
+/// is a bug.
 pub(crate) fn parse<T: ReplyForm>(reply: Reply) -> T {
     reply.parse().expect("the operation returns this result")
 }

@@ -1,10 +1,11 @@
-//! An embedded database stores no hash index, because it has no `SCAN` and its records are small.
+//! Emulates the hash index. An embedded database does not store that index, because it has no
+//! `SCAN` command and its records are small.
 
 use bytes::Bytes;
 use flin_data::keys::indexes;
 use flin_storage::engine::{Reader, Result, Visit};
 
-/// Answers the state machine's lookups in the hash index from the records.
+/// A reader that answers the state machine's hash index lookups by reading the records.
 pub(crate) struct WithHashRows<'a>(pub &'a dyn Reader);
 
 impl Reader for WithHashRows<'_> {

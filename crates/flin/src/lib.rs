@@ -1,5 +1,5 @@
-//! An embedded database: keys with a time to live, counters, queues, streams and ordered scans in a
-//! directory of your program, durable by default, without a server.
+//! An embedded database with expiring keys, counters, queues, streams and ordered scans. It stores
+//! its data in a directory that your application owns, is durable by default, and needs no server.
 //!
 //! ```
 //! use std::time::Duration;
@@ -20,13 +20,14 @@
 //! # }
 //! ```
 //!
-//! It has the same state machine and log as a partition of a Flin cluster. A write
-//! that has returned survives a power failure; threads that write at the same time share one
-//! `fdatasync`. All calls block, and none needs an asynchronous runtime; in asynchronous code use
-//! the runtime's function for blocking calls.
+//! The database uses the same state machine and log as a partition in a Flin cluster. Once a write
+//! has returned, it survives a power failure. Threads that write concurrently share one
+//! `fdatasync`. All calls are blocking, and none of them need an async runtime. In async code, use
+//! your runtime's facility for blocking calls.
 //!
-//! One process at a time can open a directory. The library maps files into memory, and handles
-//! `SIGBUS` so that an error of the disk is an [`Error`]. It passes all other such signals on.
+//! Only one process can open a directory at a time. The library maps files into memory and installs
+//! a `SIGBUS` handler, so that a disk error is returned as an [`Error`]. It forwards all other
+//! `SIGBUS` signals to the previous handler.
 
 mod backup;
 mod batch;

@@ -1,5 +1,5 @@
-//! The background threads of a database. Each has one job, so that a long collection or flush holds
-//! up no sync.
+//! The background threads of a database. Each thread has a single job, so that a long garbage
+//! collection or flush never delays a sync.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,21 +16,21 @@ use crate::error::{Error, Result};
 /// The time between two runs of a job.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time between two syncs while the log grows quickly. A writer that fills a segment has to
-/// sync what is left of it.
+/// The time between two syncs while the log is growing quickly. Frequent syncs help writers,
+/// because a writer that fills a segment has to sync whatever is still unsynced in it.
 const BUSY_INTERVAL: Duration = Duration::from_millis(2);
-/// So many bytes between two syncs are quick.
+/// The log is considered to be growing quickly if this many bytes are written between two syncs.
 const BUSY_BYTES: u32 = 512 << 10;
 
-/// The size of the log at which the engine is flushed and the log truncated. It limits how much is
-/// applied again when the database is opened.
+/// The log size at which the engine is flushed and the log is truncated. It limits how much has to
+/// be replayed when the database is opened.
 pub(crate) const LOG_BYTES_MAX: u64 = 128 << 20;
 
-/// The size of the log above which opening truncates it. Each process that ends without closing the
-/// database leaves a segment.
+/// The log size above which the log is truncated when the database is opened. Every process that
+/// exits without closing the database leaves a segment behind.
 const OPENED_LOG_BYTES_MAX: u64 = 1 << 20;
 
-/// The background threads. Dropping it ends them, and makes everything durable.
+/// The background threads. Dropping this value stops them and makes all writes durable.
 pub(crate) struct Maintenance {
     database: Arc<Database>,
     is_closing: Arc<AtomicBool>,
@@ -40,7 +40,7 @@ pub(crate) struct Maintenance {
 impl Maintenance {
     /// Starts the threads for `database`.
     pub fn start(database: Arc<Database>) -> Result<Self> {
-        // A database that cannot be tidied up can still be read.
+        // A failed cleanup does not fail the open, because the database can still be read.
         if let Err(error) = tidy_after_opening(&database) {
             report(&database, error);
         }
@@ -52,6 +52,7 @@ impl Maintenance {
         maintenance.repeat("flin-collector", move |database| {
             collector.run(database, &|| is_closing.load(Ordering::Relaxed)).map(|()| INTERVAL)
         })?;
+
         maintenance.repeat("flin-background", |database| {
             database.check_directory()?;
             let has_removed =
@@ -61,6 +62,7 @@ impl Maintenance {
             }
             Ok(if has_removed? { Duration::ZERO } else { INTERVAL })
         })?;
+
         let mut pause = BUSY_INTERVAL;
         maintenance.repeat("flin-sync", move |database| {
             let is_busy = database.values.log.unsynced_bytes() >= BUSY_BYTES;
@@ -70,8 +72,8 @@ impl Maintenance {
         Ok(maintenance)
     }
 
-    /// Repeats `job`, which returns the time until its next run. The last run is when the database
-    /// is being closed.
+    /// Spawns a thread that runs `job` repeatedly. The job returns the delay until its next run,
+    /// and runs one last time when the database is closed.
     fn repeat(
         &mut self,
         name: &str,
@@ -95,6 +97,7 @@ impl Maintenance {
                 };
             }
         };
+
         self.threads
             .push(thread::Builder::new().name(name.to_owned()).spawn(run).map_err(Error::stopped)?);
         Ok(())
@@ -106,9 +109,10 @@ impl Drop for Maintenance {
         self.is_closing.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             thread.thread().unpark();
-            // The thread has logged its errors itself.
+            // The thread has already logged its errors.
             let _ = thread.join();
         }
+
         if let Err(error) = self.database.sync() {
             warn!(%error, "the last writes to an embedded database may not be durable");
         } else if let Err(error) = tidy_before_closing(&self.database) {
@@ -117,7 +121,8 @@ impl Drop for Maintenance {
     }
 }
 
-/// Does the work that the last process has left, if that ended without closing the database.
+/// Finishes any cleanup that the previous process left undone by exiting without closing the
+/// database.
 fn tidy_after_opening(database: &Database) -> Result<()> {
     database.follow_system_clock()?;
     if !database.is_written()? {
@@ -127,6 +132,7 @@ fn tidy_after_opening(database: &Database) -> Result<()> {
     if database.values.log.size_bytes() > OPENED_LOG_BYTES_MAX {
         database.checkpoint()?;
     }
+
     // This process may not close the database either, so the result must be durable now.
     if Collector::catch_up(database)? {
         database.checkpoint()?;
@@ -139,7 +145,7 @@ fn tidy_before_closing(database: &Database) -> Result<()> {
         return Ok(());
     }
 
-    // The collector cannot free the segment that the log is writing.
+    // The collector cannot free the log's active segment.
     database.empty_log()?;
 
     let last_index = database.last_index();
@@ -148,8 +154,8 @@ fn tidy_before_closing(database: &Database) -> Result<()> {
     if has_moved_values { database.empty_log() } else { Ok(()) }
 }
 
-/// Logs an error of the maintenance, and stops the database unless a retry may succeed. If the log
-/// cannot be truncated, further writes would fill the disk.
+/// Logs a maintenance error, and stops the database unless a retry may succeed. Stopping is
+/// necessary because further writes would fill the disk if the log cannot be truncated.
 fn report(database: &Database, error: Error) {
     if let Error::TryLater(_) = error {
         warn!(%error, "maintenance of an embedded database has to wait");

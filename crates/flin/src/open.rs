@@ -21,36 +21,40 @@ use crate::maintenance::LOG_BYTES_MAX;
 use crate::options::{Durability, Options};
 use crate::value_log::ValueLog;
 
-/// The size of the rows that the table hands to RocksDB at once. They are in memory up to four
-/// times.
+/// The total size of the dirty rows that the row cache flushes to RocksDB in one batch. Up to four
+/// copies of these rows can be in memory.
 const DIRTY_BYTES: usize = 24 << 20;
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
-/// Unlike the caches, the filter takes its memory at once.
+/// The maximum size of the key filter. Unlike the caches, the filter allocates all its memory up
+/// front.
 const FILTER_BYTES_MAX: usize = 64 << 20;
-/// What a key with a short value is taken to need of the cache.
+/// The estimated cache space for one key with a short value.
 const CACHED_KEY_BYTES: usize = 3 << 10;
-/// RocksDB keeps at most this fraction of the process's file descriptors, within these bounds.
+/// RocksDB may use at most the process's file descriptor limit divided by this number, clamped to
+/// `OPEN_FILES`.
 const OPEN_FILES_DIVISOR: u64 = 4;
 const OPEN_FILES: RangeInclusive<u64> = 20..=1_024;
 
 impl Flin {
-    /// Opens the database in the directory `path`, or creates it. All acknowledged writes are
-    /// there, however the last process ended. See [`Options`] for less durable, faster writes.
+    /// Opens the database in the directory `path`, creating it if necessary. All acknowledged
+    /// writes are preserved, no matter how the previous process exited. See [`Options`] for faster
+    /// but less durable writes.
     ///
     /// # Errors
-    /// [`Error::TryLater`] if the database is open already, in this process or another, or if
-    /// the disk or the process's table of open files is full; [`Error::Unusable`] if the directory
-    /// is read-only, or has other files or a damaged database.
+    /// Returns [`Error::TryLater`] if the database is already open in this or another process, if
+    /// the disk is full, or if the process has run out of file descriptors. Returns
+    /// [`Error::Unusable`] if the directory is read-only, or contains unrelated files or a
+    /// corrupted database.
     pub fn open(path: impl AsRef<Path>) -> Result<Flin> {
         Options::new().open(path)
     }
 }
 
 impl Options {
-    /// Opens the database in the directory `path`, or creates it.
+    /// Opens the database in the directory `path`, creating it if necessary.
     ///
     /// # Errors
-    /// As [`Flin::open`].
+    /// Returns the same errors as [`Flin::open`].
     pub fn open(self, path: impl AsRef<Path>) -> Result<Flin> {
         self.open_with_clock(path.as_ref(), Clock::system())
     }
@@ -64,9 +68,10 @@ impl Options {
 /// Opens the log and the engine in `path`.
 fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependencies<RealDisk>> {
     let directory = open_directory(path)?;
+
     let log_options = LogOptions {
-        // With relaxed durability the end of a segment is the only time at which writers wait for
-        // the disk.
+        // With relaxed durability, writers wait for the disk only at the end of a segment, so
+        // larger segments mean fewer stalls.
         segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 24 << 20 },
         budget_bytes: LOG_BYTES_MAX,
         // Entries are read only when the database is opened.
@@ -80,16 +85,20 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
     if options.durability == Durability::Relaxed {
         values.log.expect_unsynced_writes();
     }
+
     if !database::exists(&*values.log) {
-        // The log of a database is created before the first file of the engine.
+        // The log is created before the engine's first file, so engine files without a log mean
+        // that the log was removed.
         if !directory.is_without_state()? {
             let path = directory.path().display();
             return Err(Error::unusable(format!("the log in {path} was removed; restore it")));
         }
         database::create(&*values.log).map_err(Error::of_opening)?;
     }
-    // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes
-    // the rest, because each thread that has filled a cache keeps some of its memory.
+
+    // Cached records, RocksDB blocks and the key filter get slightly more than half of the budget.
+    // The rest covers allocator overhead, because every thread that fills a cache retains some of
+    // that memory.
     let eighth = options.cache_bytes / 8;
     let cache_bytes = 3 * eighth;
     let filter_bytes = FILTER_BYTES_MAX.min(eighth / 2);
@@ -97,7 +106,8 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
         block_cache_bytes: eighth,
         write_buffer_bytes: WRITE_BUFFER_BYTES,
         uses_zstd: false,
-        // Files of pointers are small, and each compaction rewrites all that they overlap.
+        // Files that contain pointers are small, and each compaction rewrites all the data that
+        // they overlap, so let more of them accumulate first.
         level_0_files: 8,
         compaction_bytes_max: Some(COMPACTION_BYTES_MAX),
         open_files_max: open_files_max(),
@@ -106,6 +116,7 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
     };
     let engine =
         RocksEngine::open(directory.state_dir(), rocks_options).map_err(Error::of_opened_engine)?;
+
     let table = Table::with_flusher(engine, TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
         .map_err(Error::try_later)?;
     let table = table.with_key_filter(PARTITION, filter_bytes);
@@ -114,7 +125,8 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
 }
 
 fn open_directory(path: &Path) -> Result<EmbeddedDir> {
-    // Without its trailing `/` or `/.`, a path can be created, and can be recognized as a link.
+    // Strip any trailing `/` or `/.`, which would prevent creating the directory or recognizing the
+    // path as a symbolic link.
     let path: PathBuf = path.components().collect();
     if path.is_symlink() && !path.exists() {
         let path = path.display();

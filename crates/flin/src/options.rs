@@ -1,14 +1,15 @@
 //! The options of a database.
 
-/// When a write is durable.
+/// The point at which a write becomes durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// When it returns: it survives a power failure. Threads that write at the same time share one
-    /// `fdatasync`.
+    /// A write is durable as soon as it returns, so it survives a power failure. Threads that write
+    /// concurrently share one `fdatasync`.
     #[default]
     Fsync,
-    /// About a second later. It survives the end of the process at once, also by `kill -9`. A power
-    /// failure may lose about the last second of writes, but never a write without all later ones.
+    /// A write becomes durable about a second after it returns. It is immediately safe from a
+    /// process exit or crash, even `kill -9`. A power failure may lose roughly the last second of
+    /// writes, but it leaves no gaps: if a write is lost, so are all later writes.
     Relaxed,
 }
 
@@ -36,17 +37,18 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The defaults: [`Durability::Fsync`] and 128 MiB of cache.
+    /// Returns the default options: [`Durability::Fsync`] and 128 MiB of cache.
     pub fn new() -> Self {
         Options::default()
     }
 
-    /// Sets when a write is durable. It may differ each time the database is opened.
+    /// Sets when writes become durable. You can choose a different setting each time you open the
+    /// database.
     pub fn durability(self, durability: Durability) -> Self {
         Options { durability, ..self }
     }
 
-    /// Sets the memory for caches. Recent writes take up to 160 MiB more.
+    /// Sets the memory budget for caches. Recent writes use up to 160 MiB in addition.
     pub fn cache_bytes(self, cache_bytes: usize) -> Self {
         Options { cache_bytes, ..self }
     }

@@ -1,4 +1,4 @@
-//! Queues: messages are leased, and delivered again if they are not acknowledged in time.
+//! Queues, whose messages are leased and then redelivered if they are not acknowledged in time.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::handle::{Flin, parse};
 /// mails.push("welcome ada")?;
 /// while let Some(mail) = mails.take(Duration::from_secs(30))? {
 ///     println!("sending {:?}", mail.payload);
-///     // Without this the message is delivered again after 30 seconds.
+///     // Without this, the message is redelivered after 30 seconds.
 ///     mails.ack(&mail)?;
 /// }
 /// assert_eq!(mails.lengths()?.leased, 0);
@@ -37,27 +37,28 @@ pub struct Queue {
     key: Bytes,
 }
 
-/// The options of a message that is pushed.
+/// The options for pushing a message.
 #[derive(Clone, Debug, Default)]
 pub struct Push {
-    /// From 0 to 9. Messages of the highest priority are delivered first.
+    /// The priority, from 0 to 9. Messages with a higher priority are delivered first.
     pub priority: u8,
-    /// The time until the message can be delivered.
+    /// The delay before the message can be delivered.
     pub delay: Duration,
     /// The time after which the message is deleted.
     pub ttl: Option<Duration>,
-    /// The deduplication id: for five minutes no other message with the same id is added.
+    /// The deduplication id. For the next five minutes, other messages with the same id are not
+    /// added.
     pub deduplication: Option<Bytes>,
 }
 
-/// A message of a queue.
+/// A message in a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The payload, as it was pushed.
     pub payload: Bytes,
-    /// How often it has been delivered.
+    /// The number of times that the message has been delivered.
     pub deliveries: u32,
-    /// The reason of its last [`Queue::nack`], if it is a dead letter.
+    /// The reason given in the message's last [`Queue::nack`], if the message is a dead letter.
     pub reason: Option<Bytes>,
     receipt: Receipt,
 }
@@ -67,16 +68,16 @@ pub struct Message {
 pub struct Lengths {
     /// Messages that can be delivered now.
     pub ready: u64,
-    /// Messages that were delivered, and whose lease is not over.
+    /// Messages that have been delivered and whose lease has not expired.
     pub leased: u64,
-    /// Messages whose delay is not over.
+    /// Messages whose delay has not elapsed yet.
     pub delayed: u64,
-    /// Dead letters: messages that were delivered too often.
+    /// Dead letters, which are messages that have reached the delivery limit.
     pub dead: u64,
 }
 
 impl Flin {
-    /// Returns the queue at `key`. The first message creates it.
+    /// Returns the queue at `key`. The queue is created when the first message is pushed.
     pub fn queue(&self, key: impl AsRef<[u8]>) -> Queue {
         Queue { db: self.clone(), key: bytes(key) }
     }
@@ -102,6 +103,7 @@ impl Queue {
         if ttl.is_some_and(|ttl| !delay.is_zero() && ttl <= delay) {
             return Err(Refusal::DelayOutlastsTtl.into());
         }
+
         let message = Pushed { payload: bytes(payload), deduplication, ..Pushed::default() };
         let ms = |duration| ttl_ms(duration).unsigned_abs();
         let write = QueueWrite::Push {
@@ -114,26 +116,27 @@ impl Queue {
         Ok(parse::<Vec<u64>>(self.write(write)?).pop().unwrap_or(0))
     }
 
-    /// Leases the next message, if there is one. It is not delivered again before `lease` is over.
+    /// Leases the next message, if there is one. The message is not redelivered until `lease` has
+    /// elapsed.
     pub fn take(&self, lease: Duration) -> Result<Option<Message>> {
         let visible_ms = Some(ttl_ms(lease).unsigned_abs());
         let taken = self.write(QueueWrite::Lease { count: 1, visible_ms })?;
         Ok(messages(taken, false).next())
     }
 
-    /// Acknowledges a message, which removes it. Returns false if its lease was over: then it is or
-    /// will be delivered again.
+    /// Acknowledges a message, which removes it from the queue. Returns false if the lease has
+    /// already expired, in which case the message has been or will be redelivered.
     pub fn ack(&self, message: &Message) -> Result<bool> {
         self.write(QueueWrite::Acknowledge { receipts: vec![message.receipt] }).map(parse)
     }
 
-    /// The older name of [`Queue::ack`].
+    /// Acknowledges a message. This is the older name of [`Queue::ack`].
     pub fn acknowledge(&self, message: &Message) -> Result<bool> {
         self.ack(message)
     }
 
-    /// Ends the lease of a message that failed, so that it is delivered again after `delay`.
-    /// Returns false if its lease was over.
+    /// Ends the lease of a message that could not be processed, so that it is redelivered after
+    /// `delay`. Returns false if the lease has already expired.
     pub fn nack(
         &self,
         message: &Message,
@@ -145,7 +148,8 @@ impl Queue {
         self.write(QueueWrite::Return { receipts, delay_ms, reason: bytes(reason) }).map(parse)
     }
 
-    /// The older name of [`Queue::nack`].
+    /// Ends the lease of a message that could not be processed. This is the older name of
+    /// [`Queue::nack`].
     pub fn give_back(
         &self,
         message: &Message,
@@ -155,49 +159,54 @@ impl Queue {
         self.nack(message, delay, reason)
     }
 
-    /// Extends the lease of a message: it ends after `lease`, counted from now. Returns false if it
-    /// was over.
+    /// Extends the lease of a message so that it expires `lease` from now. Returns false if the
+    /// lease has already expired.
     pub fn extend(&self, message: &Message, lease: Duration) -> Result<bool> {
         let visible_ms = ttl_ms(lease).unsigned_abs();
         self.write(QueueWrite::Extend { receipts: vec![message.receipt], visible_ms }).map(parse)
     }
 
-    /// Sets after how many deliveries without an acknowledgement a message becomes a dead letter.
-    /// The default is 16; 0 is no limit.
+    /// Sets the number of unacknowledged deliveries after which a message becomes a dead letter.
+    /// The default is 16, and 0 means no limit.
     pub fn set_max_deliveries(&self, deliveries: u32) -> Result<()> {
         let settings = vec![(QueueSetting::MaxDeliveries, u64::from(deliveries))];
         self.write(QueueWrite::Configure { settings }).map(drop)
     }
 
-    /// Returns up to 1,000 dead letters, the oldest first.
+    /// Returns up to 1,000 dead letters, oldest first.
     pub fn dead(&self) -> Result<Vec<Message>> {
         Ok(messages(self.read(QueueRead::Dead { count: u32::MAX })?, true).collect())
     }
 
-    /// Makes up to 1,000 dead letters ready again, and returns how many.
+    /// Makes up to 1,000 dead letters ready for delivery again. Returns the number of redriven
+    /// messages.
     pub fn redrive(&self) -> Result<u64> {
         self.redrive_some(u32::MAX, "")
     }
 
-    /// Makes up to `count` dead letters ready again whose reason contains `reason`, and returns how
-    /// many. Those whose time to live is over stay dead.
+    /// Makes up to `count` dead letters whose reason contains `reason` ready for delivery again.
+    /// Returns the number of redriven messages. Messages whose time to live has expired remain dead
+    /// letters.
     pub fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
-        let most = count.min(MESSAGES_MAX);
+        let limit = count.min(MESSAGES_MAX);
         let reason = bytes(reason);
         let mut next = Some(MessagePosition::default());
         let mut redriven = 0;
-        while let Some(from) = next.filter(|_| redriven < most) {
+
+        while let Some(from) = next.filter(|_| redriven < limit) {
             let state = MessageState::Dead;
-            let count = most - redriven;
+            let count = limit - redriven;
             let reason = reason.clone();
             let list = QueueRead::Inspect(Inspection::List { state, from, count, reason });
             let page: MessagePage = parse(self.read(list)?);
+
             let writes = page.messages.iter().map(|message| Write::Queue {
                 key: self.key.clone(),
                 write: QueueWrite::RedriveOne { id: message.id },
             });
             let replies = self.db.database.write(Write::Atomic(writes.collect()))?.into_array();
-            redriven += replies.iter().flatten().filter(|it| **it == Reply::Int(1)).count() as u32;
+            redriven +=
+                replies.iter().flatten().filter(|reply| **reply == Reply::Int(1)).count() as u32;
             next = page.next;
         }
         Ok(redriven.into())
@@ -210,7 +219,8 @@ impl Queue {
     }
 }
 
-/// The messages in a reply. Dead letters have a reason in place of a receipt.
+/// Extracts the messages from a reply. For dead letters, the reply contains a reason instead of a
+/// receipt.
 fn messages(reply: Reply, dead: bool) -> impl Iterator<Item = Message> {
     parse::<Vec<QueueMessage>>(reply).into_iter().map(move |message| {
         let QueueMessage { id, note, payload, deliveries, .. } = message;

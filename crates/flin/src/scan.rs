@@ -1,4 +1,4 @@
-//! Scans: keys in order, read page by page.
+//! Scans, which read keys in order, one page at a time.
 
 use std::ops::{Bound, RangeBounds};
 use std::vec;
@@ -10,22 +10,23 @@ use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
 use crate::error::Result;
 use crate::handle::Flin;
 
-/// Pairs in the first page. It is short for callers that need only a few; each next page is twice
-/// as long.
+/// The number of key-value pairs in the first page. The first page is small because some callers
+/// need only a few pairs. Each subsequent page doubles in size.
 const PAGE_PAIRS: u32 = 16;
 
-/// Pairs in the longest page.
+/// The maximum number of key-value pairs in a page.
 const PAGE_PAIRS_MAX: u32 = 2_048;
 
-/// The first key of a range, and the first key after it; `None` is the end of all keys.
+/// A key range with an inclusive start and an exclusive end. An end of `None` means that the range
+/// is unbounded.
 type Range = (Bytes, Option<Bytes>);
 
-/// Keys and values in the order of the keys; see [`Flin::scan`].
+/// An iterator over keys and values in key order. See [`Flin::scan`].
 #[derive(Debug)]
 #[must_use = "iterators are lazy: nothing is read before the first call of `next`"]
 pub struct Scan {
     db: Flin,
-    /// The range that was not read yet; `None` after the last page.
+    /// The range that has not been read yet, or `None` after the last page.
     rest: Option<Range>,
     page_pairs: u32,
     page: vec::IntoIter<(Bytes, Bytes)>,
@@ -48,10 +49,11 @@ impl Scan {
 }
 
 impl Flin {
-    /// Returns the keys of `range` with their values, in the order of their bytes.
+    /// Returns the keys in `range` with their values, in lexicographic byte order.
     ///
-    /// The iterator reads page by page and is not a snapshot. It returns every key that exists the
-    /// whole time exactly once; a key that is added or deleted meanwhile may be missing or not.
+    /// The iterator reads one page at a time and does not use a snapshot. Every key that exists
+    /// throughout the scan is returned exactly once. A key that is added or deleted during the scan
+    /// may or may not be returned.
     ///
     /// ```
     /// # fn main() -> flin::Result<()> {
@@ -69,7 +71,8 @@ impl Flin {
         Scan::new(self.clone(), range_of(&range))
     }
 
-    /// The same as [`Flin::scan`] for the keys that begin with `prefix`. All keys begin with `""`.
+    /// Works like [`Flin::scan`], but returns the keys that start with `prefix`. The prefix `""`
+    /// matches all keys.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Scan {
         Scan::new(self.clone(), range_of_prefix(prefix.as_ref()))
     }
@@ -92,7 +95,8 @@ impl Iterator for Scan {
     }
 }
 
-/// The keys in `range`; `None` if there can be none.
+/// Converts `range` to a half-open key range. Returns `None` if it starts after the last possible
+/// key.
 fn range_of<K: AsRef<[u8]>>(range: &impl RangeBounds<K>) -> Option<Range> {
     let from = match range.start_bound() {
         Bound::Unbounded => Some(Bytes::new()),
@@ -107,14 +111,15 @@ fn range_of<K: AsRef<[u8]>>(range: &impl RangeBounds<K>) -> Option<Range> {
     from.map(|from| (from, to))
 }
 
-/// The keys that begin with `prefix`.
+/// Returns the range of keys that start with `prefix`.
 fn range_of_prefix(prefix: &[u8]) -> Option<Range> {
     Some((Bytes::copy_from_slice(prefix), prefix_end(prefix).map(Bytes::from)))
 }
 
-/// The next key after `key`; `None` if it is the last possible one.
+/// Returns the smallest possible key after `key`, or `None` if `key` is the last possible key.
 fn next_key(key: &[u8]) -> Option<Bytes> {
-    // No key is longer than `KEY_BYTES_MAX`, so no other key begins with one that long.
+    // No key is longer than `KEY_BYTES_MAX`, so a key of that length is never a prefix of another
+    // key.
     let next = if key.len() >= KEY_BYTES_MAX { prefix_end(key)? } else { successor(key) };
     Some(next.into())
 }

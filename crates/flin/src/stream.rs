@@ -1,4 +1,4 @@
-//! Streams: entries in the order in which they were added, for any number of readers.
+//! Streams, which store entries in insertion order for any number of readers.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -10,7 +10,8 @@ use crate::batch::bytes;
 use crate::error::Result;
 use crate::handle::{Flin, parse};
 
-/// The most entries that are read at once. There are fewer if they take more than about 4 MiB.
+/// The maximum number of entries in one page. A page has fewer entries if they would exceed about 4
+/// MiB.
 const PAGE_ENTRIES: u32 = 1_000;
 
 /// A stream in a database. It is a key like any other: deleting the key deletes the stream.
@@ -35,16 +36,16 @@ pub struct Stream {
     key: Bytes,
 }
 
-/// An entry of a stream.
+/// An entry in a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The id, which is the time at which the entry was added and a number.
+    /// The entry's id, which consists of the time at which it was added and a sequence number.
     pub id: EntryId,
-    /// The fields: names and values.
+    /// The entry's fields, as name-value pairs.
     pub fields: Vec<(Bytes, Bytes)>,
 }
 
-/// The entries after an id, oldest first; see [`Stream::after`].
+/// An iterator over the entries after a given id, oldest first. See [`Stream::after`].
 #[derive(Debug)]
 pub struct Entries {
     stream: Stream,
@@ -61,7 +62,7 @@ impl Entry {
 }
 
 impl Flin {
-    /// Returns the stream at `key`. The first entry creates it.
+    /// Returns the stream at `key`. The stream is created when the first entry is added.
     pub fn stream(&self, key: impl AsRef<[u8]>) -> Stream {
         Stream { db: self.clone(), key: bytes(key) }
     }
@@ -76,7 +77,7 @@ impl Stream {
         self.db.database.read(&Read::Stream { key: self.key.clone(), read })
     }
 
-    /// Adds an entry and returns its id, which is greater than those of all earlier entries.
+    /// Adds an entry and returns its id, which is greater than the ids of all earlier entries.
     pub fn add<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         fields: impl IntoIterator<Item = (N, V)>,
@@ -87,8 +88,9 @@ impl Stream {
         self.write(StreamWrite::Add { id, fields, trim: None, if_present: false }).map(parse)
     }
 
-    /// Returns the entries after `id`, oldest first, to the end of the stream. Begin with
-    /// [`EntryId::default`], and continue with the id of the last entry that you have processed.
+    /// Returns the entries from just after `id` to the end of the stream, oldest first. Pass
+    /// [`EntryId::default`] to start at the beginning, or the id of the last entry that you
+    /// processed to resume.
     pub fn after(&self, id: EntryId) -> Entries {
         Entries { stream: self.clone(), last: id, page: Vec::new().into_iter() }
     }
@@ -98,8 +100,8 @@ impl Stream {
         self.read(StreamRead::Length).map(parse)
     }
 
-    /// Removes all but the newest `length` entries, and returns how many. At most 100,000 go at a
-    /// time, unless fewer stay.
+    /// Removes all but the newest `length` entries, and returns the number of removed entries. One
+    /// call removes at most 100,000 entries, unless fewer than 100,000 are to be kept.
     pub fn trim(&self, length: u64) -> Result<u64> {
         let trim = Trim { keep: TrimStrategy::Length(length), roughly: false, most: 0 };
         self.write(StreamWrite::Trim(trim)).map(parse)

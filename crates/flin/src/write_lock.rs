@@ -1,17 +1,18 @@
-//! The lock of the writers.
+//! The lock that serializes writers.
 
 use std::sync::{LockResult, Mutex, MutexGuard};
 use std::thread;
 
-/// Between writes of this size the lock would lie idle while the next thread wakes up. After a
-/// shorter one its holder is back sooner.
+/// The write size from which a waiting thread polls the lock instead of sleeping. Between writes
+/// this large, the lock would sit idle while the next thread wakes up. After a smaller write, the
+/// previous holder comes back for the lock sooner than that.
 const LONG_WRITE_BYTES: usize = 16 << 10;
-/// About a millisecond, if no other thread wants the processor.
+/// The maximum number of polls. They take about a millisecond if no other thread wants the CPU.
 const POLLS_MAX: u32 = 1_000;
 
 pub(crate) struct WriteLock<T> {
     guarded: Mutex<T>,
-    /// Held by the one thread that polls.
+    /// Held by the polling thread, so that only one thread polls at a time.
     next: Mutex<()>,
 }
 
@@ -20,7 +21,7 @@ impl<T> WriteLock<T> {
         WriteLock { guarded: Mutex::new(guarded), next: Mutex::new(()) }
     }
 
-    /// Locks it for a write of so many `bytes`.
+    /// Acquires the lock for a write of size `bytes`.
     pub fn lock(&self, bytes: usize) -> LockResult<MutexGuard<'_, T>> {
         if bytes < LONG_WRITE_BYTES {
             return self.guarded.lock();

@@ -1,9 +1,10 @@
-//! A wall clock that follows the majority of the nodes when the machine's own is far off.
+//! A wall clock that follows the majority of the nodes when the host's own clock is far off.
 //!
-//! The time of a partition never goes back. So one write with a clock that is a day ahead would end
-//! all times to live at once, and then let nothing expire for a day. It is too late to compare
-//! clocks after that write. Instead a node keeps the majority's time as a distance from its boot
-//! clock, which never jumps, and checks its wall clock against that at every reading:
+//! A partition's time never goes backwards. A single write from a clock that is a day ahead would
+//! therefore expire keys immediately, and then prevent anything from expiring for a day. Comparing
+//! clocks after such a write would be too late. Instead, each node stores the majority's time as an
+//! offset from its boot clock, which never jumps, and checks its wall clock against that time on
+//! every read:
 //!
 //! ```text
 //! boot time of a clock = what it shows - this machine's boot clock
@@ -11,14 +12,16 @@
 //! now                  = the wall clock if it is within the tolerance of the agreed time, else the agreed time
 //! ```
 //!
-//! Peers send their wall clocks with their reports, never the agreed time, or a wrong one would
-//! keep itself alive. A report is late by an unknown time, so the latest boot time of the last
-//! seconds counts, as NTP takes the sample with the least delay.
+//! Peers include their own wall clock in their reports, never the agreed time, because a wrong
+//! agreed time would otherwise perpetuate itself. Reports arrive with an unknown delay, so the node
+//! uses the latest boot time seen in the last few seconds, much as NTP uses the sample with the
+//! smallest delay.
 //!
-//! With an even number of clocks, such as two of three, there may be no majority. The last agreed
-//! time then decides. A node that has none takes the earlier side, because a time that is ahead
-//! expires keys for good. But if only the later side is after the newest time in the node's own
-//! data, the earlier side must be wrong. If most clocks are wrong alike, they win.
+//! With an even number of clocks, for example when two of three nodes are up, there may be no
+//! majority. The last agreed time then breaks the tie. A node without an agreed time picks the
+//! earlier side, because a clock that is ahead expires keys irreversibly. However, if only the
+//! later side is past the newest timestamp in the node's own data, the earlier side must be wrong.
+//! If most clocks are wrong in the same way, they win.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -31,28 +34,28 @@ use flin_storage::mutex::lock;
 
 use crate::clock::{Clock, ClockComparison, Sleep};
 
-/// How far a wall clock may be from the majority. The first report on a connection is up to a
-/// second old.
+/// How far a wall clock may deviate from the majority. The first report on a connection can be up
+/// to one second old.
 pub const TOLERANCE_MS: u64 = 2_000;
-/// How far the time of a partition may be ahead. Two leaders that follow each other can be twice
-/// the tolerance apart.
+/// How far ahead a partition's time may be. The clocks of two successive leaders can differ by
+/// twice the wall-clock tolerance.
 pub const PARTITION_TOLERANCE_MS: u64 = CLOCK_TOLERANCE_MS;
 const _: () = assert!(PARTITION_TOLERANCE_MS > 2 * TOLERANCE_MS);
 
-/// A clock counts as skewed once it has been off for so long. If all clocks are set at once, the
-/// reports say so before.
+/// How long a clock must be off before it counts as skewed. If all clocks are adjusted together,
+/// the peers' reports reveal that within this time.
 const SKEWED_AFTER_MS: u64 = 2_000;
-/// For so long a peer's clock that seems to have gone back is taken for late reports.
+/// How long a peer's clock that appears to have gone backwards is attributed to delayed reports.
 const LATE_REPORTS_MS: u64 = 3_000;
-/// How long the clock of a silent peer counts.
+/// How long a peer's clock still counts after the peer has gone silent.
 const PEER_SILENCE_MS: u64 = 10_000;
-/// How long the agreed time outlasts all peers.
+/// How long the agreed time stays valid after all peers have gone silent.
 const ALONE_MS: u64 = 60_000;
 
-/// Stands for no agreed time.
+/// The sentinel value for "no agreed time".
 const NONE: i64 = i64::MIN;
 
-/// The clocks of a machine, with the wall clock checked against those of its peers.
+/// A host's clocks, with the wall clock checked against the peers' wall clocks.
 pub struct AgreedClock {
     machine: Arc<dyn Clock>,
     /// The agreed boot time, in milliseconds since the Unix epoch, or [`NONE`].
@@ -60,32 +63,33 @@ pub struct AgreedClock {
     peers: Mutex<PeerClocks>,
 }
 
-/// Moments are those of the boot clock.
+/// What this node knows about its peers' clocks. Instants are measured by the boot clock.
 #[derive(Default)]
 struct PeerClocks {
     clocks: BTreeMap<NodeId, PeerClock>,
     heard_ms: u64,
     off_since_ms: Option<u64>,
-    /// Whether a majority of the clocks has decided the agreed time, and not only a tie-break.
+    /// Whether the agreed time was decided by a majority of the clocks rather than by a tie-break.
     had_majority: bool,
-    /// The newest time in this node's data.
+    /// The newest timestamp in this node's data.
     data_time: Timestamp,
 }
 
 struct PeerClock {
     boot_time_ms: i64,
     heard_ms: u64,
-    /// Since when all reports give an earlier boot time, and the latest of those.
+    /// If recent reports all imply an earlier boot time: when the first of them arrived, and the
+    /// latest boot time among them.
     earlier: Option<(u64, i64)>,
 }
 
 impl AgreedClock {
-    /// It shows the time of the `machine` until it has heard a peer.
+    /// Creates a clock that shows the time of `machine` until it hears from a peer.
     pub fn new(machine: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(AgreedClock { machine, boot_time_ms: NONE.into(), peers: Mutex::default() })
     }
 
-    /// Takes the wall clock from the report of a peer.
+    /// Records the wall-clock time from a peer's report.
     pub fn observe(&self, node: NodeId, clock_ms: u64) {
         let now_ms = self.boot_ms();
         let boot_time_ms = boot_time_ms(Timestamp(clock_ms), now_ms);
@@ -151,8 +155,8 @@ impl Clock for AgreedClock {
 }
 
 impl PeerClocks {
-    /// The median of the boot times, with the `own` one. Without a majority it is as near to the
-    /// `last` one as they allow.
+    /// Returns the median of the peers' boot times and this node's `own`. Without a majority,
+    /// returns the value between the two middle times that is closest to the `last` agreed time.
     fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
         self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
         if self.clocks.is_empty() {
@@ -162,12 +166,13 @@ impl PeerClocks {
         }
 
         let mut times: Vec<_> =
-            self.clocks.values().map(|it| it.boot_time_ms).chain([own]).collect();
+            self.clocks.values().map(|clock| clock.boot_time_ms).chain([own]).collect();
         times.sort_unstable();
         let lower = times[(times.len() - 1) / 2];
         let upper = times[times.len() / 2];
         self.had_majority |= lower.abs_diff(upper) <= TOLERANCE_MS;
 
+        // Break a tie in favor of the later side if the earlier side predates this node's data.
         let data_time = Timestamp(self.data_time.0.saturating_sub(PARTITION_TOLERANCE_MS));
         let earliest = boot_time_ms(data_time, now_ms);
         if !self.had_majority && lower < earliest && earliest <= upper {
@@ -190,7 +195,8 @@ impl PeerClock {
     }
 }
 
-/// When this machine has booted, by a clock that shows `wall` when the boot clock is at `boot_ms`.
+/// Returns the time at which this host booted, according to a wall clock that shows `wall` when the
+/// boot clock shows `boot_ms`.
 fn boot_time_ms(wall: Timestamp, boot_ms: u64) -> i64 {
     i64::try_from(wall.0).unwrap_or(i64::MAX).saturating_sub_unsigned(boot_ms)
 }
@@ -238,7 +244,8 @@ mod tests {
             Node(machine.clone(), AgreedClock::new(machine))
         }
 
-        /// Lets seconds pass, in each of which it hears peers with these errors.
+        /// Advances time by `seconds`. Every second, the node hears from peers whose clocks have
+        /// these errors.
         fn hear(&self, seconds: u64, errors_ms: &[i64]) -> &Self {
             for _ in 0..seconds {
                 self.0.boot_ms.fetch_add(1_000, Relaxed);
@@ -255,7 +262,7 @@ mod tests {
             self
         }
 
-        /// The error of the time that it uses.
+        /// Returns the error of the time that the node uses.
         fn error_ms(&self) -> i64 {
             self.1.now().0.cast_signed() - self.0.wall_ms(0).cast_signed()
         }

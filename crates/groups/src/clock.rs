@@ -1,61 +1,63 @@
-//! Time as a parameter: a node uses the system's clock, a simulation its own.
+//! Abstracts time, so that a real node can use the system clock and a simulation its own clock.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use flin_storage::ids::Timestamp;
 
-/// The future of [`Clock::sleep`].
+/// The future returned by [`Clock::sleep`].
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A machine's wall clock beside those of the other nodes.
+/// The result of comparing a host's wall clock with the clocks of the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockComparison {
-    /// How far it is ahead of the majority.
+    /// How far the clock is ahead of the majority.
     pub offset_ms: i64,
-    /// Whether it has been too far off for a while.
+    /// Whether the clock has been outside the tolerance for some time.
     pub is_skewed: bool,
 }
 
-/// Where a node takes the time from.
+/// A node's source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// The wall clock, which may jump. It is only used for the timestamps of commands.
+    /// Returns the wall-clock time, which may jump. It is used only to timestamp commands.
     fn now(&self) -> Timestamp;
 
-    /// The machine's own wall clock, which a node reports to its peers even if it is wrong.
+    /// Returns the host's own wall-clock time, which the node reports to its peers even if it is
+    /// wrong.
     fn machine_now(&self) -> Timestamp {
         self.now()
     }
 
-    /// Compares the machine's wall clock with those of the other nodes. It is called at every tick.
-    /// By default there are none.
+    /// Compares the host's wall clock with the clocks of the other nodes. Called on every tick. The
+    /// default implementation assumes that there are no other nodes.
     fn compare(&self) -> ClockComparison {
         ClockComparison { offset_ms: 0, is_skewed: false }
     }
 
-    /// Notes the newest time in this node's data. A wall clock that is before it is probably wrong.
+    /// Records the newest timestamp in this node's data. A wall clock that shows an earlier time is
+    /// probably wrong.
     fn note_data_time(&self, _newest: Timestamp) {}
 
-    /// Milliseconds since an arbitrary moment; never goes back.
+    /// Returns the milliseconds since an arbitrary instant. The value never decreases.
     fn monotonic_ms(&self) -> u64 {
         self.monotonic_us() / 1_000
     }
 
-    /// The same in microseconds, to measure durations.
+    /// Returns the monotonic time in microseconds, for measuring durations.
     fn monotonic_us(&self) -> u64;
 
-    /// Microseconds since an arbitrary moment, including the time in which the machine was
-    /// suspended (Linux: `CLOCK_BOOTTIME`). By default the same as [`Clock::monotonic_us`], for
-    /// clocks of machines that are never suspended.
+    /// Returns the microseconds since an arbitrary instant, including time during which the host
+    /// was suspended (`CLOCK_BOOTTIME` on Linux). Defaults to [`Clock::monotonic_us`], which is
+    /// correct for hosts that are never suspended.
     fn boot_us(&self) -> u64 {
         self.monotonic_us()
     }
 
-    /// Ends once `duration` has passed by the monotonic clock.
+    /// Returns a future that completes once `duration` has elapsed on the monotonic clock.
     fn sleep(&self, duration: Duration) -> Sleep;
 }
 
-/// Runs `work` with a timeout; `None` if it takes longer than `limit`.
+/// Runs `work` with a timeout. Returns `None` if it takes longer than `limit`.
 pub async fn within<T>(
     clock: &dyn Clock,
     limit: Duration,
@@ -64,12 +66,12 @@ pub async fn within<T>(
     tokio::select! {
         biased;
         done = work => Some(done),
-        // The timer is set only if the work has to wait.
+        // The timer is created only if `work` has to wait.
         () = async { clock.sleep(limit).await } => None,
     }
 }
 
-/// Lets the other tasks that are ready run first, on any runtime.
+/// Yields to other tasks that are ready to run. Works on any runtime.
 pub async fn yield_now() {
     let mut has_yielded = false;
     std::future::poll_fn(|context| {

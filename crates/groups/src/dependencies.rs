@@ -1,6 +1,7 @@
-//! What the raft store of a node is given: log, engine, clock, network, and limits.
+//! The dependencies of a node's Raft store: log, engine, clock, network and limits.
 //!
-//! A node passes real ones, a simulation its own, so that both run the same code.
+//! A real node passes real implementations and a simulation passes its own, so both run the same
+//! code.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,68 +19,72 @@ use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
 use crate::snapshot::Transfer;
 
-/// What the raft store of a node is given.
+/// The dependencies and settings of a node's Raft store.
 pub struct Dependencies {
     /// The log that all groups of the node share.
     pub log: Arc<dyn Log>,
     /// The state machines' storage.
     pub engine: Arc<dyn Engine>,
-    /// The time.
+    /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// Sends raft messages to other nodes.
+    /// The channel for sending Raft messages to other nodes.
     pub outbox: Box<dyn Outbox>,
-    /// What this node knows of leaders, members and peers.
+    /// This node's view of leaders, members and peers.
     pub cluster_view: Arc<ClusterView>,
-    /// The metrics of worker and executor.
+    /// The metrics of the Raft worker and the executors.
     pub metrics: RaftMetrics,
-    /// The length of ticks, and the timeouts in ticks.
+    /// The tick length, and the timeouts measured in ticks.
     pub timing: Timing,
-    /// Whether leaders answer reads under a lease; else each read waits for a majority.
+    /// Whether leaders serve reads under a lease. Otherwise, every read waits for a majority.
     pub lease_reads: bool,
-    /// Whether the data was copied from a node of another cluster, which has gone on since.
+    /// Whether the data was copied from a node of another cluster that has kept running since.
     pub is_copy: bool,
-    /// The most bytes of large values that may be in memory between the engine and the clients that
-    /// read them.
+    /// The maximum number of bytes of large values that may be in memory on their way from the
+    /// engine to the clients that read them.
     pub answer_bytes_max: u64,
-    /// The most bytes of large writes that are executed and not committed yet: each is in memory
-    /// several times meanwhile. A Raft round takes at most four times as many.
+    /// The maximum number of bytes of large writes that have been executed but not committed yet.
+    /// Until its commit, each write has several copies in memory. A Raft round takes at most four
+    /// times this amount.
     pub write_bytes_max: u64,
-    /// The bytes of entries that may wait for the executor before the node takes no new ones.
+    /// The number of bytes of entries that may wait for the executor before the node stops
+    /// accepting new entries.
     pub apply_bytes_max: u64,
-    /// Limits the old entries that all leaders of the node have in flight to followers.
+    /// The limit on old entries that the node's leaders, taken together, have in flight to
+    /// followers.
     pub catch_up_window: CatchUpWindow,
     /// The size above which the log is compacted, unless followers need it.
     pub log_budget_bytes: u64,
-    /// The memory for the positions of entries, beyond which the log is not kept for followers.
+    /// The memory limit for the index of entry positions. Beyond it, the log is not retained for
+    /// followers.
     pub log_index_bytes_max: u64,
-    /// The limit and the policy of a cache.
+    /// The size limit and eviction policy, if the cluster is used as a cache.
     pub eviction: Option<EvictionPolicy>,
-    /// Runs what would hold up an event loop: reads that may wait for a disk, and slow turns of
-    /// executors.
+    /// The runner for work that would block an event loop: reads that may wait for the disk, and
+    /// slow executor turns.
     pub blocking: Blocking,
-    /// The seed of the election timeouts.
+    /// The seed for the randomized election timeouts.
     pub seed: u64,
-    /// What the other nodes are told about this program.
+    /// The version information that this node reports to other nodes.
     pub build: Build,
 }
 
-/// Sends raft messages to other nodes. Neither method blocks, and messages may be lost.
+/// Sends Raft messages to other nodes. Neither method blocks, and messages may be lost.
 pub trait Outbox: Send {
-    /// Queues messages for one node; returns false when they were dropped.
+    /// Queues messages for one node. Returns false if they were dropped.
     fn post(&self, node: NodeId, messages: Vec<Message>) -> bool;
 
-    /// Begins to send a group's state.
+    /// Starts sending a snapshot of a group's state.
     fn send_snapshot(&self, transfer: Transfer);
 }
 
-/// The length of raft's ticks, and its timeouts.
+/// Raft's tick length and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// The length of a tick.
     pub tick: Duration,
-    /// A follower that hears no leader for this many ticks, and at most for twice as many,
-    /// campaigns.
+    /// The election timeout in ticks. A follower starts an election if it has not heard from a
+    /// leader for between one and two times this many ticks.
     pub election_ticks: u32,
-    /// The ticks between two heartbeats of a leader.
+    /// The number of ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
 }

@@ -1,23 +1,23 @@
-//! Compares what ranges take on the disk with their live data.
+//! Compares the disk space that key ranges occupy with the size of their live data.
 
 use flin_data::keys::{PartitionState, partition_of_row};
 use flin_storage::engine::{DiskBytes, Engine, KeyRange, Reader, Result};
 
-/// The files and the live data of some ranges.
+/// The disk space and the live data size of a set of ranges.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskUsage {
-    /// Their rows, and what they share with all other ranges.
+    /// The space taken by the ranges' rows, and the space that they share with all other ranges.
     pub disk: DiskBytes,
-    /// Their live data. A partition whose data is not counted yet adds its rows and the shared
-    /// bytes.
+    /// The size of the ranges' live data. A partition whose data has not been counted yet
+    /// contributes its rows plus the shared bytes instead.
     pub live_bytes: u64,
 }
 
 impl DiskUsage {
-    /// That of `ranges`, with the live data as `view` has them.
+    /// Measures the disk usage of `ranges`, reading the live data sizes from `view`.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns any error from the engine.
     pub fn of(engine: &dyn Engine, view: &dyn Reader, ranges: &[KeyRange]) -> Result<DiskUsage> {
         let mut disk = DiskBytes::default();
         let mut live = 0_u64;
@@ -29,9 +29,10 @@ impl DiskUsage {
         Ok(DiskUsage { disk, live_bytes: live })
     }
 
-    /// What the ranges take by themselves: their rows, and of the shared bytes as much as they have
-    /// of all live data. The files also have deleted rows, and the live data are counted before
-    /// their compression, so the smaller of the two is nearer.
+    /// Estimates the space attributable to these ranges alone: their rows, plus a fraction of the
+    /// shared bytes that matches their share of all live data. The result is capped at the live
+    /// data size. Both figures overestimate, because the files also contain deleted rows and live
+    /// data is counted before compression, so the smaller one is more accurate.
     pub(crate) fn own_bytes(self, all_live_bytes: impl FnOnce() -> u64) -> u64 {
         let DiskBytes { rows, shared } = self.disk;
         let live = self.live_bytes;
@@ -43,8 +44,8 @@ impl DiskUsage {
     }
 }
 
-/// The live data in the range of a partition, and 0 in any other. `None` while they are not
-/// counted.
+/// Returns the size of the live data in a partition's range, or 0 for any other range. Returns
+/// `None` if the partition's data has not been counted yet.
 pub(crate) fn live_bytes(view: &dyn Reader, range: &KeyRange) -> Result<Option<u64>> {
     let Some(partition) = partition_of_row(&range.0) else { return Ok(Some(0)) };
     Ok(PartitionState::load(view, partition)?.map_or(Some(0), |state| state.data_bytes()))

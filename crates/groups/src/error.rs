@@ -1,15 +1,15 @@
-//! Failures after which a node must stop, and why a replica could not be restored or created.
+//! Errors that force a node to stop, and errors from restoring or creating a replica.
 
 use flin_replica::StepError;
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, ReplicaId};
 use flin_storage::log::LogError;
 
-/// The result of work whose failure stops the node.
+/// The result of an operation whose failure stops the node.
 pub(crate) type Result<T, E = Fatal> = std::result::Result<T, E>;
 
-/// A failure that stops the node: it can no longer keep what it has acknowledged, or cannot know
-/// whether it does.
+/// A failure that stops the node, because the node can no longer guarantee that it retains the
+/// writes it has acknowledged.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Fatal {
@@ -27,38 +27,39 @@ pub enum Fatal {
     LostLog {
         /// The group.
         group: GroupId,
-        /// What the leader has committed, and where the log ends.
+        /// The underlying error, which gives the leader's commit index and the end of the local
+        /// log.
         source: StepError,
     },
-    /// The node has confirmed the freeze of a partition that it no longer has, as after a rollback
-    /// of its disk. The replica could never apply the take-over.
+    /// The node confirmed the freeze of a partition that it no longer has, for example because its
+    /// disk was rolled back. The replica would never be able to apply the takeover.
     #[error("group {group} takes over partition {partition}, which this disk has lost")]
     LostPartition { group: GroupId, partition: PartitionId },
-    /// Raft has accepted a snapshot whose content the engine does not have, which is a bug.
+    /// Raft accepted a snapshot whose content is not staged in the engine. This is a bug.
     #[error("the snapshot of group {group} was accepted before it was staged")]
     SnapshotNotStaged { group: GroupId },
     /// A replica could not be restored or created.
     #[error("host a group")]
     Host(#[from] HostError),
-    /// An executor or the installer stopped first; its own result has the cause.
+    /// An executor or the installer stopped first. Its own result contains the cause.
     #[error("the executor ended")]
     ExecutorGone,
-    /// A thread has met a bug.
+    /// A thread panicked because of a bug.
     #[error("the {0} thread panicked")]
     Panicked(&'static str),
-    /// A committed entry cannot be read: a newer version wrote it, or it is damaged.
+    /// A committed entry cannot be read, because it is corrupted or was written by a newer version.
     #[error("entry {index} of group {group} cannot be applied: {what}")]
     Entry { group: GroupId, index: LogIndex, what: String },
 }
 
-/// Why a replica could not be restored or created on this node.
+/// The reason why a replica could not be restored or created on this node.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum HostError {
-    /// The log has a replica of the group, the engine has no state of it.
+    /// The log lists a replica of the group, but the engine has no state for it.
     #[error("the log hosts replica {replica} of group {group}, but its state is gone")]
     StateMissing { group: GroupId, replica: ReplicaId },
-    /// Log and state do not fit together.
+    /// The log and the state are inconsistent.
     #[error("restore group {group}")]
     Replica { group: GroupId, source: flin_replica::Error },
     /// The engine failed.

@@ -1,21 +1,22 @@
-//! What a cluster that is used as a cache evicts, and how its Raft groups divide the limit.
+//! Defines which keys a cluster evicts when it is used as a cache, and how its Raft groups share
+//! the size limit.
 
-/// Why a full cache refuses a write.
+/// The error message for a write that is rejected because the cache is full.
 pub const CACHE_IS_FULL: &str = "the data exceed evict_above_bytes, and eviction_policy allows no \
     key to be evicted; delete keys, or raise the limit";
 
-/// The limit of a cache, and its policy.
+/// A cache's size limit and eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EvictionPolicy {
-    /// The live data of all partitions together above which keys are evicted.
+    /// The total size of live data, across all partitions, above which keys are evicted.
     above_bytes: u64,
     /// Whether keys without a time to live are evicted too.
     pub(crate) all_keys: bool,
-    /// `None` if no key is evicted.
+    /// The eviction order, or `None` if keys are never evicted.
     pub(crate) order: Option<EvictionOrder>,
 }
 
-/// Which keys go first.
+/// The order in which keys are evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EvictionOrder {
     SoonestExpiry,
@@ -23,26 +24,27 @@ pub(crate) enum EvictionOrder {
     Random,
 }
 
-/// What a leader knows of another group.
+/// The size of another Raft group, as known to a leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct GroupSize {
     pub(crate) bytes: u64,
     pub(crate) partitions: u64,
-    /// It is above its target, and has no key to evict.
+    /// Whether the group is above its target but has no key that it may evict.
     pub(crate) cannot_evict: bool,
 }
 
-/// How large one group may be.
+/// The size limits of one Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Budget {
-    /// Above this it evicts.
+    /// The size above which the group evicts keys.
     pub(crate) target_bytes: u64,
-    /// Above this it refuses writes if it cannot evict. Up to there, other groups make room.
+    /// The size above which the group rejects writes if it cannot evict. Up to this size, other
+    /// groups evict keys to compensate.
     pub(crate) bytes_max: u64,
 }
 
 impl EvictionPolicy {
-    /// The policy that has this `name` in Redis. Any other name is `noeviction`.
+    /// Creates the policy that Redis calls `name`. An unknown name means `noeviction`.
     pub fn new(name: &str, above_bytes: u64) -> Self {
         let (keys, order) = name.split_once('-').unwrap_or_default();
         let order = match order {
@@ -54,15 +56,18 @@ impl EvictionPolicy {
         EvictionPolicy { above_bytes, all_keys: keys == "allkeys", order }
     }
 
-    /// The budget of a group with so many `partitions`, beside the `others`.
+    /// Computes the budget of a group that owns `partitions` partitions, given the sizes of the
+    /// `others`.
     ///
-    /// Groups that cannot evict keep what they have. The rest is divided by the number of
-    /// partitions, and a group may use what smaller ones leave. The result stays the same while
-    /// larger groups shrink, so leaders agree although their reports are late.
+    /// Groups that cannot evict keep the space they occupy. The remainder is divided in proportion
+    /// to the number of partitions, and a group may use the space that smaller groups leave unused.
+    /// The result does not change while larger groups shrink, so the leaders agree even though
+    /// their reports are delayed.
     pub(crate) fn budget(&self, partitions: u64, others: Vec<GroupSize>) -> Budget {
         let (fixed, mut others): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|other| other.cannot_evict || self.order.is_none());
-        let bytes_max = self.above_bytes.saturating_sub(fixed.iter().map(|it| it.bytes).sum());
+        let bytes_max =
+            self.above_bytes.saturating_sub(fixed.iter().map(|other| other.bytes).sum());
 
         let mut sharers = partitions + others.iter().map(|other| other.partitions).sum::<u64>();
         let mut rest = bytes_max;
@@ -80,7 +85,7 @@ impl EvictionPolicy {
 mod tests {
     use super::*;
 
-    /// The target and the maximum of a group with one partition, in a cache of 100 bytes.
+    /// Returns the target and maximum size of a group with one partition, in a 100-byte cache.
     fn budget(policy: &str, others: &[(u64, u64, bool)]) -> (u64, u64) {
         let size =
             |&(bytes, partitions, cannot_evict)| GroupSize { bytes, partitions, cannot_evict };

@@ -1,16 +1,17 @@
-//! The installer: a thread that replaces whole partitions in the engine, which can take seconds.
+//! The installer is a thread that replaces whole partitions in the engine, which can take seconds.
 //!
-//! Neither the raft worker nor an executor waits for it. The worker
-//! [suspends](crate::raft::suspension) the group, its executor drops the state machine, and only
-//! then does the installer get the job. So nothing reads or writes the partitions meanwhile.
+//! Neither the Raft worker nor an executor waits for it. The worker first
+//! [suspends](crate::raft::suspension) the group, then the group's executor drops the state
+//! machine, and only then does the installer receive the job. As a result, nothing reads or writes
+//! the partitions while the job runs.
 //!
-//! | job | the partitions then have |
+//! | job | contents of the partitions afterwards |
 //! |---|---|
-//! | install a snapshot | its rows |
-//! | discard outdated data, to make room for a snapshot | only their records |
-//! | reclaim the space of partitions that are deleted | nothing |
+//! | install a snapshot | the snapshot's rows |
+//! | discard outdated data to free space for a snapshot | only the partition records |
+//! | reclaim the space of deleted partitions | nothing |
 //!
-//! Each job is one [`Engine::install`], which a crash cannot divide.
+//! Each job is a single call to [`Engine::install`], which is atomic even across a crash.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::SyncSender;
@@ -26,25 +27,25 @@ use crate::error::{Fatal, Result};
 use crate::handover::local::LocalOwnership;
 use crate::snapshot::stage_name;
 
-/// The stage of the jobs that install no snapshot.
+/// The name of the stage used by jobs that do not install a snapshot.
 const OWN_STAGE: &str = "installer";
 
-/// What takes the place of a group's state.
+/// The state that replaces a group's current state.
 pub(crate) enum NewState {
     /// The staged snapshot, whose partitions are reserved for the group.
     Snapshot(BTreeSet<PartitionId>),
-    /// No data, until a snapshot comes that has this entry.
+    /// No data, until a snapshot that includes this entry arrives.
     Discarded((LogIndex, Term)),
 }
 
-/// Replaces the state of a suspended group, and returns the new record of the group.
+/// A request to replace the state of a suspended group. The group's new record is sent to `done`.
 pub(crate) struct Replacement {
     pub(crate) group: GroupId,
     pub(crate) by: NewState,
     pub(crate) done: SyncSender<GroupState>,
 }
 
-/// What waits for the installer: at most one replacement for each group.
+/// The installer's job queue. It holds at most one replacement per group.
 #[derive(Default)]
 pub(crate) struct InstallerQueue {
     content: Mutex<Content>,
@@ -63,12 +64,13 @@ impl InstallerQueue {
         self.change(|content| content.replacements.push_back(replacement));
     }
 
-    /// Has the space of the deleted partitions freed.
+    /// Asks the installer to free the space of deleted partitions.
     pub(crate) fn request_reclaim(&self) {
         self.change(|content| content.is_reclaim_due = true);
     }
 
-    /// The worker has ended. The jobs that have not begun are dropped, as by a crash.
+    /// Closes the queue after the worker has stopped. Jobs that have not started are dropped, as
+    /// they would be in a crash.
     pub(crate) fn close(&self) {
         self.change(|content| content.is_closed = true);
     }
@@ -82,10 +84,11 @@ impl InstallerQueue {
         self.changed.notify_one();
     }
 
-    /// Waits for a job. Returns false once the worker has ended.
+    /// Waits for a job. Returns false once the worker has stopped.
     fn wait(&self) -> bool {
-        let content =
-            self.changed.wait_while(lock(&self.content), |it| !it.is_closed && !it.has_work());
+        let content = self
+            .changed
+            .wait_while(lock(&self.content), |state| !state.is_closed && !state.has_work());
         !content.unwrap_or_else(PoisonError::into_inner).is_closed
     }
 }
@@ -96,7 +99,7 @@ impl Content {
     }
 }
 
-/// The state of the thread.
+/// The state of the installer thread.
 pub(crate) struct Installer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) ownership: Arc<LocalOwnership>,
@@ -105,7 +108,7 @@ pub(crate) struct Installer {
 }
 
 impl Installer {
-    /// Runs until the worker has ended, or until a failure that stops the node.
+    /// Runs jobs until the worker stops or a fatal error occurs.
     pub(crate) fn run(self) -> Result<()> {
         while self.queue.wait() {
             self.turn()?;
@@ -113,7 +116,7 @@ impl Installer {
         Ok(())
     }
 
-    /// Does one job, if there is one.
+    /// Runs the next job, if there is one.
     pub(crate) fn turn(&self) -> Result<()> {
         let mut content = lock(&self.queue.content);
         let Some(Replacement { group, by, done }) = content.replacements.pop_front() else {
@@ -145,12 +148,13 @@ impl Installer {
         Ok(state)
     }
 
-    /// The group keeps its partitions with their records, so no other replica can bring them back
-    /// in an earlier state. Frozen ones stay whole, because another replica may be about to take
-    /// them over.
+    /// Discards a group's data but keeps its partitions and their records, so that no other replica
+    /// can restore the partitions to an earlier state. Frozen partitions are left intact, because
+    /// another replica may be about to take them over.
     fn discard(&self, group: GroupId, needed: (LogIndex, Term)) -> Result<GroupState> {
         let needed_snapshot = Some(needed).filter(|_| !is_active(Bug::ForgetDiscard));
         let state = GroupState { needed_snapshot, ..self.load(group)? };
+
         let mut stage = self.engine.stage(OWN_STAGE)?;
         for key in state.ownership.partitions.iter().copied().map(PartitionState::key) {
             if let Some(record) = self.engine.get(&key)? {
@@ -183,7 +187,7 @@ impl Installer {
     }
 }
 
-/// The ranges of a group's state, in their order.
+/// Returns the key ranges that make up a group's state, in key order.
 fn ranges_of(group: GroupId, partitions: &BTreeSet<PartitionId>) -> Vec<KeyRange> {
     partitions.iter().copied().map(partition_range).chain([group_range(group)]).collect()
 }

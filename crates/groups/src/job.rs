@@ -1,5 +1,5 @@
-//! The requests of one client for one Raft group, as this crate sees them: functions that it runs
-//! in their order.
+//! The interface to a request batch: one client's requests for one Raft group. This crate sees the
+//! requests as functions that it runs in order.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,59 +10,63 @@ use flin_storage::ids::PartitionId;
 
 use crate::routing::requests::RequestError;
 
-/// A step of a job takes no further request once it has so many bytes of arguments, or of replies.
+/// The size limit for one step of a request batch. A step takes no more requests once its arguments
+/// or its replies reach this many bytes.
 pub const STEP_BYTES_MAX: usize = 1 << 20;
 
-/// Requests that run in their order, each as a transaction. Each names at least one key. Others
-/// wait meanwhile, so no method may block.
+/// A batch of requests that run in order, each as its own transaction. Every request names at least
+/// one key. No method may block, because other clients wait while the batch runs.
 pub trait Job: Send {
-    /// The number of requests.
+    /// Returns the number of requests.
     fn count(&self) -> usize;
 
-    /// How the cluster assigns keys to partitions.
+    /// Returns the partitioner with which the cluster assigns keys to partitions.
     fn partitioner(&self) -> Partitioner;
 
-    /// The partition of the first key of the request at `position`.
+    /// Returns the partition of the first key in the request at `position`.
     fn partition(&self, position: usize) -> PartitionId;
 
-    /// Visits the keys that the request names, each with its partition.
+    /// Calls `visit` with each key that the request names, along with the key's partition.
     fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes));
 
-    /// Runs the request, and returns about the bytes of its reply. That may happen several times,
-    /// so it must have no effect outside of `transaction`.
+    /// Runs the request and returns the approximate size of its reply in bytes. A request may run
+    /// several times, so it must have no side effects outside `transaction`.
     ///
     /// # Errors
-    /// Those of `transaction`; [`Abort::Restart`] to be undone and run again, [`Abort::Declined`]
-    /// if it has to run elsewhere.
+    /// Returns any error from `transaction`. Returns [`Abort::Restart`] if the request must be
+    /// rolled back and run again, and [`Abort::Declined`] if it must run elsewhere.
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort>;
 
-    /// Ends the request in `error`, without an effect. The next ones go on.
+    /// Fails the request with `error`. The request has no effect, and the following requests still
+    /// run.
     fn refuse(&mut self, position: usize, error: RequestError);
 
-    /// The last runs of so many first requests are committed. The jobs of a group hear of that in
-    /// the order of its log, also if their senders have stopped waiting.
+    /// Notifies the batch that the latest runs of its first `count` requests are committed. The
+    /// batches of a Raft group are notified in log order, even if their senders have stopped
+    /// waiting.
     fn committed(&mut self, _count: usize) {}
 
-    /// Whether the first request is a bulk script, which may run for seconds (ADR 62). The executor
-    /// then leaves its event loop.
+    /// Returns whether the first request is a bulk script, which may run for seconds
+    /// (docs/internals/transactions.md). The executor leaves its event loop to run such a script.
     fn is_bulk(&self) -> bool {
         false
     }
 
-    /// About the bytes of the arguments of all requests that write.
+    /// Returns the approximate total size in bytes of the arguments of all write requests.
     fn request_bytes(&self) -> usize {
         0
     }
 }
 
-/// A job that its sender shares with an executor.
+/// A request batch that is shared between its sender and an executor.
 pub type SharedJob = Arc<Mutex<dyn Job>>;
 
-/// How far a job has got. The other requests are not done.
+/// The progress of a request batch. Requests after the first `done` have not been executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobProgress {
-    /// So many of the first requests have their replies.
+    /// The number of requests at the start of the batch that have their replies.
     pub done: usize,
-    /// Whether the next one cannot run in an executor: it takes too long, or needs another group.
+    /// Whether the next request cannot run in an executor, because it takes too long or needs
+    /// another Raft group.
     pub is_declined: bool,
 }

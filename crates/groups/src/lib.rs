@@ -1,34 +1,34 @@
-//! All raft groups of a node: the meta group, and those that own partitions.
+//! Runs all Raft groups of a node: the meta group and the groups that own partitions.
 //!
-//! The **raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each
-//! **executor** ([`executor`]) is a thread that owns the state machines of some groups. A write
-//! takes this way:
+//! The **Raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each
+//! **executor** ([`executor`]) is a task that owns the state machines of some groups. A write takes
+//! the following path:
 //!
 //! ```text
 //! router -> executor: run it -> worker: propose, replicate, persist -> executor: engine, reply
 //! ```
 //!
-//! A read that holds a lease is answered on the thread of its connection ([`read::lease`]), any
-//! other by the executor.
+//! While the leader holds a lease, reads are served on the connection's own thread
+//! ([`read::lease`]). The executor serves all other reads.
 //!
-//! What must never happen, and which module prevents it:
+//! The table lists what must never happen, and the module that prevents it:
 //!
-//! | never | because |
+//! | must never happen | how it is prevented |
 //! |---|---|
-//! | an acknowledgement or vote before it is durable | [`raft::round`] sends both after the sync |
-//! | effects of an entry without its index, or the index without the effects | [`executor`] writes both in one batch |
-//! | a reply, event or read that rests on an uncommitted write | [`executor`] holds them until the commit |
-//! | "not done" for a write that may be done | [`raft::pending`] decides by the entry's index and term |
-//! | a removed replica that comes back | [`membership::removal`] writes a tombstone before it deletes the state |
-//! | a stale read from a deposed leader | [`read::lease`] ends before another leader can be elected |
-//! | a read from a follower that is too stale | [`read::freshness`] counts from before the leader was asked |
-//! | a partition with two owners | [`handover`] lets one log decide, after every replica has stopped serving it |
-//! | two snapshots for one replica that replace each other | [`raft::transfers`] keeps one, and ends it with its term |
-//! | two configuration changes at once | [`membership::moves`] waits until the last one is settled |
-//! | a timestamp from one clock that is far off | [`agreed_clock`] follows the majority |
-//! | log entries dropped that a crash would need | [`raft::log_compaction`] drops only what the engine has flushed |
+//! | an acknowledgement or vote is sent before it is durable | [`raft::round`] sends both only after the sync |
+//! | an entry's effects are stored without its index, or vice versa | [`executor`] writes both in one batch |
+//! | a reply, event or read depends on an uncommitted write | [`executor`] holds them back until the commit |
+//! | a write that may have taken effect is reported as not done | [`raft::pending`] decides the outcome from the entry's index and term |
+//! | a removed replica comes back | [`membership::removal`] writes a tombstone before it deletes the state |
+//! | a deposed leader serves a stale read | the lease ([`read::lease`]) expires before another leader can be elected |
+//! | a follower serves a read that is too stale | [`read::freshness`] measures staleness from before the leader was queried |
+//! | a partition has two owners | [`handover`] lets a single log decide, after every replica has stopped serving the partition |
+//! | two snapshots for one replica keep replacing each other | [`raft::transfers`] keeps one transfer, and cancels it when its term ends |
+//! | two configuration changes run concurrently | [`membership::moves`] waits until the previous change has settled |
+//! | a timestamp comes from a single badly skewed clock | [`agreed_clock`] follows the majority |
+//! | log entries needed for crash recovery are dropped | [`raft::log_compaction`] drops only entries that the engine has flushed |
 //!
-//! [`Stepper`] runs the same code on one thread for simulations.
+//! [`Stepper`] runs the same code on a single thread, for simulations.
 
 pub mod agreed_clock;
 pub mod clock;

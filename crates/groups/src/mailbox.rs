@@ -1,4 +1,4 @@
-//! What can be said to the raft worker and the executors, and the handle to say it with.
+//! The inputs that the Raft worker and the executors accept, and the handle for sending them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -27,62 +27,66 @@ use crate::routing::requests::{BatchResult, Operations, ReplySender, RequestErro
 use crate::snapshot::{SnapshotContent, TransferId};
 use crate::wait::queue::WaitQueues;
 
-/// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
+/// The maximum number of inputs that may wait for the worker. Beyond this limit, requests are
+/// rejected and Raft messages are dropped.
 pub const INPUTS_MAX: usize = 16_384;
 
-/// How long a staged page gives way to other writes: far less than the locks of its transaction
-/// last.
+/// The maximum time for which a staged page yields to other writes. It is far shorter than the
+/// lifetime of the transaction's locks.
 const PAGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// One thing for the worker to do.
+/// A unit of work for the Raft worker.
 #[expect(missing_docs, reason = "the names of the fields say it all")]
 pub enum Input {
-    /// Raft messages of one peer, in order.
+    /// Raft messages from one peer, in order.
     Messages(Vec<Message>),
-    /// A run of reads of one partition.
+    /// A batch of reads from one partition.
     Read { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
-    /// A run of reads that a replica may answer which does not lead; dropped if it cannot.
+    /// A batch of reads that a follower may serve. The batch is dropped if the replica cannot serve
+    /// it.
     ReadReplica { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
-    /// A change of the meta state.
+    /// A change to the meta state.
     Change { change: Change, answer: oneshot::Sender<Result<(), RequestError>> },
-    /// An executor has done something that the worker should hear of now, and not only with
-    /// whatever comes next.
+    /// An executor has made progress that the worker should handle immediately, rather than with
+    /// its next input.
     Progress,
-    /// The content of a snapshot is staged; raft decides whether it is wanted. After `done` the
-    /// stage can be discarded.
+    /// A snapshot's content has been staged, and Raft must decide whether to install it. Once
+    /// `done` is signaled, the stage can be discarded.
     Staged { message: Message, content: SnapshotContent, done: oneshot::Sender<()> },
-    /// The disk has room for the snapshot of this message only without the replica's own data.
-    /// `done` is dropped if the replica must keep them.
+    /// The snapshot in this message fits on the disk only if the replica discards its own data.
+    /// `done` is dropped if the replica must keep the data.
     MakeRoom { message: Message, done: oneshot::Sender<()> },
-    /// A transfer has reached its follower, or has failed for a reason that people read.
+    /// A snapshot transfer has reached its follower, or has failed with a human-readable reason.
     SnapshotSent { group: GroupId, transfer: TransferId, result: Result<(), String> },
     /// See [`Groups::prove_quorum`]. `proven` is dropped if the proof fails.
     ProveQuorum { group: GroupId, without: BTreeSet<NodeId>, proven: oneshot::Sender<()> },
     /// Messages to this node are being lost.
     Unreachable(NodeId),
-    /// The meta state changed: host what it places here.
+    /// The meta state has changed, so the worker must host the replicas that it places on this
+    /// node.
     Cluster(Arc<ClusterState>),
-    /// Whether a peer is leaving and should be given no leadership.
+    /// Whether a peer is leaving, in which case no leadership should be transferred to it.
     Leaving { node: NodeId, leaving: bool },
-    /// Up to which index each group's state is durable in the engine.
+    /// The index up to which each group's state is durable in the engine.
     Durable(BTreeMap<GroupId, LogIndex>),
-    /// Hand every leadership over and take none, or undo that.
+    /// Transfer all leaderships to other nodes and accept no new ones, or cancel that if `undo` is
+    /// set.
     StepDown { undo: bool },
-    /// End the worker.
+    /// Stop the worker.
     Stop,
 }
 
-/// Where the raft worker of a node is told what to do; it exists before the worker, so that those
-/// whom the worker needs can hold the handle.
+/// The input queue of a node's Raft worker. It is created before the worker, so that components
+/// that the worker depends on can already hold the handle.
 pub struct Mailbox {
-    /// The handle.
+    /// The handle for sending inputs.
     pub groups: Groups,
     pub(crate) inputs: Receiver<Input>,
 }
 
 impl Mailbox {
-    /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so
-    /// many `executors`.
+    /// Creates an empty mailbox with a capacity of [`INPUTS_MAX`], for a node whose groups are
+    /// spread over the given number of `executors`.
     pub fn new(executors: usize) -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
         let groups = Groups {
@@ -101,11 +105,11 @@ impl Mailbox {
     }
 }
 
-/// The handle to the raft worker and the executors: cheap to clone, never blocks.
+/// The handle to the Raft worker and the executors. It is cheap to clone and never blocks.
 #[derive(Clone)]
 pub struct Groups {
     inputs: SyncSender<Input>,
-    /// Wakes the worker, which also waits for sockets.
+    /// The signal that wakes the worker, which also waits on sockets.
     pub(crate) has_inputs: Arc<Notify>,
     pub(crate) executors: Executors,
     pub(crate) partitions: Arc<Partitions>,
@@ -118,24 +122,25 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// Reports keyspace events to `sink`; only the first call has an effect.
+    /// Reports keyspace events to `sink`. Only the first call has an effect.
     pub fn set_event_sink(&self, sink: Arc<dyn EventSink>) {
         let _ = self.event_sink.set(sink);
     }
 
-    /// Where keyspace events go, if they are enabled now.
+    /// Returns the sink for keyspace events, if events are currently enabled.
     pub(crate) fn event_sink(&self) -> Option<&dyn EventSink> {
         self.event_sink.get().map(|sink| &**sink).filter(|sink| sink.is_enabled())
     }
 
-    /// How fast this node can send snapshots now without slowing down its clients; 0 if there is no
-    /// limit.
+    /// Returns the rate at which this node can currently send snapshots without slowing down its
+    /// clients, or 0 if there is no limit.
     pub fn snapshot_bytes_per_second(&self) -> u64 {
         self.snapshot_bytes_per_second.load(Ordering::Relaxed)
     }
 
-    /// Executes writes if this node leads the partition. The commands of clients come as
-    /// [jobs](crate::Job) instead, which also let blocked clients take what is pushed.
+    /// Executes writes if this node leads the partition. Client commands arrive as [request
+    /// batches](crate::Job) instead, which also serve the blocked clients that are waiting for a
+    /// push.
     pub async fn write(&self, partition: PartitionId, writes: Vec<Write>) -> BatchResult {
         if writes.iter().any(is_page) {
             Box::pin(self.await_engine()).await;
@@ -143,8 +148,8 @@ impl Groups {
         self.run(partition, Operations::Writes(writes)).await
     }
 
-    /// Waits while the engine is behind. Pages come faster than it drains them, and in the executor
-    /// all writes would wait with them.
+    /// Waits while the engine is behind. Pages arrive faster than the engine flushes them, and if
+    /// they waited in the executor they would block all other writes.
     async fn await_engine(&self) {
         let Some(reader) = self.partitions.reader() else { return };
         let caught_up = poll_fn(|context| reader.engine.poll_caught_up(context));
@@ -159,7 +164,7 @@ impl Groups {
         }
     }
 
-    /// Lets the executor run `operations`. Reads first go to the worker, for their read index.
+    /// Runs `operations` in the executor. Reads go to the worker first to obtain a read index.
     pub(crate) async fn run(&self, partition: PartitionId, operations: Operations) -> BatchResult {
         let are_writes = operations.are_writes();
         let (answer, result) = oneshot::channel();
@@ -172,8 +177,8 @@ impl Groups {
         result.await.unwrap_or_else(|_| Err(stopped(are_writes)))
     }
 
-    /// Answers a run of reads, linearizably, if this node leads the partition: at once where its
-    /// lease allows that.
+    /// Serves a batch of linearizable reads if this node leads the partition. The reads are served
+    /// immediately if the leader's lease allows it.
     pub async fn read(&self, partition: PartitionId, reads: Vec<Read>) -> BatchResult {
         match &reads[..] {
             [Read::Await { key, what, ms: ms @ 1.. }] => {
@@ -185,17 +190,20 @@ impl Groups {
         }
     }
 
-    /// Answers once there is an entry after the requested one, or when the request has waited long
-    /// enough.
+    /// Replies with the partition's changes once there is an entry after the requested index, or
+    /// when the request's wait time has elapsed.
     async fn changes(&self, partition: PartitionId, request: ChangesRequest) -> BatchResult {
         let clock = self.partitions.clock()?;
         let feed = self.change_feeds.request(partition, clock.monotonic_ms());
-        // Being a linearizable read, it also proves that no other leader has written more.
+
+        // This read is linearizable, so it also proves that no other leader has written later
+        // entries.
         let read_applied = async || {
             let reply = self.read_as_leader(partition, vec![Read::Changes(request)]).await?.pop();
             let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
             applied.ok_or_else(|| stopped(false))
         };
+
         let mut applied = read_applied().await?;
         if applied == request.after && request.wait_ms > 0 {
             let mut progress = feed.applied.subscribe();
@@ -204,10 +212,11 @@ impl Groups {
                 applied = read_applied().await?;
             }
         }
+
         Ok(vec![Changes { applied, keys: feed.keys(request.after, applied) }.into_reply()])
     }
 
-    /// Answers `reads` under the lease, or else by the executor.
+    /// Serves `reads` under the lease if possible, and through the executor otherwise.
     pub(crate) async fn read_as_leader(
         &self,
         partition: PartitionId,
@@ -219,8 +228,9 @@ impl Groups {
         }
     }
 
-    /// Lets the executor answer `reads` although another node leads, once the replica has applied
-    /// what that node has committed; `None` if it cannot.
+    /// Serves `reads` through the executor while another node leads, once the local replica has
+    /// applied everything that the leader has committed. Returns `None` if the replica cannot serve
+    /// them.
     pub(crate) async fn read_on_follower(
         &self,
         partition: PartitionId,
@@ -231,30 +241,31 @@ impl Groups {
         result.await.ok().filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
     }
 
-    /// Proposes a change of the meta state if this node leads the meta group.
+    /// Proposes a change to the meta state if this node leads the meta group.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
         let (answer, outcome) = oneshot::channel();
         self.ask(Input::Change { change, answer })?;
         outcome.await.unwrap_or_else(|_| Err(stopped(true)))
     }
 
-    /// Whether this node leads `group` and is intact, and a majority that does not include the
-    /// nodes `without` has every entry that was committed before the call.
+    /// Returns whether this node leads `group` and has intact data, and a majority that excludes
+    /// the nodes in `without` has every entry that was committed before the call.
     ///
-    /// A proof takes a little longer than an election timeout, and a failure at most three.
+    /// A successful proof takes slightly longer than one election timeout. A failed proof takes at
+    /// most three.
     pub async fn prove_quorum(&self, group: GroupId, without: BTreeSet<NodeId>) -> bool {
         let (proven, outcome) = oneshot::channel();
         self.tell(Input::ProveQuorum { group, without, proven }) && outcome.await.is_ok()
     }
 
-    /// Says something that needs no answer. A full mailbox loses it, which raft and its callers
-    /// survive; returns whether it was taken.
+    /// Sends an input that needs no reply, and returns whether it was queued. If the mailbox is
+    /// full, the input is lost, which both Raft and the callers tolerate.
     pub fn tell(&self, input: Input) -> bool {
         self.ask(input).is_ok()
     }
 
-    /// Says something that must not be lost, off the reactor; returns false once the worker is
-    /// gone.
+    /// Sends an input that must not be lost, blocking while the mailbox is full. Must not be called
+    /// from an event loop. Returns false if the worker has stopped.
     pub fn tell_blocking(&self, input: Input) -> bool {
         self.inputs.send(input).inspect(|()| self.has_inputs.notify_one()).is_ok()
     }
@@ -271,7 +282,7 @@ impl Groups {
     }
 }
 
-/// A request was dropped without a result.
+/// Returns the error for a request that was dropped without a result.
 pub(crate) fn stopped(is_write: bool) -> RequestError {
     if is_write {
         RequestError::Unknown("the node stopped before it knew the outcome".into())
@@ -280,7 +291,7 @@ pub(crate) fn stopped(is_write: bool) -> RequestError {
     }
 }
 
-/// Whether `write` stages elements of a large value.
+/// Returns whether `write` stages elements of a large value.
 fn is_page(write: &Write) -> bool {
     matches!(write, Write::Transaction { write: TransactionWrite::Stage(page), .. } if !page.elements.is_empty())
 }

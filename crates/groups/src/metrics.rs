@@ -1,4 +1,4 @@
-//! The metrics of raft worker and executor.
+//! Metrics for the Raft worker and the executors.
 
 use std::sync::atomic::AtomicU64;
 
@@ -7,20 +7,21 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
-/// The metrics of raft worker and executor; clones share them.
+/// The metrics of the Raft worker and the executors. Clones share the same metrics.
 #[derive(Clone)]
 pub struct RaftMetrics {
     pub(crate) proposals: Counter,
-    /// Entries that the executors were given.
+    /// The number of committed entries that were handed to the executors.
     pub entries_committed: Counter,
     pub(crate) commit_seconds: Histogram,
-    /// Log entries applied here.
+    /// The number of log entries applied on this node.
     pub entries_applied: Counter,
-    /// Log entries of which a replica here has computed another result than the leader.
+    /// The number of log entries for which a replica on this node computed a different result from
+    /// the leader.
     pub digest_mismatches: Counter,
-    /// Keys that leaders here removed before their time.
+    /// The number of keys that leaders on this node evicted.
     pub keys_evicted: Counter,
-    /// Keys that leaders here removed after their time.
+    /// The number of expired keys that leaders on this node removed.
     pub keys_expired: Counter,
     pub(crate) follower_reads: Counter,
     pub(crate) log_syncs: Counter,
@@ -29,9 +30,10 @@ pub struct RaftMetrics {
     pub(crate) messages_dropped: Counter,
     pub(crate) messages_refused: Counter,
     pub(crate) snapshots_sent: Counter,
-    /// Bytes of keys and values sent in snapshots.
+    /// The number of bytes of keys and values sent in snapshots.
     pub snapshot_bytes_sent: Counter,
-    /// Times a snapshot went on over a new connection after the one before broke.
+    /// The number of times that a snapshot resumed on a new connection after the previous
+    /// connection broke.
     pub snapshots_resumed: Counter,
     pub(crate) snapshots_installed: Counter,
     pub(crate) leaders: Gauge,
@@ -44,12 +46,12 @@ pub struct RaftMetrics {
 }
 
 impl RaftMetrics {
-    /// Metrics that are not exported.
+    /// Creates metrics that are not exported.
     pub fn unregistered() -> Self {
         RaftMetrics::register(&mut Registry::default())
     }
 
-    /// Metrics that `registry` exports.
+    /// Creates the metrics and registers them with `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let mut new = Registration(registry);
         RaftMetrics {
@@ -111,18 +113,18 @@ impl RaftMetrics {
     }
 }
 
-/// Creates metrics that a registry exports.
+/// A helper that creates metrics and adds them to a registry.
 pub(crate) struct Registration<'a>(pub(crate) &'a mut Registry);
 
 impl Registration<'_> {
-    /// A counter, a gauge, or a family of them.
+    /// Registers a counter, a gauge, or a family of either.
     pub(crate) fn metric<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
         let metric = M::default();
         self.0.register(name, help, metric.clone());
         metric
     }
 
-    /// A histogram of seconds.
+    /// Registers a histogram of durations in seconds.
     fn latencies(&mut self, name: &str, help: &str) -> Histogram {
         let histogram = Histogram::new(exponential_buckets(0.000_1, 2.0, 14));
         self.0.register(name, help, histogram.clone());

@@ -1,7 +1,8 @@
-//! Announces the keys of the next requests to the engine before the first one runs.
+//! Announces the keys of upcoming requests to the engine before the first of those requests runs.
 //!
-//! Much of a plain request is the wait for the memory of its record, and a processor can wait for
-//! many at once. Records that are on the disk are likewise looked up together.
+//! A simple request spends much of its time waiting for its record to be fetched from memory, and a
+//! CPU can wait for many such fetches concurrently. Records on disk are looked up together for the
+//! same reason.
 
 use std::mem;
 
@@ -12,18 +13,19 @@ use flin_storage::ids::PartitionId;
 
 use crate::job::Job;
 
-/// So many records are enough to share their waits. Hundreds would not stay in the cache of a busy
-/// processor until they are used.
+/// The number of records that is enough to overlap their memory fetches. On a busy CPU, hundreds of
+/// records would not stay in the cache until they are used.
 const RECORDS_GOAL: usize = 32;
-/// The most records, which only the requests of a single client or partition reach.
+/// The maximum number of records. Only the requests of a single client or partition can reach it.
 const RECORDS_MAX: usize = 1_024;
-/// The most records that are loaded from the disk at once.
+/// The maximum number of records that are loaded from disk together.
 const PRELOADED_MAX: usize = 128;
 const USUAL_KEY_BYTES: usize = 32;
-/// Longer keys are not worth a copy. They are cut, and then find nothing.
+/// The maximum key length. Longer keys are not worth copying, so they are truncated and match no
+/// record.
 const KEY_BYTES_MAX: usize = 256;
 
-/// The engine keys of some records.
+/// The engine keys of the records to prefetch.
 pub(crate) struct Prefetch {
     bytes: Vec<u8>,
     ends: Vec<usize>,
@@ -38,7 +40,8 @@ impl Prefetch {
         }
     }
 
-    /// Whether further requests belong into another one.
+    /// Returns whether enough keys have been collected, so that further requests belong in the next
+    /// prefetch.
     pub(crate) fn has_enough(&self) -> bool {
         self.ends.len() >= RECORDS_GOAL
     }
@@ -56,20 +59,20 @@ impl Prefetch {
         }
     }
 
-    /// The keys of the first `count` requests of `job`.
+    /// Collects the keys of the first `count` requests of `job`.
     pub(crate) fn of(job: &dyn Job, count: usize) -> Self {
         let mut keys = Prefetch::new();
         keys.add_job(job, count);
         keys
     }
 
-    /// Lets `engine` fetch the records from memory. Returns about how many of the
-    /// [preloaded](Prefetch::preloaded) ones are on the disk.
+    /// Asks `engine` to prefetch the records from memory. Returns approximately how many of the
+    /// [preloaded](Prefetch::preloaded) records are on disk.
     pub(crate) fn run(&self, engine: &dyn Engine) -> usize {
         engine.prefetch(&mut self.keys()).min(PRELOADED_MAX)
     }
 
-    /// The keys whose records are worth loading from the disk now.
+    /// Returns the keys whose records are worth loading from disk now.
     pub(crate) fn preloaded(&self) -> impl Iterator<Item = &[u8]> {
         self.keys().take(PRELOADED_MAX)
     }

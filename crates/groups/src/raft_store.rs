@@ -1,4 +1,4 @@
-//! All raft groups of a node: restored from its disk, and then run by threads, or step by step in a
+//! Restores a node's Raft groups from disk and runs them, either on threads or step by step in a
 //! simulation.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,21 +27,22 @@ use crate::read::disk::Disk;
 use crate::read::local::LocalReader;
 use crate::routing::in_flight::InFlightBytes;
 
-/// The most inputs that one turn of the worker takes, so that a flood of them does not delay what
-/// must be persisted.
+/// The maximum number of inputs that the worker handles in one turn, so that a flood of inputs does
+/// not delay writes to the log.
 const INPUTS_PER_TURN: usize = 4_096;
 
-/// What runs the raft groups of a node. The others end after `raft`.
+/// The components that run a node's Raft groups. The executors and the installer stop after `raft`
+/// has stopped.
 pub struct Workers {
-    /// It needs a thread of its own.
+    /// The Raft worker's loop, which needs a dedicated thread.
     pub raft: RaftLoop,
-    /// Tasks for the event loops of the clients.
+    /// The executors, which run as tasks on the clients' event loops.
     pub executors: Vec<ExecutorLoop>,
     /// The body of the thread that installs snapshots.
     pub installer: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
-/// The raft groups of a node, restored and not running yet.
+/// A node's Raft groups, restored but not running yet.
 pub struct RaftStore {
     deps: Dependencies,
     groups: Groups,
@@ -52,15 +53,18 @@ pub struct RaftStore {
 }
 
 impl RaftStore {
-    /// Restores the groups that the log and the engine of `deps` have. Inputs come from `mailbox`.
+    /// Restores the groups stored in the log and engine of `deps`. The store receives its inputs
+    /// from `mailbox`.
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): log and engine do not fit together, or cannot be read.
+    /// Returns [`Fatal`](crate::Fatal) if the log and the engine are inconsistent or cannot be
+    /// read.
     pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore> {
         let Mailbox { groups, inputs } = mailbox;
         let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
         groups.ownership.lock().add_all(&states);
         groups.ownership.lock().find_deleted(&*deps.engine)?;
+
         let cluster = ClusterState::load(&*deps.engine)?;
         let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
         let mut executors = executors(&deps, &groups, &progress);
@@ -77,22 +81,24 @@ impl RaftStore {
             executor.add_group(group, state, hosted.lease.clone())?;
             replicas.insert(group, hosted);
         }
+
         Ok(RaftStore { deps, groups, inputs, replicas, executors, progress })
     }
 
-    /// The meta group's state, if this node has a replica of that group.
+    /// Returns the meta group's state, if this node has a replica of that group.
     pub fn cluster(&self) -> Option<&ClusterState> {
         self.executors[self.groups.executors.number_of(GroupId::META)].cluster.as_ref()
     }
 
-    /// What has to run.
+    /// Converts the store into the workers that the caller must run.
     pub fn workers(self) -> Workers {
         let (raft, executors, installer) = self.build();
         let executors = executors.into_iter().map(ExecutorLoop::new).collect();
         Workers { raft, executors, installer: Box::new(move || installer.run()) }
     }
 
-    /// All of them on the caller's thread, run step by step.
+    /// Converts the store into a stepper, which runs all workers step by step on the caller's
+    /// thread.
     pub fn stepper(self) -> Stepper {
         let (raft, executors, installer) = self.build();
         let executors = executors.into_iter().map(|executor| (executor, false)).collect();
@@ -111,13 +117,15 @@ impl RaftStore {
             wake_worker: Box::new(move || _ = handle.tell(Input::Progress)),
         };
         let worker = Worker::new(deps, progress, groups, replicas);
-        // Peers learn how long a lease may be before they get an answer that grants one.
+        // Report first, so that peers learn the maximum lease length before they receive a response
+        // that grants them a lease.
         worker.report();
         (RaftLoop { worker, inputs, next: None }, executors, installer)
     }
 }
 
-/// The executors of a node, without groups. Reads on other threads share their limit for replies.
+/// Creates a node's executors, initially without groups. Reads on other threads share the
+/// executors' limit on unsent replies.
 fn executors(
     deps: &Dependencies,
     groups: &Groups,
@@ -133,6 +141,7 @@ fn executors(
         evicts: deps.eviction.is_some(),
         follower_reads: deps.metrics.follower_reads.clone(),
     });
+
     let queues = groups.executors.queues();
     let executor = |queue: &Arc<_>| Executor {
         engine: deps.engine.clone(),
@@ -155,20 +164,21 @@ fn executors(
     queues.iter().map(executor).collect()
 }
 
-/// The event loop of the raft worker. Its thread calls [`RaftLoop::turn`] and [`RaftLoop::idle`] in
-/// turns, and can serve sockets during the latter.
+/// The Raft worker's event loop. Its thread alternates between [`RaftLoop::turn`] and
+/// [`RaftLoop::idle`], and can serve sockets while idle.
 pub struct RaftLoop {
     worker: Worker,
     inputs: Receiver<Input>,
-    /// An input that was received only to know that there is one.
+    /// An input that was received only to check whether the mailbox is empty. The next turn handles
+    /// it.
     next: Option<Input>,
 }
 
 impl RaftLoop {
-    /// One turn, which may wait for the disk. Returns false after [`Input::Stop`].
+    /// Runs one turn, which may wait for the disk. Returns false after [`Input::Stop`].
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): the node has to stop.
+    /// Returns [`Fatal`](crate::Fatal) if the node must stop.
     pub fn turn(&mut self) -> Result<bool> {
         let inputs = self.next.take().into_iter().chain(self.inputs.try_iter());
         self.worker.turn(inputs.take(INPUTS_PER_TURN))?;
@@ -194,58 +204,58 @@ impl RaftLoop {
     }
 }
 
-/// Runs the raft groups of a node step by step, for simulations: nothing happens between two calls.
+/// Runs a node's Raft groups step by step, for simulations. Nothing happens between calls.
 pub struct Stepper {
     raft: RaftLoop,
-    /// Each with whether its last turn has left something to do.
+    /// The executors, each with a flag that says whether its last turn left work to do.
     executors: Vec<(Executor, bool)>,
     installer: Installer,
 }
 
 impl Stepper {
-    /// One turn of the worker's event loop.
+    /// Runs one turn of the worker's event loop.
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): the node has to stop.
+    /// Returns [`Fatal`](crate::Fatal) if the node must stop.
     pub fn turn(&mut self) -> Result<()> {
         self.raft.turn().map(drop)
     }
 
-    /// Whether inputs wait for the worker.
+    /// Returns whether any inputs are waiting for the worker.
     pub fn has_inputs(&mut self) -> bool {
         self.raft.has_inputs()
     }
 
-    /// When the next turn is due if no input comes before, in milliseconds of the monotonic clock;
-    /// 0 means at once.
+    /// Returns when the next turn is due if no input arrives first, in milliseconds on the
+    /// monotonic clock. 0 means immediately.
     pub fn due_ms(&self) -> u64 {
         self.raft.worker.due_ms()
     }
 
-    /// One turn of an executor, with at most `tasks` tasks of its queue.
+    /// Runs one turn of an executor, taking at most `tasks` tasks from its queue.
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): the node has to stop.
+    /// Returns [`Fatal`](crate::Fatal) if the node must stop.
     pub fn execute(&mut self, number: usize, tasks: usize) -> Result<()> {
         let (executor, has_more) = &mut self.executors[number];
         *has_more = executor.turn(executor.queue.take(tasks))?;
         Ok(())
     }
 
-    /// One job of the installer, if it has one.
+    /// Runs the installer's next job, if there is one.
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): the node has to stop.
+    /// Returns [`Fatal`](crate::Fatal) if the node must stop.
     pub fn install(&mut self) -> Result<()> {
         self.installer.turn()
     }
 
-    /// Whether the installer has a job.
+    /// Returns whether the installer has a job.
     pub fn is_installer_busy(&self) -> bool {
         self.installer.queue.has_work()
     }
 
-    /// The numbers of the executors that have something to do.
+    /// Returns the indexes of the executors that have work to do.
     pub fn busy_executors(&self) -> Vec<usize> {
         let executors = self.executors.iter().enumerate();
         let busy =
@@ -253,12 +263,13 @@ impl Stepper {
         busy.map(|(number, _)| number).collect()
     }
 
-    /// The entries that this node knows as committed since the last call.
+    /// Returns the entries that this node has learned are committed since the last call.
     pub fn take_committed(&mut self) -> Vec<(GroupId, Entry)> {
         self.executors.iter().flat_map(|(executor, _)| executor.queue.take_committed()).collect()
     }
 
-    /// All replicas of the node: group, id, term, and whether it leads.
+    /// Returns the group, id and term of every replica on the node, and whether the replica is the
+    /// leader.
     pub fn replicas(&self) -> impl Iterator<Item = (GroupId, ReplicaId, Term, bool)> {
         let summary = |(group, hosted): (&GroupId, &Group)| {
             (*group, hosted.id, hosted.replica.term(), hosted.is_leader())
@@ -266,18 +277,18 @@ impl Stepper {
         self.raft.worker.replicas().map(summary)
     }
 
-    /// The partitions that each replica of the node has in the engine.
+    /// Returns the partitions that each of the node's replicas has in the engine.
     pub fn ownership(&self) -> BTreeMap<GroupId, Ownership> {
         self.raft.worker.shared.ownership.lock().groups.clone()
     }
 
-    /// The raft status of this node's replica of a group, for messages.
+    /// Formats the Raft status of this node's replica of a group, for diagnostic messages.
     pub fn describe(&self, group: GroupId) -> String {
         let hosted = self.raft.worker.groups.get(&group);
         hosted.map_or_else(String::new, |hosted| format!("{:?}", hosted.replica.status()))
     }
 
-    /// The configuration that this node's replica of a group has applied.
+    /// Returns the configuration that this node's replica of a group has applied.
     pub fn configuration(&self, group: GroupId) -> Option<&Configuration> {
         self.raft.worker.groups.get(&group).map(|hosted| &hosted.configuration)
     }

@@ -1,13 +1,13 @@
-//! Mutation tests: deliberate bugs that the seeds of the simulation do not reach. Each has to fail
-//! its scenario with certain words.
+//! Mutation tests for deliberate bugs that the simulation's seeds do not reach. Each bug must make
+//! its scenario fail with a specific message.
 //!
-//! `cargo xtask sim --mutants` builds and runs these. They have a target of their own so that cargo
-//! can build it alone among the tests of the workspace.
+//! `cargo xtask sim --mutants` builds and runs these tests. They are a separate target so that
+//! cargo can build them without the other tests in the workspace.
 
 #[path = "it/rare_faults.rs"]
 mod rare_faults;
-// It is public like a library, because these tests use only a part of it. In `it` it is private, so
-// the compiler still reports what no test uses.
+// The module is public, like a library, because these tests use only part of it. It is private in
+// the `it` target, so the compiler still reports code that no test uses.
 #[doc(hidden)]
 #[path = "it/test_cluster/mod.rs"]
 pub mod test_cluster;

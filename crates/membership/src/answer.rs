@@ -1,4 +1,4 @@
-//! How a running node answers nodes that take no part in Raft: probes, joins and proofs.
+//! Handles probes, join requests and proof requests from nodes that are not participating in Raft.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,17 +22,18 @@ use crate::copy::AddressBook;
 use crate::join::predecessor;
 use crate::network::wire_state;
 
-/// How long a change that the cluster has committed may take to reach this node.
+/// How long to wait for a committed change to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The answer to a damaged node of 0.4.0, which would delete its data without a proof.
+/// The reply to a corrupted node that runs 0.4.0, which would otherwise delete its data without a
+/// proof.
 const NO_REPAIR_OF_0_4_0: &str =
     "the other nodes are newer: upgrade this node to let it repair itself";
 
-/// Why a request to join or to recover has failed. Either can be repeated safely.
+/// The reason why a join or recovery request failed. Both kinds of request are safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The cluster rejects the request until something is changed.
+    /// The cluster will keep rejecting the request until the cause is fixed.
     #[error("{0}")]
     Rejected(String),
     /// A later attempt may succeed.
@@ -41,7 +42,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The refusal for a change that the meta group has not committed.
+    /// Converts the error from a change that the meta group did not commit.
     pub(crate) fn of_change(error: RequestError, state: &ClusterState) -> Self {
         match error {
             RequestError::Refused(reason) => Refusal::Rejected(state.with_node_names(&reason)),
@@ -50,20 +51,20 @@ impl Refusal {
     }
 }
 
-/// The parts of a running node that its answers need.
+/// The components of a running node that are needed to handle these requests.
 #[derive(Clone)]
 pub struct Responder {
-    /// What the node knows of the cluster.
+    /// The node's view of the cluster.
     pub cluster_view: Arc<ClusterView>,
-    /// Its Raft groups.
+    /// The node's Raft groups.
     pub groups: Groups,
-    /// Its way to the leader of the meta group.
+    /// The router that sends changes to the meta group's leader.
     pub router: Router,
-    /// Its clock.
+    /// The node's clock.
     pub clock: Arc<dyn Clock>,
-    /// Tells which addresses belong to another copy of the cluster.
+    /// The address book, which identifies addresses that belong to another copy of the cluster.
     pub address_book: Arc<AddressBook>,
-    /// When it began to receive reports, by the monotonic clock.
+    /// The monotonic time at which the node started receiving reports.
     pub started_ms: u64,
 }
 
@@ -71,7 +72,7 @@ impl Responder {
     /// Answers a probe, or adds the caller as a member.
     ///
     /// # Errors
-    /// Why the caller is not admitted. A probe never fails.
+    /// Returns the reason why the caller was not admitted. A probe never fails.
     pub async fn answer(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         if !request.probe {
             return self.admit(request).await;
@@ -79,7 +80,8 @@ impl Responder {
 
         let proof = if request.wants_proof { Some(self.prove(&request.name).await) } else { None };
 
-        // The state is read after the proof, so that it has every group that the proof must cover.
+        // Read the state after the proof, so that it includes every group that the proof must
+        // cover.
         let state = self.cluster_view.topology().cluster.clone();
         Ok(JoinResponse {
             formed: state.as_ref().is_some_and(|state| state.formed),
@@ -90,7 +92,8 @@ impl Responder {
         })
     }
 
-    /// Proves for each group that is led here that it does not need the nodes called `name`.
+    /// Proves, for each Raft group that this node leads, that the group does not depend on any node
+    /// called `name`.
     async fn prove(&self, name: &str) -> QuorumProof {
         let Some(state) = self.cluster_view.topology().cluster.clone() else {
             return QuorumProof::default();
@@ -109,7 +112,8 @@ impl Responder {
         QuorumProof { groups: proven.into_iter().flatten().collect() }
     }
 
-    /// Adds the caller as a member unless it is one already, and returns a state that contains it.
+    /// Adds the caller as a member unless it already is one, and replies with a cluster state that
+    /// includes the new member.
     async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         let state = self.cluster_view.topology().cluster.clone().filter(|state| state.formed);
         let state = state.ok_or(Refusal::Unavailable("the cluster is still forming".into()))?;
@@ -132,7 +136,8 @@ impl Responder {
         };
         self.router.change(change).await.map_err(|error| Refusal::of_change(error, &state))?;
 
-        // The node starts only after the answer, so no replica moves to it before its drain.
+        // The new node only starts once it gets the reply, so no replica can move to it before it
+        // is marked as draining.
         let (node, state) = self.await_member(&nonce).await?;
         if drains && state.allows(FeatureLevel::FOURTH) {
             self.drain(node).await?;
@@ -143,8 +148,9 @@ impl Responder {
         Ok(JoinResponse { formed: true, node_id: node.0, state, ..JoinResponse::default() })
     }
 
-    /// Checks that a node which asks to join can run side by side with all members (ADR 58). At
-    /// higher feature levels, the meta group rejects a caller that is too old.
+    /// Checks that a joining node's version is compatible with all members
+    /// (docs/internals/formats.md). At higher feature levels, the meta group itself rejects a
+    /// caller that is too old.
     fn check_version(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
         if state.allows(FeatureLevel::OLDEST_PEER) {
             return Ok(());
@@ -162,8 +168,8 @@ impl Responder {
             .map_err(|unsupported| Refusal::Rejected(unsupported.to_string()))
     }
 
-    /// Repeats the checks of [`crate::copy`], for callers of 0.4.0 and for those that cannot reach
-    /// their original.
+    /// Repeats the checks in [`crate::copy`], to catch callers that run 0.4.0 or cannot reach their
+    /// original.
     fn check_not_a_copy(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
         if is_active(Bug::AdmitCopies) {
             return Ok(());
@@ -190,7 +196,7 @@ impl Responder {
         }
     }
 
-    /// Waits until this node has a state that contains the member with `nonce`.
+    /// Waits until this node's cluster state includes the member that joined with `nonce`.
     async fn await_member(&self, nonce: &str) -> Result<(NodeId, Arc<ClusterState>), Refusal> {
         let mut states = self.cluster_view.cluster();
         let member = async {
@@ -209,12 +215,12 @@ impl Responder {
         ))
     }
 
-    /// Continues the drain of the member that `node` has replaced.
+    /// Marks `node` as draining, to continue the drain of the member that it replaced.
     async fn drain(&self, node: NodeId) -> Result<(), Refusal> {
         let change = Change::UpdateDraining { drain: [node].into(), undo: BTreeSet::new() };
         match self.router.change(change).await {
             Ok(()) => Ok(()),
-            // Other members have failed since the drain began, so the cluster needs this one.
+            // Other members have failed since the drain began, so the cluster needs this node.
             Err(RequestError::Refused(reason)) => {
                 warn!(%node, reason, "cannot continue the drain of a replaced member");
                 Ok(())

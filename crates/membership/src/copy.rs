@@ -1,17 +1,20 @@
-//! Keeps a copy of a node, such as a cloned machine or a restored pod, out of the original cluster.
+//! Keeps a copy of a node, such as a cloned host or a restored pod, out of the original cluster.
 //!
-//! A copy has the cluster id, the secrets and perhaps the data of its original, so no handshake can
-//! tell the two apart. There are two signs of a copy:
+//! A copy has the same cluster id and secrets as its original, and possibly the same data, so no
+//! handshake can tell the two apart. A node detects that it is a copy in two ways:
 //!
-//! - **The original answers.** Before it opens its own port, a node calls the address of its
-//!   member. If a process with that identity answers, the node is a copy. It records the addresses
-//!   of the original cluster durably, because the original may be down at its next start.
-//! - **The namespace differs.** The address of a pod contains its Kubernetes namespace, and a
-//!   cluster never spans two. This sign needs no network, so it holds while the original is down.
+//! - **The original responds.** Before a node opens its own port, it connects to the address that
+//!   is recorded for its member. If a process with the same identity responds, the node is a copy.
+//!   It then stores the original cluster's addresses durably, because the original may be down the
+//!   next time that the copy starts.
+//! - **The namespace differs.** A pod's address contains its Kubernetes namespace, and a cluster
+//!   never spans two namespaces. This check needs no network, so it works even while the original
+//!   is down.
 //!
-//! Either way the addresses of the original are *foreign*, and the node never calls them. It stays
-//! out of Raft until a person gives it a bootstrap file without foreign addresses. The copies then
-//! find each other at the addresses of that file, and become an independent cluster.
+//! In both cases, the original cluster's addresses are *foreign*, and the node never connects to
+//! them. The node stays out of Raft until an administrator provides a bootstrap file without
+//! foreign addresses. The copies then find each other at the addresses in that file, and form an
+//! independent cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,8 +27,8 @@ use futures::future::join_all;
 
 use crate::network::{Network, state_in};
 
-/// How long a starting node waits for the cluster state of another. Every start waits this long
-/// while a machine is down.
+/// How long a starting node waits for another node's cluster state. While any host is down, every
+/// startup takes this much longer.
 const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The peer addresses of the cluster that this node was copied from.
@@ -35,7 +38,7 @@ pub struct Original(pub BTreeSet<String>);
 impl Original {
     /// Returns the original cluster if the member `node` of `state` is running.
     ///
-    /// The caller must not serve its own peer port yet.
+    /// The caller must not be listening on its own peer port yet.
     pub async fn find(network: &impl Network, state: &ClusterState, node: NodeId) -> Option<Self> {
         let address = &state.members.get(&node)?.peer_address;
         if is_active(Bug::AdmitCopies) || !network.answers_as(address, node).await {
@@ -45,8 +48,9 @@ impl Original {
         Some(Self(state.members.values().map(|member| member.peer_address.clone()).collect()))
     }
 
-    /// Like [`Original::find`], but also looks where other nodes know the member. Its address there
-    /// differs from the one in `cached` if it has moved since this disk was written.
+    /// Works like [`Original::find`], but also tries the address that other nodes have recorded for
+    /// the member. That address differs from the one in `cached` if the member has moved since this
+    /// disk was written.
     pub async fn search(
         network: &impl Network,
         cached: &ClusterState,
@@ -56,7 +60,8 @@ impl Original {
             return Some(original);
         }
 
-        // A pod keeps its address, and its copy in another namespace is recognized by that.
+        // A pod's address never changes, and a copy in another namespace is detected by its
+        // namespace.
         let recorded = &cached.members.get(&node)?.peer_address;
         if namespace_of_pod(recorded).is_some() {
             return None;
@@ -76,26 +81,28 @@ impl Original {
     }
 }
 
-/// Whether a process that answers at `recorded` is an earlier pod with this node's `own` address.
+/// Returns whether a process that responds at `recorded` is an earlier pod with the same address as
+/// this node, `own`.
 ///
-/// Such a process may outlive the forced deletion of its pod. Its successor waits for it to end,
-/// and is not a copy.
+/// Such a process may outlive the forced deletion of its pod. The new pod is not a copy, and waits
+/// for the old process to exit.
 pub fn is_earlier_pod(recorded: &str, own: &str) -> bool {
     recorded == own && namespace_of_pod(own).is_some()
 }
 
-/// Decides at which address a node calls each member.
+/// Decides which address a node uses to reach each member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressBook {
     original: Original,
     /// The namespace of this node, if it is a pod.
     namespace: Option<String>,
-    /// The peer addresses of the bootstrap file, by member name.
+    /// The peer addresses in the bootstrap file, by member name.
     bootstrap: BTreeMap<String, String>,
 }
 
 impl AddressBook {
-    /// The address book of a node that finds its cluster at `join_address`, if it has that setting.
+    /// Creates the address book for a node. `join_address` is the address at which the node finds
+    /// its cluster, if that setting is present.
     pub fn new(original: Original, join_address: Option<&str>, genesis: &Genesis) -> Self {
         let members = genesis.members.iter();
         let bootstrap = members.map(|member| (member.name.clone(), member.peer_address.clone()));
@@ -103,22 +110,24 @@ impl AddressBook {
         Self { original, namespace, bootstrap: bootstrap.collect() }
     }
 
-    /// Whether `address` belongs to another copy of the cluster.
+    /// Returns whether `address` belongs to another copy of the cluster.
     pub fn is_foreign(&self, address: &str) -> bool {
         let namespaces = self.namespace.as_deref().zip(namespace_of_pod(address));
         self.original.0.contains(address) || namespaces.is_some_and(|(own, other)| own != other)
     }
 
-    /// The address at which to call the member `name`, whose recorded address is `recorded`.
+    /// Returns the address to use for the member `name`: its `recorded` address or, if that is
+    /// foreign, its address in the bootstrap file. Never returns a foreign address.
     pub fn address_of<'a>(&'a self, name: &str, recorded: &'a str) -> Option<&'a str> {
         let mut candidates =
             [recorded].into_iter().chain(self.bootstrap.get(name).map(String::as_str));
         candidates.find(|address| !self.is_foreign(address))
     }
 
-    /// Returns an address of the original cluster if this node must stay out of Raft.
+    /// Returns one of the original cluster's addresses if this node must stay out of Raft.
     ///
-    /// `recorded` is the node's address in its cluster state, if the node has data.
+    /// `recorded` is this node's address in its stored cluster state, or `None` if the node has no
+    /// data.
     pub fn fenced_by<'a>(&'a self, recorded: Option<&str>) -> Option<&'a str> {
         if recorded.is_some_and(|address| !self.is_foreign(address)) {
             return None;
@@ -127,25 +136,28 @@ impl AddressBook {
         self.bootstrap.values().map(String::as_str).find(|address| self.is_foreign(address))
     }
 
-    /// Whether this node has seen its original running.
+    /// Returns whether this node has seen its original running.
     pub fn has_seen_original(&self) -> bool {
         !self.original.0.is_empty()
     }
 
-    /// Whether this node has seen its original, and the bootstrap file does not give the member
-    /// `name` the node's own `address` yet. An outdated file is no consent to independence.
+    /// Returns whether this node has seen its original and the bootstrap file does not yet list the
+    /// node's own `address` for the member `name`. An outdated file does not count as the
+    /// administrator's consent to form an independent cluster.
     pub fn lacks_consent(&self, name: &str, address: Option<&str>) -> bool {
         let listed = self.bootstrap.get(name).map(String::as_str);
         self.has_seen_original() && (listed.is_none() || listed != address)
     }
 }
 
-/// The namespace in the address of a pod, `<pod>.<service>.<namespace>.svc.<domain>`.
+/// Extracts the namespace from a pod address of the form
+/// `<pod>.<service>.<namespace>.svc.<domain>`.
 fn namespace_of_pod(address: &str) -> Option<&str> {
     namespace_of_service(address.split_once('.')?.1)
 }
 
-/// The namespace in the address of a Kubernetes Service, `<service>.<namespace>.svc.<domain>`.
+/// Extracts the namespace from a Kubernetes Service address of the form
+/// `<service>.<namespace>.svc.<domain>`.
 pub fn namespace_of_service(address: &str) -> Option<&str> {
     let mut labels = address.split(['.', ':']).skip(1);
     labels.next().filter(|_| labels.next() == Some("svc"))

@@ -1,4 +1,4 @@
-//! Tells corruption from other errors. Only corruption is a reason to give data up.
+//! Distinguishes corruption from other errors. Only corruption justifies discarding a node's data.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -10,12 +10,13 @@ use flin_replica::Error as ReplicaError;
 use flin_storage::engine::EngineError;
 use flin_storage::log::LogError;
 
-// RocksDB tells the cause of an error only in its text.
+// RocksDB only reports the cause of an error in the message text.
 const CORRUPTION: &str = "Corruption: ";
 const IO_ERROR: &str = "IO error";
 const MISSING_FILE: [&str; 2] = ["While open a file for random read", "No such file or directory"];
 
-/// The messages of I/O errors that last until a person acts. The node exits and names them.
+/// The messages of I/O errors that persist until an administrator intervenes. The node reports
+/// these errors and exits.
 const LASTING: [&str; 7] = [
     "No space left on device",
     "Disk quota exceeded",
@@ -26,17 +27,18 @@ const LASTING: [&str; 7] = [
     "File exists",
 ];
 
-/// What an error says about the files of a node.
+/// The kind of problem with a node's files that an error indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A checksum does not match, a file is missing, or files contradict each other.
     Corruption,
-    /// An I/O error that may pass, as when the path to a network disk is down.
+    /// An I/O error that may be temporary, for example because a network disk is unreachable.
     Transient,
 }
 
 impl Fault {
-    /// Classifies `error`. It is `None` for a full disk, a bug, or data of a newer version.
+    /// Classifies `error`. Returns `None` for a full disk, a bug, or data that was written by a
+    /// newer version.
     pub fn of(error: &(dyn Error + 'static)) -> Option<Fault> {
         let causes = || successors(Some(error), |error| (*error).source());
         let text = causes().map(ToString::to_string).collect::<Vec<_>>().join(": ");

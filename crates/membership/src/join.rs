@@ -1,4 +1,5 @@
-//! A node with an empty disk asks other nodes to make it a member (ADR 11).
+//! Lets a node with an empty disk join the cluster through other nodes
+//! (docs/internals/membership.md).
 
 use std::time::Duration;
 
@@ -15,10 +16,12 @@ use tracing::{info, warn};
 use crate::copy::{Original, is_earlier_pod};
 use crate::network::{Network, PROBE_TIMEOUT, Seeds, state_at, state_in};
 
-/// How long one node may take to answer. The cluster has to commit the change in this time.
+/// How long to wait for a node to respond to a join request. The cluster must commit the change
+/// within this time.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The pause after no node has accepted. It doubles each time, up to the maximum.
+/// The delay before retrying when no node has accepted the request. It doubles after each round, up
+/// to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -28,28 +31,28 @@ const LOG_INTERVAL_MS: u64 = 10_000;
 /// A node that asks to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
-    /// Its name. It replaces a dead member with the same name.
+    /// The node's name. The node replaces any dead member with the same name.
     pub name: String,
-    /// Where other nodes reach it.
+    /// The address that other nodes use to reach this node.
     pub peer_address: String,
-    /// Where clients that route themselves reach it.
+    /// The address that cluster-aware clients use to reach this node.
     pub client_address: String,
-    /// Its failure zone; empty if unknown.
+    /// The node's failure zone, or an empty string if the zone is unknown.
     pub zone: String,
-    /// The key families that its settings require; `None` if it accepts any.
+    /// The key families that the node's settings require, or `None` if it accepts any.
     pub key_families: Option<KeyFamilies>,
 }
 
-/// The membership that a node has received.
+/// The result of a successful join.
 #[derive(Debug)]
 pub struct Joined {
-    /// Its id.
+    /// The id that the cluster assigned to the node.
     pub node: NodeId,
-    /// A cluster state that contains it.
+    /// A cluster state that includes the node.
     pub state: ClusterState,
 }
 
-/// Why one attempt to join has failed.
+/// The reason why an attempt to join failed.
 enum Failure {
     Retry(String),
     Copy(Original),
@@ -62,10 +65,12 @@ impl From<String> for Failure {
 }
 
 impl Applicant {
-    /// Asks one seed after the other until one accepts. The `nonce` must be durable already.
+    /// Tries each seed in turn until one accepts the join request. The `nonce` must already be
+    /// durable.
     ///
     /// # Errors
-    /// The member with this node's name is running, so this node is a copy.
+    /// Returns the original cluster if a member with this node's name is running, which means that
+    /// this node is a copy.
     pub async fn join(
         &self,
         network: &impl Network,
@@ -114,7 +119,8 @@ impl Applicant {
     }
 }
 
-/// Asks the node at `address` for a membership, unless this node could not run in its cluster.
+/// Sends a join request to the node at `address`, after checking that this node can run in that
+/// cluster.
 async fn join_at(
     network: &impl Network,
     address: &str,
@@ -130,7 +136,8 @@ async fn join_at(
     let state = state_in(&probed)?;
     check_seed_version(&probed, state.feature_level)?;
 
-    // The node would exit after it has joined, and leave a dead member behind.
+    // With mismatched key families, the node would exit right after joining and leave a dead member
+    // behind.
     if let Some(wanted) = key_families.filter(|wanted| **wanted != state.key_families) {
         return Err(Failure::Retry(format!(
             "the key families of its cluster are {}, not {wanted}: remove the setting key_families",
@@ -146,7 +153,8 @@ async fn join_at(
             });
         }
 
-        // The request keeps this for its retries, when the predecessor may be replaced already.
+        // Keep the flag in the request, because the predecessor may already have been replaced by
+        // the time of a retry.
         request.drains = member.state == MemberState::Draining;
     }
 
@@ -159,7 +167,7 @@ async fn join_at(
     Ok(Joined { node, state })
 }
 
-/// The member that `request` would replace.
+/// Returns the member that `request` would replace, if any.
 pub(crate) fn predecessor<'a>(
     state: &'a ClusterState,
     request: &JoinRequest,
@@ -172,10 +180,10 @@ pub(crate) fn predecessor<'a>(
     members.find(|(_, member)| member.name == request.name && member.state != MemberState::Replaced)
 }
 
-/// Checks the version of a node by its answer to `checks_quorum`.
+/// Checks a seed's version, based on its response to a probe with `checks_quorum` set.
 ///
-/// Versions before 0.4.0 say nothing about the quorum. They would admit this node, which would then
-/// exit and leave a dead member behind (ADR 58).
+/// Versions before 0.4.0 do not report on the quorum. They would admit this node, which would then
+/// exit and leave a dead member behind (docs/internals/formats.md).
 fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), String> {
     if probed.lacking_quorum.is_some() {
         return Ok(());
@@ -188,7 +196,7 @@ fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), 
     ))
 }
 
-/// Whether any seed answers that the cluster is formed.
+/// Returns whether any seed reports that the cluster has formed.
 pub async fn is_formed(network: &impl Network) -> bool {
     let Seeds { addresses, lookup_error } = network.seeds().await;
     if let Some(lookup_error) = lookup_error {
@@ -213,8 +221,8 @@ mod tests {
         let older = JoinResponse { formed: true, ..Default::default() };
         for (level, advice) in [(2, "to 0.3.0, run `flin cluster finalize`"), (3, "to 0.4.0 first")]
         {
-            let refused = check_seed_version(&older, FeatureLevel(level)).unwrap_err();
-            assert!(refused.contains(advice), "{refused}");
+            let error = check_seed_version(&older, FeatureLevel(level)).unwrap_err();
+            assert!(error.contains(advice), "{error}");
         }
 
         let newer = JoinResponse { lacking_quorum: Some(String::new()), ..older };

@@ -1,15 +1,16 @@
-//! The protocols by which nodes enter a cluster, give up their data, and recover lost groups.
+//! The protocols that nodes use to join a cluster, discard their data, and recover lost Raft
+//! groups.
 //!
-//! All can destroy data, so they take the network and the clock as parameters, and the simulation
-//! runs the code that ships.
+//! All of these protocols can destroy data. They take the network and the clock as parameters so
+//! that the simulation can test the production code.
 //!
 //! | module | question | invariant |
 //! |---|---|---|
 //! | [`join`], [`answer`] | may this node become a member? | it never replaces a live member |
 //! | [`copy`] | is this node a copy of another? | a copy never acts in the original cluster |
-//! | [`fault`] | is a file corrupt? | an I/O error is never corruption |
-//! | [`repair`] | may this node give up its data? | a majority without it has every entry |
-//! | [`recovery`] | which replica continues a group? | the most complete one that is left |
+//! | [`fault`] | is a file corrupt? | an I/O error is never treated as corruption |
+//! | [`repair`] | may this node discard its data? | a majority without it has every entry |
+//! | [`recovery`] | which replica takes over a group? | the most complete survivor is chosen |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

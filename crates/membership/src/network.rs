@@ -1,4 +1,4 @@
-//! How a node calls other nodes while it takes no part in Raft.
+//! The interface that a node uses to call other nodes while it is not participating in Raft.
 
 use std::time::Duration;
 
@@ -6,26 +6,27 @@ use flin_meta::ClusterState;
 use flin_proto::peer::{ClusterState as WireState, JoinRequest, JoinResponse};
 use flin_storage::ids::NodeId;
 
-/// How long a node may take to answer a probe. It answers from memory.
+/// How long to wait for the response to a probe. Nodes serve probes from memory.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The addresses that a node asks first.
+/// The addresses that a node contacts first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seeds {
-    /// Peer addresses, as host and port.
+    /// The peer addresses, each with a host and a port.
     pub addresses: Vec<String>,
-    /// Why the join address cannot be resolved.
+    /// The error from resolving the join address, if that failed.
     pub lookup_error: Option<String>,
 }
 
-/// Calls to nodes of which only the address is known.
+/// A client for calling nodes that are known only by their address.
 pub trait Network {
-    /// Resolves the seeds. They may change from call to call.
+    /// Resolves the seed addresses, which may change between calls.
     fn seeds(&self) -> impl Future<Output = Seeds>;
 
-    /// Sends `request` to whichever node of the cluster listens at `address`.
+    /// Sends `request` to whichever cluster node is listening at `address`.
     ///
-    /// The error says why there is no answer within `timeout`, or why the node rejects the request.
+    /// The error describes why no response arrived within `timeout`, or why the node rejected the
+    /// request.
     fn ask(
         &self,
         address: &str,
@@ -33,27 +34,27 @@ pub trait Network {
         timeout: Duration,
     ) -> impl Future<Output = Result<JoinResponse, String>>;
 
-    /// Whether a process with the identity `node` answers at `address`.
+    /// Returns whether a process with the identity `node` responds at `address`.
     fn answers_as(&self, address: &str, node: NodeId) -> impl Future<Output = bool>;
 }
 
-/// Asks the node at `address` for its cluster state.
+/// Fetches the cluster state from the node at `address`.
 ///
 /// # Errors
-/// Why there is no state.
+/// Returns the reason why the state could not be fetched.
 pub async fn state_at(network: &impl Network, address: &str) -> Result<ClusterState, String> {
     let request = JoinRequest { probe: true, ..JoinRequest::default() };
     state_in(&network.ask(address, request, PROBE_TIMEOUT).await?)
 }
 
-/// Decodes the cluster state of an answer.
+/// Decodes the cluster state in a response.
 pub(crate) fn state_in(answer: &JoinResponse) -> Result<ClusterState, String> {
     let state = answer.state.as_ref().ok_or("it does not know the cluster state yet")?;
     ClusterState::from_json(&state.json)
         .map_err(|error| format!("its cluster state is malformed: {error}"))
 }
 
-/// Encodes a cluster state for another node.
+/// Encodes a cluster state for sending to another node.
 pub fn wire_state(state: &ClusterState) -> WireState {
     WireState { revision: state.revision, json: state.to_json().into() }
 }

@@ -1,14 +1,15 @@
-//! Decides when a damaged node may give up its data (ADR 56).
+//! Decides when a corrupted node may discard its data (docs/internals/membership.md).
 //!
-//! **Invariant: a node gives up its data only if, in every Raft group, a majority without that node
-//! has every committed entry.**
+//! **Invariant: a node discards its data only if, in every Raft group, a majority that excludes
+//! that node has every committed entry.**
 //!
-//! The reports of leaders cannot show that. They may have waited in a socket while their receiver
-//! was paused, and their sender may be dead by now. So the damaged node stops, and then asks every
-//! member for a proof. Each leader starts a read index after it has received the request:
+//! Leader reports cannot establish this. A report may have waited in a socket buffer while its
+//! receiver was paused, and its sender may have died since. The corrupted node therefore stops
+//! first, and then asks every member for a proof. Each leader starts a read index after it receives
+//! the request:
 //!
 //! ```text
-//! damaged node            leader                        followers
+//! corrupted node          leader                        followers
 //!  stops Raft
 //!  asks for a proof  -->  starts a read index  ------>  confirm the leader
 //!                         waits until a majority <----  acknowledge entries
@@ -17,10 +18,10 @@
 //!  every group?
 //! ```
 //!
-//! A node that has stopped acknowledges nothing, so no later entry can depend on it. If two damaged
-//! nodes have stopped, neither counts for the other.
+//! A stopped node acknowledges nothing, so no later entry can depend on it. If two corrupted nodes
+//! have stopped, neither counts towards the other's majority.
 //!
-//! Reports only tell a running node when it is worth stopping ([`until_due`]).
+//! A running node only uses the reports to decide when it is worth stopping ([`until_due`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,22 +35,23 @@ use futures::future::join_all;
 
 use crate::network::{Network, state_at, state_in};
 
-/// How long a member may take for its proof, which lasts at least one election timeout.
+/// How long to wait for a member's proof, which takes at least one election timeout.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the other nodes must have had a majority before a damaged node stops. By then it has
-/// heard of any other damaged nodes.
+/// How long the other nodes must have had a majority before a corrupted node stops. This gives the
+/// node time to learn about any other corrupted nodes.
 const SETTLING_MS: u64 = 5_000;
 
-/// How often a damaged node checks the reports.
+/// How often a corrupted node checks the reports.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Asks all members to prove that the cluster does not need the node called `name`.
 ///
-/// The result allows deleting data only if that node took no part in Raft during the call.
+/// Success only makes it safe to delete the node's data if the node did not participate in Raft
+/// during the call.
 ///
 /// # Errors
-/// What the cluster lacks.
+/// Returns the reason why the cluster cannot do without the node.
 pub async fn prove_spare(network: &impl Network, name: &str) -> Result<(), String> {
     let seeds = network.seeds().await.addresses;
     let states = join_all(seeds.iter().map(|address| state_at(network, address))).await;
@@ -89,7 +91,7 @@ fn newest(states: impl Iterator<Item = ClusterState>) -> Option<ClusterState> {
     states.max_by_key(|state| state.revision)
 }
 
-/// Returns once a damaged node that is still running should stop for its repair.
+/// Waits until a corrupted node that is still running should stop in order to repair itself.
 pub async fn until_due(network: &impl Network, cluster_view: &ClusterView, clock: &dyn Clock) {
     let mut settles_ms = clock.monotonic_ms() + SETTLING_MS;
     loop {
@@ -101,15 +103,16 @@ pub async fn until_due(network: &impl Network, cluster_view: &ClusterView, clock
             continue;
         }
 
-        // A node that stopped and then got no proof would restart again and again.
+        // Try the proof before stopping, since a node that stopped and then failed to get a proof
+        // would restart in a loop.
         if prove_spare(network, &cluster_view.name_of(cluster_view.node())).await.is_ok() {
             return;
         }
     }
 }
 
-/// Whether the reports suggest that clients will not miss this node. Of several damaged nodes, the
-/// oldest goes first.
+/// Returns whether the reports suggest that this node can stop without affecting clients. If
+/// several nodes are corrupted, the oldest one goes first.
 fn may_stop(view: &ClusterView, now_ms: u64) -> bool {
     let own = view.node();
     let topology = view.topology();
@@ -139,7 +142,7 @@ mod tests {
     use super::*;
     use crate::test_network::{TestNetwork, now};
 
-    /// Whether node 2 of three may stop.
+    /// Returns whether node 2 of a three-node cluster may stop.
     fn stops(leader: u64, healthy: u32, damaged: &[u64], now_ms: u64) -> bool {
         let state = TestNetwork::of_three().state;
         let view = ClusterView::new(NodeId(2));

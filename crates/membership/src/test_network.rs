@@ -1,4 +1,4 @@
-//! A network whose nodes answer immediately, for unit tests.
+//! A fake network for unit tests, whose nodes respond immediately.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,12 +11,13 @@ use futures::FutureExt as _;
 
 use crate::network::{Network, Seeds, wire_state};
 
-/// Runs a future that never waits.
+/// Runs a future that is expected to complete without waiting.
 pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().unwrap()
 }
 
-/// A cluster of two partitions whose members `n1`, `n2`, ... have these peer addresses.
+/// Returns the genesis of a two-partition cluster whose members `n1`, `n2`, ... have the given peer
+/// addresses.
 pub(crate) fn genesis_at(addresses: &[&str]) -> Genesis {
     let member = |(id, address): (u64, &&str)| GenesisMember {
         name: format!("n{id}"),
@@ -37,7 +38,7 @@ pub(crate) struct TestNetwork {
 }
 
 impl TestNetwork {
-    /// Three running members, of which only the first is a seed.
+    /// Creates a network of three running members. Only the first member is a seed.
     pub(crate) fn of_three() -> Self {
         let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin().unwrap();
         Self {

@@ -1,7 +1,7 @@
-//! Tells users what scaling has achieved, and what would achieve more.
+//! Tells users what a scale-up has achieved, and how to scale further.
 //!
-//! The operator writes the status whenever one of these texts changes, so they contain no measured
-//! numbers.
+//! These messages contain no measured values, because the operator rewrites the status whenever a
+//! message changes.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +10,22 @@ use flin_storage::ids::{FeatureLevel, PartitionId};
 use crate::adapt::capacity_bytes;
 use crate::{ClusterState, PartitionUsage, Plan, Separation, Usage};
 
-/// Below this rate of operations, no leader is a bottleneck.
+/// The operation rate below which no leader is a bottleneck.
 const BUSY_OPERATIONS: f64 = 500.0;
 
-/// From this rate on, the measured shares of partitions and leaders are more than noise.
+/// The minimum operation rate at which the measured load shares of partitions and leaders are more
+/// than noise.
 const MEASURABLE_OPERATIONS: f64 = 100.0;
 
-/// A node that leads this share of the operations has hardly been relieved.
+/// The share of all operations above which a leader counts as not having been relieved by a
+/// scale-up.
 const UNRELIEVED_SHARE: f64 = 0.75;
 
-/// The share of all commands from which cluster-aware clients count as the usual ones.
+/// The share of all commands that must come from cluster-aware clients for such clients to count as
+/// the norm.
 const MOSTLY_ROUTED_SHARE: f64 = 0.75;
 
-/// Says what the last scale-up has achieved, or why it could not help.
+/// Describes what the last scale-up achieved, or why it did not help.
 pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Option<String> {
     let nodes = state.serving().count();
     let before = state.scale_up.filter(|before| before.nodes < nodes)?;
@@ -37,7 +40,7 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
         (to < from).then(|| format!("the share of the {what} from {from}% to {to}%"))
     };
 
-    // Without weights, the placement only knows numbers of partitions.
+    // Without weights, the placement is based on partition counts rather than load.
     let unit = if state.workload.weights.is_empty() { "partitions" } else { "load" };
     let led = gain(&format!("{unit} that one node leads"), from.led_percent, to.led_percent);
     let stored = gain("partitions that one node stores", from.held_percent, to.held_percent);
@@ -59,7 +62,7 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
     })
 }
 
-/// Whether one node leads most of the measured operations.
+/// Returns whether a single node is the leader for most of the measured operations.
 fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
     let total = usage.operations();
     let led_by = |node| {
@@ -71,7 +74,8 @@ fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
         && state.serving().any(|node| led_by(node) > total * UNRELIEVED_SHARE)
 }
 
-/// What users could change to make the cluster faster or more even, each in lower case.
+/// Returns suggestions for making the cluster faster or better balanced. Each suggestion starts in
+/// lower case.
 pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
     let all = [
         separated_ties(state, usage),
@@ -128,7 +132,7 @@ fn outgrown_name(state: &ClusterState, usage: &Usage) -> Option<String> {
     let nodes = state.nodes_of(state.group_of(partition)).into_iter();
     let capacity = nodes.filter_map(|node| capacity_bytes(state, usage, node)).min()?;
 
-    // With few partitions, each takes much of a disk without any name being to blame.
+    // With few partitions, each one takes up much of a disk even if no single key is to blame.
     let total: u64 = usage.partitions.iter().map(|partition| partition.bytes).sum();
     let is_outlier = largest.bytes > 4 * (total / u64::from(state.partitions));
     let name = describe_name(state, largest).unwrap_or_else(|| format!("partition {partition}"));

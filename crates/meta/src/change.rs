@@ -1,4 +1,4 @@
-//! The changes of the cluster, as they are written to the meta group's log.
+//! Defines the cluster changes that are written to the meta group's log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,260 +15,265 @@ use flin_storage::ids::{
     ClusterId, FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId,
 };
 
-/// The version of the envelope of a [`Change`].
+/// The format version of an encoded [`Change`].
 const CHANGE_VERSION: u8 = 1;
 
-/// A change of the cluster, one entry of the meta group's log.
+/// A change to the cluster, stored as one entry in the meta group's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum Change {
-    /// Begins the cluster. Repeating the same one is no error.
+    /// Creates the cluster. Repeating the change with the same genesis is not an error.
     Form {
-        /// What it begins with.
+        /// The cluster's initial members and settings.
         genesis: Genesis,
     },
-    /// Declares the bootstrap recorded as done. Repeating it is no error.
+    /// Confirms that the bootstrap has been recorded as complete. This change is idempotent.
     ConfirmFormed {
-        /// The cluster that is meant.
+        /// The id of the cluster to confirm.
         cluster_id: ClusterId,
     },
-    /// Says where a member is from now on.
+    /// Updates a member's addresses and zone.
     DescribeMember {
-        /// The member.
+        /// The member to update.
         node: NodeId,
-        /// Where other nodes reach it.
+        /// The address that other nodes use to reach the member.
         peer_address: String,
-        /// Where clients that route themselves reach it.
+        /// The address that cluster-aware clients use to reach the member.
         client_address: String,
-        /// Its failure zone; empty if unknown.
+        /// The member's failure zone, or an empty string if the zone is unknown.
         zone: String,
     },
-    /// Makes a node with an empty disk a member. Its id is found by the nonce; repeating it is no
-    /// error. A member of the same name with another nonce becomes
-    /// [`MemberState::Replaced`](super::MemberState::Replaced).
+    /// Adds a node with an empty disk as a member. The assigned id can be looked up by the nonce,
+    /// and the change is idempotent. An existing member with the same name but a different nonce
+    /// becomes [`MemberState::Replaced`](super::MemberState::Replaced).
     Join {
-        /// A random UUID that the node wrote to its disk before it asked.
+        /// A random UUID that the node wrote to its disk before requesting to join.
         nonce: String,
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Where other nodes reach it.
+        /// The address that other nodes use to reach the node.
         peer_address: String,
-        /// Where clients that route themselves reach it.
+        /// The address that cluster-aware clients use to reach the node.
         client_address: String,
-        /// Its failure zone; empty if unknown.
+        /// The node's failure zone, or an empty string if the zone is unknown.
         zone: String,
-        /// The newest feature level that it knows. `None`, as in clusters of level 1: the first
-        /// one.
+        /// The highest feature level that the node supports. `None` means level 1, and is what
+        /// clusters at level 1 use.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         feature_level: Option<FeatureLevel>,
     },
-    /// Says which members are to be emptied: exactly these of those that serve or drain.
+    /// Sets which members are draining. Among the members that are serving or draining, exactly the
+    /// listed ones are draining afterwards.
     SetDraining {
-        /// The members.
+        /// The members to drain.
         nodes: BTreeSet<NodeId>,
     },
-    /// Declares a member lost, or found again.
+    /// Marks a member as lost, or as no longer lost.
     SetLost {
-        /// The member.
+        /// The member to mark.
         node: NodeId,
-        /// Whether it is lost.
+        /// Whether the member is lost.
         lost: bool,
     },
-    /// Declares members gone for good, with what only they held: they become
-    /// [`MemberState::Replaced`](super::MemberState::Replaced). Repeating it is no error.
+    /// Declares that members are permanently gone, along with any data that only they stored. They
+    /// become [`MemberState::Replaced`](super::MemberState::Replaced). This change is idempotent.
     AcceptLoss {
-        /// The members.
+        /// The members that are gone.
         gone: BTreeSet<NodeId>,
-        /// The groups without a replica on another node, and where each begins anew, empty. From
-        /// feature level 3 on it begins under a new id.
+        /// The groups that have no replica on any other node, each with the node on which it is
+        /// recreated empty. At feature level 3 and later, a recreated group gets a new id.
         empty: BTreeMap<GroupId, NodeId>,
     },
-    /// Takes a member out that holds nothing. Repeating it is no error.
+    /// Removes a member that has no replicas. This change is idempotent.
     RemoveMember {
-        /// The member.
+        /// The member to remove.
         node: NodeId,
     },
-    /// Begins moves. Rejected as a whole unless the state is still the one they were planned for.
+    /// Starts replica moves. The whole change is rejected if the state has changed since the moves
+    /// were planned.
     StartMoves {
-        /// The revision that they were planned for.
+        /// The revision that the plan is based on.
         based_on: u64,
-        /// At most one per group.
+        /// The moves to start, at most one per group.
         moves: Vec<Move>,
     },
-    /// Wants a move taken back. A job that is no more is no error.
+    /// Requests that a move be rolled back. It is not an error if the job has already ended.
     UndoMove {
-        /// The group.
+        /// The group that is being moved.
         group: GroupId,
-        /// The job.
+        /// The id of the move's job.
         job: u64,
     },
-    /// Records how a move ended, as its group's configuration says. A job that is no more is no
-    /// error.
+    /// Records the outcome of a move, as shown by the group's configuration. It is not an error if
+    /// the job has already ended.
     FinishMove {
-        /// The group.
+        /// The group that was moved.
         group: GroupId,
-        /// The job.
+        /// The id of the move's job.
         job: u64,
-        /// Whether it was taken back.
+        /// Whether the move was rolled back.
         undone: bool,
-        /// The live data of the group, estimated.
+        /// The estimated size of the group's live data.
         bytes: u64,
-        /// When its leader said so.
+        /// The position in the group's log at which its leader reported the outcome.
         #[serde(default)]
         as_of: Position,
     },
-    /// Records who votes in a group without a job, as its leader says: its configuration is the
-    /// truth, and differs from the placement only after a leader that had not heard of a job's end
-    /// went on with it. What was said before the placement is known already is no error and changes
-    /// nothing.
+    /// Records the voters of a group that has no job, as reported by its leader. The group's
+    /// configuration is authoritative. It only differs from the placement if a leader continued a
+    /// job without knowing that the job had ended. A report that is older than the recorded
+    /// placement is ignored without an error.
     AdoptVoters {
-        /// The group.
+        /// The group that the report is about.
         group: GroupId,
-        /// Its voters.
+        /// The group's voters.
         voters: Vec<Placement>,
-        /// When its leader said so.
+        /// The position in the group's log at which its leader reported the voters.
         #[serde(default)]
         as_of: Position,
     },
-    /// Says who should lead groups. Rejected as a whole unless the state is still the one it was
-    /// planned for.
+    /// Sets the preferred leaders of groups. The whole change is rejected if the state has changed
+    /// since it was planned.
     PreferLeaders {
-        /// The revision that it was planned for.
+        /// The revision that the plan is based on.
         based_on: u64,
-        /// For each group one of its replicas.
+        /// The replica that should lead each group.
         leaders: BTreeMap<GroupId, ReplicaId>,
     },
-    /// Changes how many replicas each group has; moves follow.
+    /// Changes the number of replicas per group, which causes replicas to be moved.
     SetReplicationFactor {
-        /// 1, 3 or 5, at most the number of members that serve.
+        /// The new factor, which must be 1, 3 or 5 and at most the number of serving members.
         replication_factor: u8,
     },
-    /// Changes how replicas are moved.
+    /// Replaces the settings for replica moves.
     SetRebalance {
-        /// The settings.
+        /// The new settings.
         settings: RebalanceSettings,
     },
-    /// Raises the feature level. Rejected if there is a member that is not prepared. Repeating it
-    /// is no error.
+    /// Raises the feature level. The change is rejected if any member is not prepared, and is
+    /// idempotent.
     ///
-    /// A cluster that reaches level 3 before it is formed gets new groups in place of those of the
+    /// If a cluster reaches level 3 before it has formed, new groups replace the groups from the
     /// genesis.
     SetFeatureLevel {
         /// The new level.
         level: FeatureLevel,
-        /// The members that know the level and have marked their data directories with it.
+        /// The members that support the level and have recorded it in their data directories.
         prepared: BTreeSet<NodeId>,
     },
-    /// Creates, replaces or deletes a user. Rejected if another change came first. Repeating it is
-    /// no error.
+    /// Creates, replaces or deletes a user. The change is rejected if the user was modified in the
+    /// meantime, and is idempotent.
     SetUser {
-        /// Its name.
+        /// The user's name.
         name: String,
-        /// What it was when the change was made; `None`: it did not exist.
+        /// The user as it was when the change was proposed, or `None` if it did not exist.
         expected: Option<StoredUser>,
-        /// What it becomes; `None` deletes it.
+        /// The new definition of the user, or `None` to delete it.
         user: Option<StoredUser>,
     },
-    /// Begins hand-overs. Rejected as a whole unless the state is still the one they were planned
-    /// for.
+    /// Starts handovers. The whole change is rejected if the state has changed since the handovers
+    /// were planned.
     StartHandovers {
-        /// The revision that they were planned for.
+        /// The revision that the plan is based on.
         based_on: u64,
-        /// At most one per group.
+        /// The handovers to start, at most one per group.
         handovers: Vec<PlannedHandover>,
     },
-    /// Records how a hand-over ended, and dissolves a group that is left without partitions. A
-    /// hand-over that has ended already is no error.
+    /// Records the outcome of a handover, and dissolves any group that is left without partitions.
+    /// It is not an error if the handover has already ended.
     FinishHandover {
-        /// The hand-over.
+        /// The handover's id.
         id: HandoverId,
         /// Whether the target took the partitions.
         taken: bool,
     },
-    /// Fixes the number of groups that hold data; splits, merges and moves follow.
+    /// Sets a fixed number of data groups, which causes splits, merges and moves.
     SetRaftGroups {
-        /// From 1 to the number of partitions; `None`: the number follows the nodes.
+        /// The number of groups, from 1 to the number of partitions. With `None`, the number is
+        /// derived from the nodes.
         count: Option<u16>,
     },
-    /// Begins or ends the draining of some members. All others stay as they are, whoever has
-    /// changed them meanwhile.
+    /// Starts or stops draining the given members. Other members are unaffected, so concurrent
+    /// changes to them are preserved.
     UpdateDraining {
-        /// The members to empty.
+        /// The members to drain.
         drain: BTreeSet<NodeId>,
-        /// The members that serve again.
+        /// The members to return to service.
         undo: BTreeSet<NodeId>,
     },
-    /// Changes some of the settings for moves. All others stay as they are, whoever has changed
-    /// them meanwhile.
+    /// Updates some of the settings for replica moves. Other settings are unaffected, so concurrent
+    /// changes to them are preserved.
     UpdateRebalance {
         /// The settings to change.
         update: RebalanceUpdate,
     },
-    /// Separates the backups of a copy from the backups of its original.
+    /// Sets the backup id, which keeps a copied cluster's backups separate from the original's.
     SetBackupId {
         /// See [`ClusterState::backup_id`](crate::ClusterState::backup_id).
         id: ClusterId,
     },
-    /// Sets the key families of a cluster that is forming, or of an empty standby. In a standby
-    /// they stay unconfirmed until [`Change::ConfirmKeyFamilies`].
+    /// Sets the key families of a cluster that is still forming, or of an empty standby. In a
+    /// standby, the families remain unconfirmed until [`Change::ConfirmKeyFamilies`].
     SetKeyFamilies {
-        /// The families.
+        /// The new key families.
         families: KeyFamilies,
-        /// Whether the proposer has found the cluster to be an empty standby.
+        /// Whether the proposer has verified that the cluster is an empty standby.
         is_standby: bool,
     },
     /// Records that every member has stored these key families.
     ConfirmKeyFamilies {
-        /// The families. Nothing changes if the cluster has others.
+        /// The key families to confirm. The change has no effect if the cluster has different ones.
         families: KeyFamilies,
     },
-    /// Replaces what is known about the workload. Rejected unless the state is still the one that
-    /// it was derived from.
+    /// Replaces the recorded workload. The change is rejected if the state has changed since the
+    /// workload was derived.
     SetWorkload {
-        /// The revision that it was derived from.
+        /// The revision that the workload was derived from.
         based_on: u64,
-        /// The new facts.
+        /// The new workload.
         workload: Workload,
     },
-    /// Ties partitions that a backup has recorded as tied.
+    /// Restores a tie between partitions that was recorded in a backup.
     AddTie {
-        /// The tie. Its partitions leave their earlier ties.
+        /// The tie to add. Its partitions are removed from any existing ties.
         tie: Tie,
     },
 }
 
-/// A hand-over to begin.
+/// A handover that is planned but has not started yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedHandover {
-    /// The group that owns the partitions.
+    /// The group that currently owns the partitions.
     pub source: GroupId,
-    /// A group on the same nodes; `None` creates one.
+    /// The group that receives the partitions, which must be on the same nodes. With `None`, a new
+    /// group is created.
     pub target: Option<GroupId>,
-    /// The partitions, at least one. A new group does not get all of the source's.
+    /// The partitions to hand over. There must be at least one, and a new group cannot take all of
+    /// the source's partitions.
     #[serde(with = "partition_ranges")]
     pub partitions: BTreeSet<PartitionId>,
 }
 
 impl PlannedHandover {
-    /// The source, and the target if it exists already.
+    /// Returns the source group, and the target group if it already exists.
     pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         [self.source].into_iter().chain(self.target)
     }
 }
 
-/// A move to begin.
+/// A replica move that is planned but has not started yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The group.
+    /// The group to move.
     pub group: GroupId,
-    /// The node that gets a replica.
+    /// The node to add a replica on, if any.
     pub add: Option<NodeId>,
-    /// The replica that goes.
+    /// The replica to remove, if any.
     pub remove: Option<ReplicaId>,
 }
 
 impl Change {
-    /// The feature level that a node needs to read it.
+    /// Returns the feature level that a node must support to read this change.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
             Change::SetBackupId { .. }
@@ -301,18 +306,18 @@ impl Change {
         }
     }
 
-    /// The binary form: a version byte, then JSON.
+    /// Encodes the change as a version byte followed by JSON.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![CHANGE_VERSION];
         serde_json::to_writer(&mut out, self).expect("strings, numbers and lists are always JSON");
         Bytes::from(out)
     }
 
-    /// The inverse of [`Change::encode`].
+    /// Decodes a change that was encoded by [`Change::encode`].
     ///
     /// # Errors
-    /// [`Malformed`] for an unknown version, change or field, which stops the node: a newer build
-    /// wrote it.
+    /// Returns [`Malformed`] for an unknown version, change or field. This stops the node, since it
+    /// means that a newer build wrote the change.
     pub fn decode(bytes: &[u8]) -> Result<Change, Malformed> {
         let malformed = |what, offset| Malformed { what, offset };
         match bytes.split_first() {

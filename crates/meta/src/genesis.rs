@@ -1,5 +1,5 @@
-//! The genesis: the initial members and settings of a cluster. Every member reads the same one from
-//! the bootstrap file.
+//! Defines the genesis, which holds a cluster's initial members and settings. Every member reads
+//! the same genesis from the bootstrap file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,11 @@ use flin_data::partitioner::KeyFamilies;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, ReplicaId};
 
-/// The most members that a cluster begins with.
+/// The maximum number of members that a cluster can start with.
 pub const MEMBERS_MAX: usize = 1_000;
 
-/// The possible numbers of replicas. An even number would survive no more failures than one less.
+/// The allowed replication factors. They are odd, because an even number of replicas tolerates no
+/// more failures than the next lower odd number.
 pub(super) const REPLICATION_FACTORS: [u8; 3] = [1, 3, 5];
 
 /// The initial members and settings of a cluster.
@@ -27,80 +28,82 @@ pub(super) const REPLICATION_FACTORS: [u8; 3] = [1, 3, 5];
 pub struct Genesis {
     /// The new cluster's id.
     pub cluster_id: ClusterId,
-    /// From 1 to 1024.
+    /// The number of partitions, from 1 to 1024.
     pub partitions: u16,
-    /// 1, 3 or 5, at most the number of members.
+    /// The number of replicas per group, which must be 1, 3 or 5 and at most the number of members.
     pub replication_factor: u8,
-    /// The first members; the first `replication_factor` of them hold the meta group.
+    /// The initial members. The first `replication_factor` of them host the meta group.
     pub members: Vec<GenesisMember>,
 }
 
-/// A first member.
+/// One of a cluster's initial members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GenesisMember {
-    /// Its unique name.
+    /// The member's unique name.
     pub name: String,
-    /// Its unique id, not zero.
+    /// The member's unique id, which must not be zero.
     pub node_id: NodeId,
-    /// Where other nodes reach it, `host:port`.
+    /// The `host:port` address that other nodes use to reach the member.
     pub peer_address: String,
-    /// Where clients that route themselves reach it, `host:port`.
+    /// The `host:port` address that cluster-aware clients use to reach the member.
     pub client_address: String,
-    /// Its failure zone; empty if unknown.
+    /// The member's failure zone, or an empty string if the zone is unknown.
     #[serde(default)]
     pub zone: String,
 }
 
-/// Which rule a genesis breaks.
+/// The reason why a genesis is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum BadGenesis {
-    /// The number of partitions.
+    /// The number of partitions is out of range.
     #[error("partitions must be from 1 to {PARTITIONS_MAX}, not {0}")]
     Partitions(u16),
-    /// The replication factor.
+    /// The replication factor is not 1, 3 or 5.
     #[error("replicationFactor must be 1, 3 or 5, not {0}")]
     ReplicationFactor(u8),
-    /// Fewer members than replicas.
+    /// There are fewer members than the replication factor requires.
     #[error("replicationFactor {replication_factor} needs as many members, there are {members}")]
     TooFewMembers { replication_factor: u8, members: usize },
-    /// Too many members.
+    /// There are too many members.
     #[error("at most {MEMBERS_MAX} members, not {0}")]
     TooManyMembers(usize),
-    /// A member without a name.
+    /// A member has no name.
     #[error("node {0} has no name")]
     NoName(NodeId),
-    /// Two members of one name.
+    /// Two members have the same name.
     #[error("two members are named `{0}`")]
     NameTwice(String),
-    /// The id zero, or the last one, after which none could follow.
+    /// A node id is zero, or is the maximum value and would leave no id for the next node.
     #[error("`{name}` cannot have node id {node_id}")]
     NodeId { name: String, node_id: NodeId },
-    /// Two members of one id.
+    /// Two members have the same node id.
     #[error("two members have node id {0}")]
     NodeIdTwice(NodeId),
-    /// An address is not `host:port`.
+    /// An address is not of the form `host:port`.
     #[error("`{address}` of `{name}` is not an address, `host:port`")]
     Address { name: String, address: String },
-    /// Two members of one address.
+    /// Two members have the same address.
     #[error("two members have the address `{0}`")]
     AddressTwice(String),
 }
 
 impl Genesis {
-    /// Checks all rules, so that the cluster of [`Genesis::begin`] can work.
+    /// Validates the genesis, to ensure that [`Genesis::begin`] produces a working cluster.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first rule that the genesis violates.
     pub fn validate(&self) -> Result<(), BadGenesis> {
         if !(1..=PARTITIONS_MAX).contains(&self.partitions) {
             return Err(BadGenesis::Partitions(self.partitions));
         }
+
         let replication_factor = self.replication_factor;
         if !REPLICATION_FACTORS.contains(&replication_factor) {
             return Err(BadGenesis::ReplicationFactor(replication_factor));
         }
+
         let members = self.members.len();
         if members < usize::from(replication_factor) {
             return Err(BadGenesis::TooFewMembers { replication_factor, members });
@@ -108,16 +111,18 @@ impl Genesis {
         if members > MEMBERS_MAX {
             return Err(BadGenesis::TooManyMembers(members));
         }
+
         check_members(&self.members)
     }
 
-    /// The initial state of the cluster, at revision 1. The same genesis results in the same state
-    /// on every node, whatever its version.
+    /// Returns the cluster's initial state, at revision 1. The same genesis produces the same state
+    /// on every node, regardless of the node's version.
     ///
     /// # Errors
-    /// As [`Genesis::validate`].
+    /// Fails if [`Genesis::validate`] fails.
     pub fn begin(&self) -> Result<ClusterState, BadGenesis> {
         self.validate()?;
+
         let mut next_replica_id = ReplicaId(1);
         let mut place_replica = |node| {
             let replica = next_replica_id;
@@ -126,12 +131,14 @@ impl Genesis {
         };
         let first = self.members.iter().take(usize::from(self.replication_factor));
         let meta = first.map(|member| place_replica(member.node_id)).collect();
+
         let nodes: Vec<_> =
             self.members.iter().map(|member| (member.node_id, &member.zone[..])).collect();
         let placement = place(&nodes, self.partitions, self.replication_factor)
             .into_iter()
             .map(|nodes| nodes.into_iter().map(&mut place_replica).collect())
             .collect();
+
         let next_node_id =
             self.members.iter().map(|member| member.node_id.0).max().unwrap_or(0) + 1;
         Ok(ClusterState {
@@ -181,13 +188,13 @@ impl GenesisMember {
     }
 }
 
-/// Whether `address` is `host:port`, with a host that is not empty and a port that is not zero.
+/// Returns whether `address` has the form `host:port`, with a non-empty host and a non-zero port.
 pub(super) fn is_address(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else { return false };
     !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
-/// Checks the names, ids and addresses of members, which must be unique.
+/// Checks that the members' names, ids and addresses are valid and unique.
 fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
     let mut names = BTreeSet::new();
     let mut ids = BTreeSet::new();
@@ -200,12 +207,14 @@ fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
         if !names.insert(name) {
             return Err(BadGenesis::NameTwice(name.clone()));
         }
+
         if member.node_id.0 == 0 || member.node_id.0 == u64::MAX {
             return Err(BadGenesis::NodeId { name: name.clone(), node_id: member.node_id });
         }
         if !ids.insert(member.node_id) {
             return Err(BadGenesis::NodeIdTwice(member.node_id));
         }
+
         for address in [&member.peer_address, &member.client_address] {
             if !is_address(address) {
                 return Err(BadGenesis::Address { name: name.clone(), address: address.clone() });
@@ -222,7 +231,7 @@ fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
 pub(super) mod tests {
     use super::*;
 
-    /// A genesis whose member `i` is in zone `zones[i]`.
+    /// Returns a genesis in which member `i` is in zone `zones[i]`.
     pub fn genesis(partitions: u16, replication_factor: u8, zones: &[&str]) -> Genesis {
         let members = zones.iter().zip(1_u64..).map(|(zone, id)| GenesisMember {
             name: format!("n{id}"),

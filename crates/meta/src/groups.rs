@@ -1,4 +1,5 @@
-//! The groups that hold data: their replicas, and the partitions that each one owns.
+//! Tracks the Raft groups that store data, including their replicas and the partitions that each
+//! group owns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,49 +12,49 @@ use crate::partition_ranges;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 
-/// The id of the first group that is not from the genesis.
+/// The id of the first group that is created after the genesis.
 pub const FIRST_LATER_GROUP: GroupId = GroupId(PARTITIONS_MAX + 1);
 
-/// An id that no group ever gets.
+/// An id that is never assigned to a group.
 pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
 
 /// All groups except the meta group. Each partition belongs to exactly one of them.
 ///
-/// While all groups are those of the genesis, the JSON is a list with the replicas of each
-/// partition, as version 0.2.0 reads it. Only changes of feature level 3 end that, and the JSON
-/// then is a map of groups.
+/// As long as all groups come from the genesis, they are serialized as a JSON list of each
+/// partition's replicas, which is the format that version 0.2.0 reads. Only changes at feature
+/// level 3 can alter the set of groups, and from then on the JSON is a map of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataGroups {
     by_id: BTreeMap<GroupId, Group>,
-    /// The group of each partition, an index of `by_id`.
+    /// The group that owns each partition. This is a reverse index of `by_id`.
     owners: Vec<GroupId>,
 }
 
-/// A group that holds data.
+/// A Raft group that stores data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {
-    /// Its replicas, the preferred leader first.
+    /// The group's replicas, with the preferred leader first.
     pub(super) replicas: Vec<Placement>,
-    /// Empty only for the target of a running split.
+    /// The partitions that the group owns. Only the target of a running split has none.
     #[serde(with = "partition_ranges")]
     partitions: BTreeSet<PartitionId>,
-    /// The last finished hand-over by which it got partitions.
+    /// The most recent finished handover in which the group received partitions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) taken: HandoverId,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) origin: Origin,
 }
 
-/// How a group began, which decides what its first replicas begin with.
+/// How a group was created, which determines the initial state of its first replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Origin {
-    /// In the genesis, with the partition before its id.
+    /// The group comes from the genesis, and owns the partition whose id is one less than its own.
     #[default]
     Genesis,
-    /// In the genesis, and it has taken part in a hand-over since.
+    /// The group comes from the genesis, but has since taken part in a handover.
     Regrouped,
-    /// By a later change, with these replicas and partitions.
+    /// The group was created by a later change, with these replicas and partitions.
     Created {
         replicas: BTreeSet<ReplicaId>,
         #[serde(with = "partition_ranges")]
@@ -61,12 +62,12 @@ pub(super) enum Origin {
     },
 }
 
-/// A replica and the node that holds it.
+/// A replica and the node that hosts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// The replica; ids are never reused.
+    /// The replica's id. Replica ids are never reused.
     pub replica: ReplicaId,
-    /// Where it lives.
+    /// The node that hosts the replica.
     pub node: NodeId,
 }
 
@@ -77,7 +78,7 @@ impl Group {
 }
 
 impl DataGroups {
-    /// One group for each partition, with the given replicas: group `p + 1` owns partition `p`.
+    /// Creates one group per partition, with the given replicas. Group `p + 1` owns partition `p`.
     pub(super) fn of_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
         let group = |(replicas, id): (_, u16)| {
             let partitions = [PartitionId(id - 1)].into();
@@ -90,7 +91,8 @@ impl DataGroups {
         DataGroups { owners: by_id.keys().copied().collect(), by_id }
     }
 
-    /// `None` unless the groups own each of the first partitions exactly once.
+    /// Builds the groups from a map. Returns `None` unless the partitions are numbered
+    /// consecutively from 0 and each has exactly one owner.
     fn of_map(by_id: BTreeMap<GroupId, Group>) -> Option<DataGroups> {
         let count = by_id.values().map(|group| group.partitions.len()).sum();
         let mut owners = vec![None; count];
@@ -118,7 +120,7 @@ impl DataGroups {
         self.owners.get(usize::from(partition.0)).copied()
     }
 
-    /// Adds a group that is born with `partitions`, which their owners lose.
+    /// Adds a new group and transfers `partitions` to it from their current owners.
     pub(super) fn create(
         &mut self,
         id: GroupId,
@@ -132,7 +134,7 @@ impl DataGroups {
         self.transfer(partitions, id);
     }
 
-    /// Makes `target`, which exists, the owner of `partitions`.
+    /// Makes the existing group `target` the owner of `partitions`.
     pub(super) fn transfer(&mut self, partitions: &BTreeSet<PartitionId>, target: GroupId) {
         for partition in partitions {
             let Some(owner) = self.owners.get_mut(usize::from(partition.0)) else { continue };
@@ -146,7 +148,7 @@ impl DataGroups {
         }
     }
 
-    /// Removes a group if it owns no partition, and returns whether it did.
+    /// Removes a group if it owns no partitions, and returns whether it was removed.
     pub(super) fn remove_if_empty(&mut self, id: GroupId) -> bool {
         let empty = self.get(id).is_some_and(|group| group.partitions.is_empty());
         empty && self.by_id.remove(&id).is_some()
@@ -169,7 +171,7 @@ impl<'de> Deserialize<'de> for DataGroups {
     }
 }
 
-/// Reads both forms of [`DataGroups`].
+/// A visitor that deserializes both JSON formats of [`DataGroups`].
 struct ListOrMap;
 
 impl<'de> Visitor<'de> for ListOrMap {
@@ -190,7 +192,7 @@ impl<'de> Visitor<'de> for ListOrMap {
     }
 }
 
-/// Whether a field can be left out of the JSON.
+/// Returns whether a field has its default value and can be omitted from the JSON.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -1,10 +1,10 @@
-//! Balances leaders over nodes with the fewest changes.
+//! Balances leadership across nodes, changing as few leaders as possible.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::{iter, mem};
 
-/// Makes the member that leads least so far the leader of each set without one, and then
+/// Gives each leaderless replica set the member that has the least leader load so far, and then
 /// [balances](balance) all leaders.
 pub(super) fn elect(
     elsewhere: &[usize],
@@ -13,31 +13,34 @@ pub(super) fn elect(
     has_leader: impl Fn(usize) -> bool,
 ) {
     let mut leads = elsewhere.to_vec();
-    for (number, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
-        leads[set[0]] += weights[number];
+    for (index, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
+        leads[set[0]] += weights[index];
     }
-    for (number, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
+
+    for (index, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
         let least = (0..set.len()).min_by_key(|at| leads[set[*at]]).unwrap_or(0);
         set.swap(0, least);
-        leads[set[0]] += weights[number];
+        leads[set[0]] += weights[index];
     }
 
     balance(elsewhere, sets, weights);
 }
 
-/// Changes the first member of sets, which is the leader, until all members lead about equally
-/// much. Sets count as much as their `weights`, and `elsewhere` has what each member leads besides.
+/// Changes the leaders of the replica `sets` until all members have about the same leader load. A
+/// set's leader is its first member, and its load is its entry in `weights`. `elsewhere` holds each
+/// member's leader load outside of these sets.
 ///
-/// If all weights are 1, the numbers of sets that two members lead differ by at most one in the
-/// end. While two members differ by more, leadership is passed from one to the other along a chain
-/// of sets. Such a chain exists if every member is in equally many sets, within one: to divide each
-/// set's leadership equally among its members is a fractional solution, and a flow with integer
-/// bounds also has an integer solution. The shortest chain changes the fewest leaders. If there is
-/// no chain, the result is as even as possible.
+/// If all weights are 1, the numbers of sets that any two members lead end up differing by at most
+/// one. As long as two members differ by more, leadership is passed from one to the other along a
+/// chain of sets. Such a chain exists if all members belong to the same number of sets, give or
+/// take one. This is because dividing each set's leadership equally among its members is a
+/// fractional solution, and a flow problem with integer bounds then also has an integer solution.
+/// The shortest chain changes the fewest leaders. If there is no chain, the result is as even as
+/// possible.
 ///
-/// With other weights the best result is too hard to find, so leadership is passed along chains as
-/// long as that lowers the sum of the squares of what members lead. The sum only falls, so leaders
-/// never change back and forth.
+/// With other weights, the optimum is too hard to find. Instead, leadership is passed along chains
+/// for as long as that reduces the sum of the squared leader loads. Since the sum only decreases,
+/// leaders never flip back and forth.
 pub(super) fn balance(elsewhere: &[usize], sets: &mut [Vec<usize>], weights: &[usize]) {
     let is_weighted = weights.iter().any(|weight| *weight != 1);
     loop {
@@ -51,7 +54,7 @@ pub(super) fn balance(elsewhere: &[usize], sets: &mut [Vec<usize>], weights: &[u
     }
 }
 
-/// What each member leads, by weight.
+/// The weighted leader load of each member.
 struct Loads<'a> {
     sets: &'a [Vec<usize>],
     weights: &'a [usize],
@@ -60,16 +63,17 @@ struct Loads<'a> {
     led: Vec<Vec<usize>>,
 }
 
-/// The last link of a chain: a set goes to its member at `at`.
+/// The last link in a chain, which passes the leadership of `set` to its member at index `at`.
 #[derive(Clone, Copy)]
 struct Link {
     set: usize,
     at: usize,
-    /// The index of the link before.
+    /// The index of the previous link.
     after: Option<usize>,
     /// The weight that the first member of the chain has passed on.
     first_weight: usize,
-    /// How the sum of squares has changed at the members between the first and the last.
+    /// The change in the sum of squares at the chain's intermediate members, excluding the first
+    /// and the last.
     change: i64,
 }
 
@@ -84,8 +88,8 @@ impl<'a> Loads<'a> {
         Loads { sets, weights, leads, led }
     }
 
-    /// Sets and the index of the new leader in each, from the most loaded member that has such a
-    /// chain.
+    /// Finds a chain that improves the balance, starting from the most loaded member that has one.
+    /// Returns the chain's sets, each with the index of its new leader.
     fn better_chain(&self) -> Option<Vec<(usize, usize)>> {
         let least = *self.leads.iter().min()?;
         let mut starts: Vec<_> =
@@ -94,13 +98,14 @@ impl<'a> Loads<'a> {
         starts.into_iter().find_map(|start| self.chain_from(start))
     }
 
-    /// Searches breadth first, and goes on from each member once. A chain may end at its start, as
-    /// an exchange.
+    /// Searches breadth-first for an improving chain, expanding each member only once. A chain may
+    /// end at `start`, which makes it an exchange.
     fn chain_from(&self, start: usize) -> Option<Vec<(usize, usize)>> {
         let mut links: Vec<Link> = Vec::new();
         let mut reached = vec![false; self.leads.len()];
         reached[start] = true;
         let mut queue = VecDeque::from([(start, None)]);
+
         while let Some((member, after)) = queue.pop_front() {
             for set in self.led[member].iter().copied() {
                 let weight = self.weights[set];
@@ -108,6 +113,7 @@ impl<'a> Loads<'a> {
                     let Link { set, first_weight, change, .. } = links[after];
                     (first_weight, change + self.change(member, self.weights[set], weight))
                 });
+
                 for at in self.followers(set) {
                     let link = Link { set, at, after, first_weight, change };
                     let next = self.sets[set][at];
@@ -124,8 +130,8 @@ impl<'a> Loads<'a> {
         None
     }
 
-    /// The indexes of a set's other members. Their order does not depend on earlier changes of its
-    /// leader.
+    /// Returns the indexes of a set's followers, in an order that does not depend on earlier leader
+    /// changes.
     fn followers(&self, set: usize) -> Vec<usize> {
         let members = &self.sets[set];
         let mut followers: Vec<_> = (1..members.len()).collect();
@@ -143,24 +149,24 @@ impl<'a> Loads<'a> {
         last.change + ends < 0 && chain(last, links).all(|link| self.sets[link.set][0] != end)
     }
 
-    /// How the square of a member's load changes.
+    /// Returns the change in a member's squared load when it gains and loses the given weights.
     fn change(&self, member: usize, gains: usize, loses: usize) -> i64 {
         let before = self.leads[member] as i64;
         (before + gains as i64 - loses as i64).pow(2) - before.pow(2)
     }
 }
 
-/// The links of a chain, from the last to the first.
+/// Iterates over the links of a chain, from last to first.
 fn chain(last: Link, links: &[Link]) -> impl Iterator<Item = Link> {
     iter::successors(Some(last), |link| link.after.map(|after| links[after]))
 }
 
-/// The search for sets whose weights are all 1.
+/// The chain search for the case where all weights are 1.
 impl Loads<'_> {
-    /// Sets whose leadership is passed on, and the index of the new leader in each. The chain goes
-    /// from a member that leads too many sets to one that leads too few; if there is none, one of
-    /// the two may also have its share. If the sets do not allow that either, it goes from any
-    /// member to one that leads at least two sets fewer.
+    /// Finds a chain of sets to pass leadership along, each with the index of its new leader. The
+    /// chain preferably runs from a member that leads too many sets to a member that leads too few.
+    /// Failing that, one of the two may already have its fair share. As a last resort, the chain
+    /// runs from any member to a member that leads at least two fewer sets.
     fn unweighted_chain(&self) -> Option<Vec<(usize, usize)>> {
         let leads = |member: usize| self.leads[member];
         let most = *self.leads.iter().max()?;
@@ -168,6 +174,7 @@ impl Loads<'_> {
         if most < least + 2 {
             return None;
         }
+
         let all: usize = self.leads.iter().sum();
         let few = all / self.leads.len();
         let many = all.div_ceil(self.leads.len());
@@ -182,7 +189,8 @@ impl Loads<'_> {
             })
     }
 
-    /// The shortest chain, if there is any.
+    /// Returns the shortest chain from a member that matches `starts` to a member that matches
+    /// `ends`, if there is one.
     fn chain_between(
         &self,
         starts: impl Fn(usize) -> bool,
@@ -200,6 +208,7 @@ impl Loads<'_> {
                 }
                 return Some(chain);
             }
+
             for set in &self.led[member] {
                 for (at, next) in self.sets[*set].iter().enumerate().skip(1) {
                     if !starts(*next) && reached_by[*next].is_none() {
@@ -273,13 +282,15 @@ mod tests {
                 first.iter().map(|l| (0..5).map(|m| (l + m) % 5).collect()).collect();
             let mut sets = before.clone();
             balance(&[0; 5], &mut sets, &vec![1; first.len()]);
-            let now = leads(5, &[0; 5], &sets);
-            prop_assert!(now.iter().max().unwrap() - now.iter().min().unwrap() <= 1);
-            let mut was = leads(5, &[0; 5], &before);
-            was.sort_unstable_by(|a, b| b.cmp(a));
+
+            let loads_after = leads(5, &[0; 5], &sets);
+            prop_assert!(loads_after.iter().max().unwrap() - loads_after.iter().min().unwrap() <= 1);
+
+            let mut loads_before = leads(5, &[0; 5], &before);
+            loads_before.sort_unstable_by(|a, b| b.cmp(a));
             let target = |at| first.len() / 5 + usize::from(at < first.len() % 5);
             let needed: usize =
-                was.iter().enumerate().map(|(at, leads)| leads.saturating_sub(target(at))).sum();
+                loads_before.iter().enumerate().map(|(at, leads)| leads.saturating_sub(target(at))).sum();
             let changed = before.iter().zip(&sets).filter(|(a, b)| a[0] != b[0]).count();
             prop_assert_eq!(changed, needed);
         }

@@ -1,9 +1,11 @@
-//! The state machine of the meta group: the members of the cluster and the placement of replicas.
+//! The meta group's state machine, which stores the cluster's members and the placement of
+//! replicas.
 //!
-//! A cluster begins with one [`Change::Form`] and serves clients after [`Change::ConfirmFormed`].
-//! Every change is deterministic and atomic: it is applied completely, or [`Rejected`] without an
-//! effect. [`plan_moves`] plans moves of replicas, and splits and merges of groups, from the state
-//! alone. [`adapt`] decides from measurements what that state records about the workload.
+//! A cluster starts with a single [`Change::Form`], and serves clients after
+//! [`Change::ConfirmFormed`]. Every change is deterministic and atomic: it is either applied in
+//! full or [`Rejected`] with no effect. [`plan_moves`] plans replica moves, group splits and group
+//! merges based only on the state. [`adapt`] uses measurements to decide what the state should
+//! record about the workload.
 
 mod adapt;
 mod advice;

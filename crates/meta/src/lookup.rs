@@ -1,4 +1,4 @@
-//! Lookups in the cluster's state: groups, replicas and members.
+//! Looks up groups, replicas and members in the cluster state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -12,34 +12,37 @@ use flin_data::partitioner::Partitioner;
 use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
 
-/// Why a node is not a member any more.
+/// The reason why a node has stopped being a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovalReason {
-    /// It was removed. The cluster has everything that it held, so its data can be deleted.
+    /// The node was removed. The cluster has all the data that the node stored, so the node's data
+    /// can be deleted.
     Removed,
-    /// Another node took its name. The cluster has not yet replaced all of its replicas.
+    /// Another node took over its name, and the cluster has not replaced all of its replicas yet.
     Replaced,
 }
 
-/// What the first replicas of a group begin with.
+/// The initial state of a group's first replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Birth {
-    /// All of them as voters.
+    /// The initial configuration, in which all of these replicas are voters.
     pub configuration: Configuration,
-    /// The partitions that the group had when it was born; none for the target of a split.
+    /// The partitions that the group owned when it was created. Empty for the target of a split.
     pub partitions: BTreeSet<PartitionId>,
 }
 
 impl ClusterState {
-    /// Whether what belongs to `level` may be used: every node can read it, and no node that cannot
-    /// will start.
+    /// Returns whether the features of `level` may be used. If so, every node can read their
+    /// formats, and a node that cannot will not start.
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.feature_level >= level || is_active(Bug::IgnoreFeatureLevel)
     }
 
-    /// Replaces `node 2` in a message by the name of that member: people know pods, not ids.
+    /// Replaces references such as `node 2` in a message with the member's name, because users know
+    /// pod names rather than ids.
     ///
-    /// It works on text because the reason for a rejected change is sent between nodes as text.
+    /// This operates on text because the reason for a rejected change is sent between nodes as
+    /// text.
     pub fn with_node_names(&self, message: &str) -> String {
         let mut parts = message.split("node ");
         let mut named = parts.next().unwrap_or_default().to_owned();
@@ -55,7 +58,8 @@ impl ClusterState {
         named
     }
 
-    /// Why `node` is not a member any more; `None` if it is one, or joined after this state.
+    /// Returns why `node` has stopped being a member, or `None` if it is still a member or joined
+    /// after this state.
     pub fn removal_reason(&self, node: NodeId) -> Option<RemovalReason> {
         match self.members.get(&node) {
             None => (self.next_node_id > node).then_some(RemovalReason::Removed),
@@ -65,17 +69,18 @@ impl ClusterState {
         }
     }
 
-    /// All groups in order, the meta group first.
+    /// Returns all groups in id order, starting with the meta group.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + Clone + '_ {
         iter::once(GroupId::META).chain(self.data_groups())
     }
 
-    /// All groups except the meta group, in order.
+    /// Returns all groups except the meta group, in id order.
     pub fn data_groups(&self) -> impl Iterator<Item = GroupId> + Clone + '_ {
         self.placement.ids()
     }
 
-    /// The replicas of a group as of its last finished move; empty for one that does not exist.
+    /// Returns a group's replicas as of its last finished move, or an empty slice if the group does
+    /// not exist.
     pub fn replicas_of(&self, group: GroupId) -> &[Placement] {
         match group {
             GroupId::META => &self.meta,
@@ -83,70 +88,71 @@ impl ClusterState {
         }
     }
 
-    /// The nodes of [`ClusterState::replicas_of`].
+    /// Returns the nodes that host the replicas in [`ClusterState::replicas_of`].
     pub fn nodes_of(&self, group: GroupId) -> BTreeSet<NodeId> {
         self.replicas_of(group).iter().map(|placement| placement.node).collect()
     }
 
-    /// The owner of a partition as of the last finished hand-over, in constant time. For a
-    /// partition that the cluster does not have, it is an id that no group has.
+    /// Returns the group that owns a partition as of the last finished handover, in constant time.
+    /// For a partition that does not exist, returns an id that no group has.
     pub fn group_of(&self, partition: PartitionId) -> GroupId {
         self.placement.owner(partition).unwrap_or(NO_GROUP)
     }
 
-    /// The partitions of a group as of its last finished hand-over; empty for the meta group and
-    /// for one that does not exist.
+    /// Returns a group's partitions as of its last finished handover. The set is empty for the meta
+    /// group and for a group that does not exist.
     pub fn partitions_of(&self, group: GroupId) -> &BTreeSet<PartitionId> {
         static NONE: BTreeSet<PartitionId> = BTreeSet::new();
         self.placement.get(group).map_or(&NONE, Group::partitions)
     }
 
-    /// Whether a group existed at or before this revision, and exists no more.
+    /// Returns whether a group existed at some point up to this revision but has been dissolved.
     pub fn is_dissolved(&self, group: GroupId) -> bool {
-        let given = (1..=self.partitions).contains(&group.0)
+        let was_assigned = (1..=self.partitions).contains(&group.0)
             || (FIRST_LATER_GROUP..self.next_group_id).contains(&group);
-        given && self.placement.get(group).is_none()
+        was_assigned && self.placement.get(group).is_none()
     }
 
-    /// The last finished hand-over by which a group got partitions; 0 if there is none.
+    /// Returns the most recent finished handover in which a group received partitions, or 0 if
+    /// there is none.
     pub fn last_taken(&self, group: GroupId) -> HandoverId {
         self.placement.get(group).map_or(HandoverId(0), |group| group.taken)
     }
 
-    /// The open hand-over of which `group` is the source or the target.
+    /// Returns the open handover that has `group` as its source or target, if any.
     pub fn handover_of(&self, group: GroupId) -> Option<(HandoverId, &Handover)> {
         let mut open = self.handovers.iter().map(|(id, handover)| (*id, handover));
         open.find(|(_, handover)| handover.source == group || handover.target == group)
     }
 
-    /// Whether the target of an open hand-over has partitions already. Otherwise the hand-over is a
-    /// split.
+    /// Returns whether an open handover is a merge, meaning that its target already owns
+    /// partitions. Otherwise, the handover is a split.
     pub fn is_merge(&self, handover: &Handover) -> bool {
         !self.partitions_of(handover.target).is_empty()
     }
 
-    /// Whether a group is neither moved nor part of a hand-over.
+    /// Returns whether a group is neither being moved nor taking part in a handover.
     pub(super) fn is_idle(&self, group: GroupId) -> bool {
         !self.jobs.contains_key(&group) && self.handover_of(group).is_none()
     }
 
-    /// How many more groups can be created.
+    /// Returns how many more groups can be created.
     pub(super) fn group_ids_left(&self) -> usize {
         usize::from(NO_GROUP.0 - self.next_group_id.0)
     }
 
-    /// How many replicas one replica of `group` counts for in numbers that users see: one per
-    /// partition, and at least one.
+    /// Returns how many replicas one replica of `group` represents in user-facing counts. It counts
+    /// once per partition, and at least once.
     pub(super) fn weight(&self, group: GroupId) -> usize {
         self.partitions_of(group).len().max(1)
     }
 
-    /// The relative load on the leader of `group`.
+    /// Returns the relative load on the leader of `group`.
     pub(super) fn leader_weight(&self, group: GroupId) -> usize {
         self.workload.weight_of(self.partitions_of(group)).max(1)
     }
 
-    /// The largest shares of work and data that the placement gives to any node.
+    /// Returns the largest shares of work and data that the placement assigns to any node.
     pub(super) fn peak(&self) -> Peak {
         let mut led = BTreeMap::new();
         let mut held = BTreeMap::new();
@@ -166,44 +172,45 @@ impl ClusterState {
         }
     }
 
-    /// Whether the planner may keep tied partitions in a group of their own. A fixed number of
-    /// groups takes priority, and a cluster whose nodes all hold everything has only one group.
+    /// Returns whether the planner may keep tied partitions in a dedicated group. It may not if the
+    /// number of groups is fixed, or if every node stores all data, in which case there is only one
+    /// group.
     pub(super) fn groups_follow_workload(&self) -> bool {
         self.raft_groups.is_none() && self.serving().count() > usize::from(self.replication_factor)
     }
 
-    /// How the cluster assigns keys to partitions.
+    /// Returns the partitioner that maps this cluster's keys to partitions.
     pub fn partitioner(&self) -> Partitioner {
         Partitioner::new(self.partitions).with_families(self.key_families.clone())
     }
 
-    /// Whether the placement of `group` was reported at a later position of its log than `as_of`.
-    /// An older report about its members is out of date.
+    /// Returns whether the recorded placement of `group` was reported at a later log position than
+    /// `as_of`. If so, a membership report from `as_of` is stale.
     pub fn is_overtaken(&self, group: GroupId, as_of: Position) -> bool {
         self.known.get(&group).is_some_and(|known| as_of < *known)
     }
 
-    /// The node that should lead `group`.
+    /// Returns the node that should lead `group`.
     pub fn preferred_leader(&self, group: GroupId) -> Option<NodeId> {
         self.replicas_of(group).first().map(|placement| placement.node)
     }
 
-    /// The replica on that node.
+    /// Returns the replica that should lead `group`.
     pub fn preferred_replica(&self, group: GroupId) -> Option<ReplicaId> {
         self.replicas_of(group).first().map(|placement| placement.replica)
     }
 
-    /// The configuration with the placed replicas of the group as voters.
+    /// Returns a configuration whose voters are the group's replicas in the placement.
     pub fn first_configuration(&self, group: GroupId) -> Configuration {
         Configuration::of_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
     }
 
-    /// What a new replica of `group` begins with, if it is one of the group's first replicas and
-    /// the group still has exactly those. A group of the genesis has no birth once it has taken
-    /// part in a finished hand-over.
+    /// Returns the initial state for a new replica of `group`. This requires that the replica is
+    /// one of the group's first replicas, and that the group still has exactly those replicas. A
+    /// group from the genesis has no such state once it has taken part in a finished handover.
     ///
-    /// `None`: the replica begins empty, without a vote, and waits for a snapshot from the group's
-    /// leader.
+    /// If this returns `None`, the replica starts empty and without a vote, and waits for a
+    /// snapshot from the group's leader.
     pub fn birth(&self, group: GroupId, replica: ReplicaId) -> Option<Birth> {
         let (first, partitions) = match self.placement.get(group).map(|group| &group.origin) {
             Some(Origin::Regrouped) => return None,
@@ -213,15 +220,16 @@ impl ClusterState {
                 None => (self.genesis_replicas(group), self.partitions_of(group)),
             },
         };
-        let there: BTreeSet<_> = self.replicas_of(group).iter().map(|p| p.replica).collect();
-        (there == first && first.contains(&replica)).then(|| Birth {
+
+        let current: BTreeSet<_> = self.replicas_of(group).iter().map(|p| p.replica).collect();
+        (current == first && first.contains(&replica)).then(|| Birth {
             configuration: self.first_configuration(group),
             partitions: partitions.clone(),
         })
     }
 
-    /// The ids of the replicas of `group` in the genesis, which gives equally many to each group,
-    /// in order.
+    /// Returns the replica ids that the genesis assigned to `group`. The genesis assigns ids in
+    /// group order, with the same number for each group.
     fn genesis_replicas(&self, group: GroupId) -> BTreeSet<ReplicaId> {
         let minted = self.first_later_replica.0.saturating_sub(1);
         let each = minted / (u64::from(self.partitions) + 1);
@@ -229,41 +237,43 @@ impl ClusterState {
         (first..first + each).map(ReplicaId).collect()
     }
 
-    /// The member that joined with `nonce`.
+    /// Returns the member that joined with `nonce`, if any.
     pub fn member_of_nonce(&self, nonce: &str) -> Option<NodeId> {
         let mut joined = self.members.iter().filter(|(_, member)| !member.nonce.is_empty());
         joined.find(|(_, member)| member.nonce == nonce).map(|(node, _)| *node)
     }
 
-    /// Whether `node` is a serving member.
+    /// Returns whether `node` is a serving member.
     pub fn serves(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|member| member.state == MemberState::Serving)
     }
 
-    /// The serving members, in order.
+    /// Returns the serving members in id order.
     pub(super) fn serving(&self) -> impl Iterator<Item = NodeId> {
         self.members.keys().copied().filter(|node| self.serves(*node))
     }
 
-    /// The node of a replica in the placement or the running job of its group.
+    /// Returns the node that hosts a replica, if the replica is in its group's placement or running
+    /// job.
     pub fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         self.named(group).find(|placement| placement.replica == replica).map(|p| p.node)
     }
 
-    /// Whether the placement or the running job of the group contains the replica.
+    /// Returns whether the replica is in the group's placement or running job.
     pub fn names_replica(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.node_of(group, replica).is_some()
     }
 
-    /// How many replicas of partitions a node holds, gets or loses. A replica of the meta group, or
-    /// of a group without partitions, counts as one. A member without any can be removed.
+    /// Returns the number of partition replicas on a node, including the ones that are being added
+    /// or removed. A replica of the meta group, or of a group without partitions, counts as one. A
+    /// member can be removed once this is zero.
     pub fn holds(&self, node: NodeId) -> u32 {
         let held: usize = self.groups_on(node).map(|(group, _)| self.weight(group)).sum();
         u32::try_from(held).unwrap_or(u32::MAX)
     }
 
-    /// The groups of which `node` hosts a replica, in order, the meta group first. They include
-    /// those that a running job adds or removes.
+    /// Returns the groups that have a replica on `node`, in id order and starting with the meta
+    /// group. This includes replicas that a running job is adding or removing.
     pub fn groups_on(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaId)> + '_ {
         self.groups().filter_map(move |group| {
             let here = self.named(group).find(|placement| placement.node == node)?;
@@ -271,27 +281,28 @@ impl ClusterState {
         })
     }
 
-    /// The replicas in the placement and the running job of a group.
+    /// Returns the replicas in a group's placement, plus the replica that its running job adds.
     fn named(&self, group: GroupId) -> impl Iterator<Item = Placement> + '_ {
         let added = self.jobs.get(&group).and_then(|job| job.add);
         self.replicas_of(group).iter().copied().chain(added)
     }
 
-    /// Whether a majority of a group's replicas is on members that are not lost or replaced.
-    /// Without a majority the group cannot commit anything, not even a move of its own replicas.
+    /// Returns whether a majority of a group's replicas are on members that are neither lost nor
+    /// replaced. Without a majority, the group cannot commit anything, not even a move of its own
+    /// replicas.
     pub(super) fn can_decide(&self, group: GroupId) -> bool {
         let gone = |placement: &&Placement| self.is_gone(placement.node);
         let replicas = self.replicas_of(group);
         replicas.iter().filter(gone).count() * 2 < replicas.len()
     }
 
-    /// The jobs that count against the limits. Those of groups without a majority may never end,
-    /// and must not prevent the repair of others.
+    /// Returns the jobs that count towards the limits on moves. Jobs of groups without a majority
+    /// are excluded, because they may never finish and must not block the repair of other groups.
     pub(super) fn running_jobs(&self) -> impl Iterator<Item = &Job> {
         self.jobs.iter().filter(|(group, _)| self.can_decide(**group)).map(|(_, job)| job)
     }
 
-    /// Whether `node` is lost, replaced or removed.
+    /// Returns whether `node` is lost, replaced or removed.
     pub(super) fn is_gone(&self, node: NodeId) -> bool {
         let state = self.members.get(&node).map(|member| member.state);
         matches!(state, None | Some(MemberState::Lost | MemberState::Replaced))
@@ -341,10 +352,13 @@ mod tests {
         }
         assert_eq!(state.birth(GroupId(1), ReplicaId(10)), None);
         assert_eq!(state.birth(GroupId(2), ReplicaId(4)), None);
+
         state.replicas_mut(GroupId(1)).unwrap().swap(0, 2);
         assert!(state.birth(GroupId(1), ReplicaId(5)).is_some());
+
         let removed = state.replicas_mut(GroupId(1)).unwrap().remove(0);
         assert_eq!(state.birth(GroupId(1), ReplicaId(5)), None);
+
         state
             .replicas_mut(GroupId(1))
             .unwrap()
@@ -369,6 +383,7 @@ mod tests {
         let idle = (1..=3).map(NodeId).find(|node| state.holds(*node) == 0).expect("an idle node");
         assert_eq!(state.removal_reason(holder), None);
         assert_eq!(state.removal_reason(NodeId(4)), None, "a state from before it joined");
+
         for (member_state, of_holder, of_idle) in [
             (MemberState::Draining, None, None),
             (MemberState::Lost, None, None),
@@ -380,6 +395,7 @@ mod tests {
             assert_eq!(state.removal_reason(holder), of_holder, "{member_state:?}");
             assert_eq!(state.removal_reason(idle), of_idle, "{member_state:?}");
         }
+
         state.members.remove(&idle);
         assert_eq!(state.removal_reason(idle), Some(RemovalReason::Removed));
     }

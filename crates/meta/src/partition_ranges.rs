@@ -1,5 +1,6 @@
-//! A set of partitions in JSON: a text of ranges, such as `"0-12,20"`. Every change sends the whole
-//! state to every node, so a group of a thousand partitions should take a few bytes.
+//! Serializes a set of partitions as a JSON string of ranges, such as `"0-12,20"`. Every change
+//! sends the whole state to every node, so even a group with a thousand partitions should only take
+//! a few bytes.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ pub(super) fn serialize<S: Serializer>(
         [first, .., last] => format!("{first}-{last}"),
         _ => run[0].to_string(),
     };
-    let ranges: Vec<_> = ids.chunk_by(|one, next| one + 1 == *next).map(range).collect();
+    let ranges: Vec<_> = ids.chunk_by(|previous, next| previous + 1 == *next).map(range).collect();
     serializer.serialize_str(&ranges.join(","))
 }
 

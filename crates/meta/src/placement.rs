@@ -1,9 +1,13 @@
-//! The placement of a new cluster's replicas, a pure function of its first members.
+//! Computes the replica placement of a new cluster, as a pure function of its initial members.
 //!
-//! In order of importance: the replicas of a partition are on different nodes; nodes hold equally
-//! many replicas and lead equally many partitions, each within one; replicas are in different zones
-//! as far as possible; and partitions that share one node share few others, so that the load of a
-//! failed node is spread over all others.
+//! The goals, in order of importance, are:
+//!
+//! 1. A partition's replicas are on different nodes.
+//! 2. All nodes host the same number of replicas and lead the same number of partitions, give or
+//!    take one.
+//! 3. A partition's replicas are in different zones, as far as possible.
+//! 4. Partitions that share one node share few other nodes, so that a failed node's load is spread
+//!    across all the remaining nodes.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +15,8 @@ use crate::leadership;
 use flin_shares::zone_numbers;
 use flin_storage::ids::NodeId;
 
-/// For each partition the nodes that hold it, its preferred leader first. `nodes` are the members
-/// with their zones; there are at least as many as `replicas`.
+/// Returns the nodes that host each partition, with the preferred leader first. `nodes` lists the
+/// members with their zones, and must have at least `replicas` entries.
 pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> Vec<Vec<NodeId>> {
     let zones: Vec<_> = nodes.iter().map(|(_, zone)| *zone).collect();
     let zones = zone_numbers(&zones);
@@ -24,19 +28,24 @@ pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> 
     sets.into_iter().map(|set| set.into_iter().map(node).collect()).collect()
 }
 
-/// Chooses `replicas` members for each partition, always those with the fewest replicas, so that
-/// all differ by at most one.
+/// Chooses `replicas` members for each partition. It always picks the members with the fewest
+/// replicas, so that their replica counts differ by at most one.
 fn choose_replicas(zones: &[usize], partitions: usize, replicas: usize) -> Vec<Vec<usize>> {
     let members = zones.len();
     let mut held = vec![0_usize; members];
     let mut shared = vec![0_usize; members * members];
     let mut sets = Vec::with_capacity(partitions);
+
     for partition in 0..partitions {
         let mut set: Vec<usize> = Vec::with_capacity(replicas);
         for _ in 0..replicas {
             let least = held.iter().min().copied().unwrap_or(0);
             let mut waiting = vec![0_usize; members];
             (0..members).filter(|m| held[*m] == least).for_each(|m| waiting[zones[m]] += 1);
+
+            // Among the least loaded members, prefer a zone that the set uses least, then the zone
+            // with the most such members, then the member that shares the fewest partitions with
+            // the set. Break any remaining ties round-robin.
             let cost = |member: usize| {
                 let same_zone = set.iter().filter(|m| zones[**m] == zones[member]).count();
                 let together: usize = set.iter().map(|m| shared[m * members + member]).sum();
@@ -44,9 +53,11 @@ fn choose_replicas(zones: &[usize], partitions: usize, replicas: usize) -> Vec<V
                 let behind = members - waiting[zones[member]];
                 (held[member], same_zone, behind, together, turn)
             };
+
             let free = (0..members).filter(|member| !set.contains(member));
             let next = free.min_by_key(|member| cost(*member));
             let next = next.expect("a valid genesis has at least as many members as replicas");
+
             for other in &set {
                 shared[other * members + next] += 1;
                 shared[next * members + other] += 1;
@@ -59,8 +70,8 @@ fn choose_replicas(zones: &[usize], partitions: usize, replicas: usize) -> Vec<V
     sets
 }
 
-/// Exchanges replicas between partitions while that separates more of them by zone. The number of
-/// replicas of each member stays the same.
+/// Swaps replicas between partitions for as long as that improves their spread across zones. The
+/// number of replicas on each member stays the same.
 fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
     let all: BTreeSet<_> = zones.iter().collect();
     for at in 0..sets.len() {
@@ -68,30 +79,35 @@ fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
         while let Some(place) = crowded(zones, &sets[at], share) {
             let exchange = (0..sets.len()).filter(|other| *other != at).find_map(|other| {
                 (0..sets[other].len())
-                    .find(|there| exchange_helps(zones, &sets[at], place, &sets[other], *there))
-                    .map(|there| (other, there))
+                    .find(|other_place| {
+                        exchange_helps(zones, &sets[at], place, &sets[other], *other_place)
+                    })
+                    .map(|other_place| (other, other_place))
             });
-            let Some((other, there)) = exchange else { break };
+            let Some((other, other_place)) = exchange else { break };
+
             let mine = sets[at][place];
-            let theirs = sets[other][there];
+            let theirs = sets[other][other_place];
             sets[at][place] = theirs;
-            sets[other][there] = mine;
+            sets[other][other_place] = mine;
         }
     }
 }
 
-/// The index of a member whose zone has more than `share` members in the set.
+/// Returns the index of a member whose zone has more than `share` members in the set, if any.
 fn crowded(zones: &[usize], set: &[usize], share: usize) -> Option<usize> {
     let alike = |zone| move |member: &&usize| zones[**member] == zone;
     (share..set.len()).find(|at| set[..*at].iter().filter(alike(zones[set[*at]])).count() >= share)
 }
 
+/// Returns whether swapping the two replicas reduces the number of replica pairs that share a zone.
 fn exchange_helps(zones: &[usize], a: &[usize], at: usize, b: &[usize], there: usize) -> bool {
     let mine = a[at];
     let theirs = b[there];
     if a.contains(&theirs) || b.contains(&mine) {
         return false;
     }
+
     let count = |set: &[usize], zone| set.iter().filter(|member| zones[**member] == zone).count();
     let pairs = |set: &[usize], leaving: usize, coming: usize| {
         if zones[leaving] == zones[coming] {
@@ -119,7 +135,7 @@ mod tests {
         super::place(&nodes, genesis.partitions, genesis.replication_factor)
     }
 
-    /// The least and the most among the counts of every member.
+    /// Counts how often each member occurs in `nodes`, and returns the minimum and maximum count.
     fn spread(genesis: &Genesis, nodes: impl Iterator<Item = NodeId>) -> (usize, usize) {
         let mut counts: BTreeMap<_, _> = genesis.members.iter().map(|m| (m.node_id, 0)).collect();
         nodes.for_each(|node| *counts.get_mut(&node).expect("a member") += 1);

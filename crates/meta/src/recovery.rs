@@ -1,10 +1,10 @@
-//! Recovery after the permanent loss of nodes: which groups still have a majority, and which
-//! replica continues a group that has none.
+//! Decides how to recover from the permanent loss of nodes: which groups still have a majority, and
+//! which replica takes over a group that does not.
 //!
-//! The surviving replica with the latest last entry (by term, then index) has every entry that any
-//! survivor knows as committed, because a leader of that term had them. So this replica continues
-//! the group alone. Entries that only the lost nodes had acknowledged are lost, which the
-//! administrator has to accept.
+//! The surviving replica with the most recent last entry (by term, then index) has every entry that
+//! any survivor knows to be committed, because a leader of that term had those entries. This
+//! replica therefore becomes the group's only voter. Entries that only the lost nodes had
+//! acknowledged are lost, which the administrator must accept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,44 +15,46 @@ use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
 /// A replica on a surviving node, as found on its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// The node.
+    /// The node that hosts the replica.
     pub node: NodeId,
-    /// Its replica.
+    /// The replica's id.
     pub replica: ReplicaId,
-    /// Its applied index and configuration.
+    /// The replica's applied index and configuration.
     pub state: GroupState,
-    /// The latest term it has seen.
+    /// The latest term that the replica has seen.
     pub term: Term,
-    /// The last entry of its log.
+    /// The index of the last entry in the replica's log.
     pub last: LogIndex,
-    /// The term of that entry.
+    /// The term of the last entry.
     pub last_term: Term,
-    /// Whether it believes that it leads its group.
+    /// Whether the replica believes that it is its group's leader.
     pub leads: bool,
 }
 
-/// How a group is recovered.
+/// The decision on how to recover a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing to do: a majority of its voters survives, or its replicas are still being created.
+    /// The group needs no recovery, because a majority of its voters survives or its replicas are
+    /// still being created.
     Keeps,
-    /// The majority is lost. This replica has the latest log and continues alone.
+    /// The group has lost its majority. The replica with the most up-to-date log continues as the
+    /// only voter.
     Alone {
-        /// Where it is.
+        /// The node that hosts the chosen replica.
         node: NodeId,
-        /// Which it is.
+        /// The chosen replica.
         replica: ReplicaId,
-        /// The last entry of its log.
+        /// The index of the last entry in the replica's log.
         last: LogIndex,
-        /// The latest term that any replica left has seen.
+        /// The latest term that any surviving replica has seen.
         term: Term,
     },
     /// No replica with data survives.
     Empty,
 }
 
-/// Decides how to recover each group if the nodes in `lost` never come back. `sightings` has the
-/// replicas of all other members.
+/// Decides how to recover each group, assuming that the nodes in `lost` never return. `sightings`
+/// contains the replicas on all other members.
 pub fn judge(
     state: &ClusterState,
     lost: &BTreeSet<NodeId>,
@@ -68,29 +70,39 @@ fn judge_group(
     group: GroupId,
     seen: &[Sighting],
 ) -> Verdict {
-    // One that waits for its first snapshot has nothing, and no configuration.
+    // Ignore replicas that are waiting for their first snapshot. They have neither data nor a
+    // configuration.
     let seen: Vec<&Sighting> =
-        seen.iter().filter(|one| !one.state.configuration.nodes.is_empty()).collect();
-    let newest = seen.iter().max_by_key(|one| (one.state.applied_term, one.state.applied));
+        seen.iter().filter(|sighting| !sighting.state.configuration.nodes.is_empty()).collect();
+    let newest =
+        seen.iter().max_by_key(|sighting| (sighting.state.applied_term, sighting.state.applied));
     let Some(newest) = newest else {
         let all_lost = state.nodes_of(group).is_subset(lost);
         return if all_lost { Verdict::Empty } else { Verdict::Keeps };
     };
-    let left: BTreeSet<ReplicaId> = seen.iter().map(|one| one.replica).collect();
-    let decides = |voters: &BTreeSet<ReplicaId>| {
-        voters.is_empty() || voters.intersection(&left).count() * 2 > voters.len()
+
+    let survivors: BTreeSet<ReplicaId> = seen.iter().map(|sighting| sighting.replica).collect();
+    let has_quorum = |voters: &BTreeSet<ReplicaId>| {
+        voters.is_empty() || voters.intersection(&survivors).count() * 2 > voters.len()
     };
     let configuration = &newest.state.configuration;
-    if decides(&configuration.voters) && decides(&configuration.voters_outgoing) {
+    if has_quorum(&configuration.voters) && has_quorum(&configuration.voters_outgoing) {
         return Verdict::Keeps;
     }
-    // One that has discarded its data for a snapshot still votes, but has nothing to continue with.
-    let with_data = seen.iter().filter(|one| one.state.needed_snapshot.is_none());
-    let Some(most) = with_data.max_by_key(|one| (one.last_term, one.last)) else {
+
+    // A replica that has discarded its data to make way for a snapshot still votes, but cannot take
+    // over the group.
+    let with_data = seen.iter().filter(|sighting| sighting.state.needed_snapshot.is_none());
+    let Some(best) = with_data.max_by_key(|sighting| (sighting.last_term, sighting.last)) else {
         return Verdict::Empty;
     };
-    let term = seen.iter().map(|one| one.term.max(one.last_term)).max().expect("there is one");
-    Verdict::Alone { node: most.node, replica: most.replica, last: most.last, term }
+
+    let term = seen
+        .iter()
+        .map(|sighting| sighting.term.max(sighting.last_term))
+        .max()
+        .expect("there is one");
+    Verdict::Alone { node: best.node, replica: best.replica, last: best.last, term }
 }
 
 #[cfg(test)]
@@ -101,7 +113,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
-    /// Replica `id` on node `id`, in a configuration of `voters`.
+    /// Returns a sighting of replica `id` on node `id`, in a configuration with the given `voters`.
     fn seen(id: u64, voters: &[u64], applied: u64, term: u64, last: u64) -> Sighting {
         let configuration =
             Configuration::of_voters(voters.iter().map(|id| (ReplicaId(*id), NodeId(*id))));
@@ -167,7 +179,8 @@ mod tests {
         let mut short = seen(1, five, 9, 8, 10);
         let long = seen(2, five, 20, 7, 30);
         assert_eq!(verdict(&[3, 4, 5], vec![long.clone(), short.clone()]), alone(1, 10, 8));
-        // A candidate in vain has seen a later term than any entry has.
+
+        // A replica that campaigned unsuccessfully has seen a later term than any log entry has.
         short.term = Term(12);
         short.last_term = Term(7);
         assert_eq!(verdict(&[3, 4, 5], vec![short, long]), alone(2, 30, 12));
@@ -175,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_newest_configuration_counts() {
-        // Replica 1 has not heard that 4 and 5 took the places of 2 and 3.
+        // Replica 1 does not know that replicas 4 and 5 have replaced 2 and 3.
         let old = seen(1, &[1, 2, 3], 9, 7, 9);
         let new = |id| seen(id, &[1, 4, 5], 30, 7, 30);
         assert_eq!(verdict(&[2, 3], vec![old.clone(), new(4)]), Verdict::Keeps);

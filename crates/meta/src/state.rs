@@ -1,4 +1,4 @@
-//! The state of the cluster: members, placement, running moves and hand-overs, settings and users.
+//! Defines the cluster state: members, placement, running moves and handovers, settings and users.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use crate::groups::{DataGroups, FIRST_LATER_GROUP, Placement, is_default};
 use crate::partition_ranges;
 use crate::workload::{ScaleUp, Workload};
 
-/// The state of the cluster at one revision: everything except the data of clients.
+/// The state of the cluster at one revision, which covers everything except client data.
 ///
-/// Every replica stores it whole, so an older version drops the fields that it does not know. A new
-/// field is left out of the JSON until a change of its [feature level](flin_storage::feature_level)
-/// sets it.
+/// Every replica rewrites the state as a whole, so an older version would drop any fields that it
+/// does not know. A new field is therefore omitted from the JSON until a change at its [feature
+/// level](flin_storage::feature_level) sets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterState {
@@ -27,11 +27,11 @@ pub struct ClusterState {
     pub cluster_id: ClusterId,
     /// The number of partitions, which never changes.
     pub partitions: u16,
-    /// How many replicas each group has.
+    /// The number of replicas per group.
     pub replication_factor: u8,
-    /// Whether the bootstrap is done and clients are served.
+    /// Whether the bootstrap is complete and the cluster serves clients.
     pub formed: bool,
-    /// Grows by one with each change.
+    /// The revision of the state, which each change increments by one.
     pub revision: u64,
     /// The nodes of the cluster.
     pub members: BTreeMap<NodeId, Member>,
@@ -39,62 +39,66 @@ pub struct ClusterState {
     pub next_node_id: NodeId,
     /// The id of the next replica to be placed.
     pub next_replica_id: ReplicaId,
-    /// The groups that hold data, with their replicas and partitions.
+    /// The groups that store data, with their replicas and partitions.
     pub placement: DataGroups,
     /// The replicas of the meta group.
     pub meta: Vec<Placement>,
-    /// The first replica id that is not from the genesis. A replica with a smaller id can begin
-    /// with the configuration of the genesis, a later one begins empty and waits for a snapshot.
+    /// The first replica id that was assigned after the genesis. A replica with a lower id can
+    /// start with the genesis configuration, while a later replica starts empty and waits for a
+    /// snapshot.
     pub first_later_replica: ReplicaId,
-    /// The groups that were recreated below feature level 3 after the loss of all their replicas,
-    /// with the first replica of each.
+    /// The groups that were recreated below feature level 3 after losing all their replicas, each
+    /// with its new first replica.
     #[serde(default)]
     pub begun_anew: BTreeMap<GroupId, ReplicaId>,
-    /// The position of each group's log at which its leader has last reported its placement.
+    /// The log position at which each group's leader last reported the group's placement.
     #[serde(default)]
     pub known: BTreeMap<GroupId, Position>,
-    /// The running moves, at most one per group. `placement` and `meta` do not include them.
+    /// The running moves, at most one per group. `placement` and `meta` do not reflect them yet.
     pub jobs: BTreeMap<GroupId, Job>,
     /// The id of the next job.
     pub next_job_id: u64,
-    /// How replicas are moved.
+    /// The settings for replica moves.
     pub rebalance: RebalanceSettings,
-    /// What was moved since the cluster began.
+    /// The totals of all moves since the cluster was created.
     pub moved: Moved,
-    /// The feature level in force.
+    /// The cluster's current feature level.
     pub feature_level: FeatureLevel,
-    /// The users, by their names.
+    /// The users, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub users: BTreeMap<String, StoredUser>,
     /// The id of the next group to be created.
     #[serde(default = "first_group_id", skip_serializing_if = "is_first_group_id")]
     pub next_group_id: GroupId,
-    /// The open hand-overs. A group takes part in at most one, and has no job meanwhile.
+    /// The open handovers. A group takes part in at most one handover, and cannot have a move job
+    /// at the same time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub handovers: BTreeMap<HandoverId, Handover>,
-    /// The id of the next hand-over, from 1 on.
+    /// The id of the next handover. Ids start at 1.
     #[serde(default = "first_handover_id", skip_serializing_if = "is_first_handover_id")]
     pub next_handover_id: HandoverId,
-    /// The fixed number of groups that hold data; `None`: the number follows the nodes.
+    /// The fixed number of data groups, or `None` if the number is derived from the nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub raft_groups: Option<u16>,
-    /// The hand-overs that have ended since the cluster began.
+    /// The counts of handovers that have ended since the cluster was created.
     #[serde(default, skip_serializing_if = "is_default")]
     pub regrouped: Regrouped,
-    /// The id under which an independent copy stores its backups, in place of `cluster_id`. With
-    /// the id of its original, it would continue the original's archive and prune its backups.
+    /// The id that an independent copy uses for its backups instead of `cluster_id`. If the copy
+    /// used the original's id, it would append to the original's archive and prune the original's
+    /// backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup_id: Option<ClusterId>,
     /// The patterns of keys that share a partition. They never change while the cluster has keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub key_families: KeyFamilies,
-    /// Whether an empty standby has changed `key_families`, and some member may not know that yet.
+    /// Whether `key_families` was changed on an empty standby and some members may not have seen
+    /// the change yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_unconfirmed_families: bool,
-    /// What the planner knows about the workload.
+    /// The workload information that the planner uses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub workload: Workload,
-    /// The cluster before its last scale-up; `None` after a scale-down.
+    /// A summary of the cluster before its last scale-up, or `None` after a scale-down.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scale_up: Option<ScaleUp>,
 }
@@ -115,49 +119,50 @@ fn is_first_handover_id(id: &HandoverId) -> bool {
     *id == first_handover_id()
 }
 
-/// How many group ids a forced recovery skips.
+/// The number of group ids that a forced recovery skips.
 const SKIPPED_GROUP_IDS: u16 = 100;
 
-/// How many hand-over ids a forced recovery skips.
+/// The number of handover ids that a forced recovery skips.
 const SKIPPED_HANDOVER_IDS: u64 = 1_000_000;
 
-/// A hand-over of partitions between two groups on the same nodes, until their logs have decided
-/// it.
+/// A handover of partitions between two groups on the same nodes. It stays open until the groups'
+/// logs have decided its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
-    /// The group that owns the partitions.
+    /// The group that currently owns the partitions.
     pub source: GroupId,
-    /// The group that is to get them.
+    /// The group that will receive the partitions.
     pub target: GroupId,
-    /// The partitions, at least one.
+    /// The partitions to hand over. There is at least one.
     #[serde(with = "partition_ranges")]
     pub partitions: BTreeSet<PartitionId>,
 }
 
-/// How many hand-overs have ended, by their results.
+/// The number of handovers that have ended, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Regrouped {
-    /// Those that gave a new group its first partitions.
+    /// The number of handovers that gave a new group its first partitions.
     pub splits: u64,
-    /// Those that gave partitions to a group that had some.
+    /// The number of handovers that gave partitions to a group that already had some.
     pub merges: u64,
-    /// Those that left the partitions with their source.
+    /// The number of handovers that were aborted, leaving the partitions with their source.
     pub called_off: u64,
 }
 
-/// The most bytes of the names and rules of all users: every change sends the whole state to every
-/// node.
+/// The maximum total size of all users' names and rules, in bytes. The limit exists because every
+/// change sends the whole state to every node.
 pub const USERS_BYTES_MAX: usize = 512 << 10;
 
-/// A user. The state machine does not interpret its rules, so replicas agree even if their versions
-/// know different commands.
+/// A user as stored in the cluster state. The state machine does not interpret the user's rules, so
+/// replicas agree even if their versions support different commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredUser {
-    /// Its ACL rules, with hashes in place of passwords.
+    /// The user's ACL rules, with passwords replaced by hashes.
     pub rules: Vec<String>,
-    /// Who manages it, such as a FlinUser; empty if nobody does.
+    /// The owner that manages the user, such as a FlinUser resource. Empty if the user is
+    /// unmanaged.
     pub managed_by: String,
 }
 
@@ -165,64 +170,67 @@ pub struct StoredUser {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its name, for example that of its pod.
+    /// The member's name, such as its pod name.
     pub name: String,
-    /// Where other nodes reach it, `host:port`.
+    /// The `host:port` address that other nodes use to reach the member.
     pub peer_address: String,
-    /// Where clients that route themselves reach it, `host:port`.
+    /// The `host:port` address that cluster-aware clients use to reach the member.
     pub client_address: String,
-    /// Its failure zone; empty if unknown.
+    /// The member's failure zone, or an empty string if the zone is unknown.
     pub zone: String,
-    /// What it joined with; empty for a first member.
+    /// The nonce that the member joined with. Empty for an initial member.
     pub nonce: String,
-    /// Its state.
+    /// The member's lifecycle state.
     pub state: MemberState,
 }
 
-/// The state of a member.
+/// The lifecycle state of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberState {
-    /// It holds replicas and serves.
+    /// The member hosts replicas and serves requests.
     #[default]
     Serving,
-    /// Its replicas are being moved to other members on request.
+    /// The member was asked to drain, and its replicas are being moved to other members.
     Draining,
-    /// It has been unreachable for too long. Its replicas are being replaced, until it comes back.
+    /// The member has been unreachable for too long. Its replicas are being replaced until it comes
+    /// back.
     Lost,
-    /// It never comes back: another node with an empty disk took its name, or its loss was
-    /// accepted.
+    /// The member will never come back, because a node with an empty disk took over its name or
+    /// because its loss was accepted.
     Replaced,
 }
 
-/// A move of one replica of one group, until the group's configuration says that it is done.
+/// A running move of one replica in one group. The job lasts until the group's configuration shows
+/// that the move is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Job {
-    /// Its id, which is never reused.
+    /// The job's id, which is never reused.
     pub id: u64,
-    /// The replica to be added; none when the group has too many.
+    /// The replica to add, or `None` if the group has too many replicas.
     pub add: Option<Placement>,
-    /// The replica to be removed; none when the group has too few.
+    /// The replica to remove, or `None` if the group has too few replicas.
     pub remove: Option<Placement>,
-    /// Whether it is to be undone, if it is not done yet.
+    /// Whether to roll the move back, unless it has already completed.
     pub undo: bool,
 }
 
-/// The greatest allowed value of [`RebalanceSettings::max_moves`].
+/// The maximum allowed value of [`RebalanceSettings::max_moves`].
 pub const MOVES_MAX: u32 = 64;
 
-/// How replicas are moved.
+/// The settings for replica moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceSettings {
-    /// Whether no new moves begin.
+    /// Whether rebalancing is paused, which prevents new moves from starting.
     pub paused: bool,
-    /// Moves at a time in the whole cluster, 1 to 64.
+    /// The maximum number of concurrent moves in the whole cluster, from 1 to 64.
     pub max_moves: u32,
-    /// The most bytes per second that one node sends for moves; 0: no limit.
+    /// The maximum rate at which one node sends data for moves, in bytes per second. 0 means
+    /// unlimited.
     pub bytes_per_second: u64,
-    /// After how many seconds an unreachable node is replaced; 0: never.
+    /// The number of seconds after which an unreachable node is replaced. 0 means never.
     pub replace_after_seconds: u64,
 }
 
@@ -237,7 +245,7 @@ impl Default for RebalanceSettings {
     }
 }
 
-/// New values for some of the [`RebalanceSettings`]; `None` leaves a setting as it is.
+/// New values for some of the [`RebalanceSettings`]. `None` leaves a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RebalanceUpdate {
@@ -252,50 +260,54 @@ pub struct RebalanceUpdate {
 }
 
 impl RebalanceUpdate {
-    /// The settings after this update.
-    pub(crate) fn applied_to(&self, now: RebalanceSettings) -> RebalanceSettings {
+    /// Returns the settings that result from applying this update.
+    pub(crate) fn applied_to(&self, current: RebalanceSettings) -> RebalanceSettings {
         RebalanceSettings {
-            paused: self.paused.unwrap_or(now.paused),
-            max_moves: self.max_moves.unwrap_or(now.max_moves),
-            bytes_per_second: self.bytes_per_second.unwrap_or(now.bytes_per_second),
-            replace_after_seconds: self.replace_after_seconds.unwrap_or(now.replace_after_seconds),
+            paused: self.paused.unwrap_or(current.paused),
+            max_moves: self.max_moves.unwrap_or(current.max_moves),
+            bytes_per_second: self.bytes_per_second.unwrap_or(current.bytes_per_second),
+            replace_after_seconds: self
+                .replace_after_seconds
+                .unwrap_or(current.replace_after_seconds),
         }
     }
 }
 
-/// What was moved.
+/// The totals of all completed moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Moved {
-    /// Replicas of partitions added by moves that are done; one of the meta group counts as one.
+    /// The number of partition replicas that completed moves have added. A replica of the meta
+    /// group counts as one.
     pub replicas: u64,
-    /// Their live data, estimated at the end of each move.
+    /// The size of these replicas' live data, as estimated at the end of each move.
     pub bytes: u64,
 }
 
-/// The position in a group's log at which its leader has reported something.
+/// The position in a group's log at which its leader made a report.
 ///
-/// Reports can arrive out of order. Of two, the one with the later position is right.
+/// Reports can arrive out of order, in which case the report with the later position wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// The leader's term.
     pub term: Term,
-    /// The last entry that the leader had applied.
+    /// The index of the last entry that the leader had applied.
     pub index: LogIndex,
 }
 
 impl ClusterState {
-    /// What `reader` holds of the cluster; `None` before it has begun.
+    /// Loads the cluster state from `reader`. Returns `None` if the cluster has not been created
+    /// yet.
     ///
     /// # Errors
-    /// Those of the reader, and a state that this build cannot read.
+    /// Fails if the read fails, or if this build cannot parse the state.
     pub fn load(reader: &dyn Reader) -> flin_storage::engine::Result<Option<ClusterState>> {
         let Some(bytes) = reader.get(&ClusterState::key())? else { return Ok(None) };
         let unreadable = |error| EngineError::new("read the cluster's state", error);
         ClusterState::from_json(&bytes).map(Some).map_err(unreadable)
     }
 
-    /// The replicas of a group, to change them; `None` for a group that does not exist.
+    /// Returns a group's replicas for modification, or `None` if the group does not exist.
     pub fn replicas_mut(&mut self, group: GroupId) -> Option<&mut Vec<Placement>> {
         match group {
             GroupId::META => Some(&mut self.meta),
@@ -303,9 +315,9 @@ impl ClusterState {
         }
     }
 
-    /// Skips the ids of groups and hand-overs that entries lost in a forced recovery may have
-    /// given. Skipped groups count as dissolved. Below feature level 3 there are no such ids, and
-    /// nothing changes.
+    /// Skips the group ids and handover ids that may have been assigned by entries that were lost
+    /// in a forced recovery. Skipped groups count as dissolved. This does nothing below feature
+    /// level 3, where no such ids are assigned.
     pub fn skip_group_ids(&mut self) {
         if self.feature_level >= FeatureLevel::THIRD {
             self.next_group_id.0 = self.next_group_id.0.saturating_add(SKIPPED_GROUP_IDS);
@@ -313,20 +325,20 @@ impl ClusterState {
         }
     }
 
-    /// The engine key of the state.
+    /// Returns the engine key under which the state is stored.
     pub fn key() -> Bytes {
         Bytes::from_static(CLUSTER_KEY)
     }
 
-    /// The persisted form, which also goes from node to node.
+    /// Encodes the state as JSON, which is used both on disk and between nodes.
     pub fn to_json(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("strings, numbers and lists are always JSON")
     }
 
-    /// The inverse of [`ClusterState::to_json`].
+    /// Decodes a state that was encoded by [`ClusterState::to_json`].
     ///
     /// # Errors
-    /// Those of the JSON.
+    /// Fails if the JSON is not a valid cluster state.
     pub fn from_json(json: &[u8]) -> Result<ClusterState, serde_json::Error> {
         serde_json::from_slice(json)
     }
@@ -339,7 +351,7 @@ mod tests {
     use crate::apply::tests::{begun, run};
     use crate::genesis::tests::genesis;
 
-    /// A cluster of two partitions on one node, in the form of version 0.2.0.
+    /// A single-node cluster with two partitions, in the format of version 0.2.0.
     const RELEASED: &str = concat!(
         r#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee","partitions":2,"replicationFactor":1,"#,
         r#""formed":true,"revision":1,"members":{"1":{"name":"n1","peerAddress":"n1:6383","#,

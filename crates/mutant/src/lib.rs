@@ -1,11 +1,11 @@
 //! Mutation testing: deliberate bugs that the simulation has to find.
 //!
-//! A simulation that finds nothing proves nothing, unless it is known to find real bugs. So at the
-//! places where a bug would lose data, the code asks [`is_active`] whether to have one. Without the
-//! feature `deliberate`, which no released build has, that is a constant `false`, and the compiler
-//! removes the bug. With the feature a test activates one bug for its thread, and
-//! `testing/sim/tests/mutants.rs` shows for each of them how many seeds it takes to find it. Bugs
-//! that need a rare order of faults have scripted scenarios in
+//! A simulation that finds no bugs proves nothing unless it is known to catch real ones. So
+//! wherever a bug could lose data, the code calls [`is_active`] to decide whether to inject that
+//! bug. Released builds never enable the `deliberate` feature. Without it the call returns a
+//! constant `false`, and the compiler removes the bug. With the feature, a test can activate one
+//! bug for its thread, and `testing/sim/tests/mutants.rs` shows how many seeds it takes to find
+//! each bug. Bugs that need a rare sequence of faults are covered by scripted scenarios in
 //! `crates/groups/tests/it/rare_faults.rs` instead.
 
 #![forbid(unsafe_code)]
@@ -13,136 +13,141 @@
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
-    /// The log reports a sync that it did not do.
+    /// The log reports a successful sync without syncing.
     SkipSync,
-    /// A failed sync of the log is taken for a successful one.
+    /// A failed log sync is treated as a success.
     IgnoreSyncError,
     /// Acknowledgements and votes are sent before the log is synced.
     SendBeforeSync,
-    /// Term, vote and commit index are not written.
+    /// The term, vote and commit index are not persisted.
     ForgetHardState,
     /// A replica loses its vote when it restarts.
     ForgetVote,
-    /// Damage to durable records is truncated like a torn end of the log.
+    /// Corrupted durable records are truncated as if they were a torn write at the end of the log.
     TruncateCorruption,
-    /// Checksums of records of the log are not verified.
+    /// The checksums of log records are not verified.
     TrustRecords,
     /// The log is truncated up to the applied index, even if the engine has not flushed it.
     TruncateUnflushed,
-    /// The effects of an entry and the applied index are written in two batches.
+    /// An entry's effects and the applied index are written in separate batches.
     SplitApplyBatch,
-    /// A batch is written with the applied index from before it.
+    /// A batch is written with the previous applied index.
     LoseAppliedIndex,
-    /// A write is acknowledged while snapshots of the table lack the end of its batch.
+    /// A write is acknowledged while row cache snapshots are still missing the end of its batch.
     PublishPartOfBatch,
-    /// The table is drained without the applied indexes.
+    /// The row cache is flushed without the applied indexes.
     DrainWithoutAppliedIndex,
-    /// The table is drained with an overwritten value of a key.
+    /// The row cache flushes an old value of a key that has since been overwritten.
     DrainOldValue,
-    /// A leader serves reads without confirming that it still leads.
+    /// A leader serves reads without confirming that it is still the leader.
     ReadWithoutQuorum,
     /// A leader serves reads from its own state after its lease has expired.
     ServeExpiredLease,
-    /// A proposal takes any entry that commits at its index for its own, whatever its term.
+    /// A proposal treats whichever entry commits at its index as its own, regardless of the term.
     IgnoreTermOfProposals,
-    /// A write of unknown outcome is reported as not done.
+    /// A write with an unknown outcome is reported as failed.
     ReportUnknownAsFailed,
     /// A write is retried after its connection broke.
     RetryWrites,
-    /// A new replica gets the id of an earlier one.
+    /// A new replica reuses the id of an earlier replica.
     ReuseReplicaIds,
-    /// A node that joins with the name of a former member gets its id.
+    /// A node that joins under a former member's name is given that member's id.
     ReuseNodeIds,
     /// A removed replica leaves no tombstone.
     LeaveNoTombstone,
-    /// Checksums of snapshots are not verified.
+    /// Snapshot checksums are not verified.
     TrustSnapshots,
-    /// A write of several keys loses the last one.
+    /// A multi-key write loses its last key.
     SplitBatches,
-    /// A compare-and-set succeeds whatever the value is.
+    /// A compare-and-set succeeds regardless of the current value.
     IgnoreExpected,
-    /// Entries are written that the older nodes of a cluster cannot read.
+    /// A node writes entries that older nodes in the cluster cannot read.
     IgnoreFeatureLevel,
-    /// The cluster state is stored with a field that the older nodes drop.
+    /// The cluster state is stored with a field that older nodes drop.
     StoreFieldEarly,
-    /// A transaction prepares although keys that it read have changed.
+    /// A transaction prepares even though keys that it read have changed.
     SkipValidation,
-    /// A prepared transaction does not lock the keys that it only read.
+    /// A prepared transaction does not lock the keys that it read but did not write.
     LockOnlyChangedKeys,
     /// Reads do not wait for prepared transactions.
     ReadThroughLocks,
     /// Writes do not wait for prepared transactions.
     WriteThroughLocks,
-    /// A transaction can still prepare after somebody was told that it had not.
+    /// A transaction can still prepare after an inquiry has reported it as not prepared.
     InquireWithoutFence,
-    /// A transaction that has prepared before a flush in one partition can prepare after it in
-    /// another.
+    /// A transaction that prepared before a flush in one partition can prepare after the same flush
+    /// in another partition.
     FlushWithoutFence,
-    /// A partition drops the outcome of a transaction before all others have finished it.
+    /// A partition drops a transaction's outcome before all other partitions have finished the
+    /// transaction.
     ForgetOutcomeEarly,
-    /// Reads return expired fields of a hash until they are removed.
+    /// Reads return expired hash fields until those fields are removed.
     ReadExpiredFields,
-    /// A transaction that only reads replies although it has seen uncommitted writes.
+    /// A read-only transaction replies even though it has seen uncommitted writes.
     ReplyBeforeCommit,
-    /// A leader keeps its uncommitted rows for its next term.
+    /// A leader carries its uncommitted rows over into its next term.
     KeepUncommittedRows,
-    /// The rows of an entry are in the engine before it is committed.
+    /// An entry's rows are written to the engine before the entry is committed.
     PublishBeforeCommit,
     /// A transaction in the executor reads keys that a prepared transaction has locked.
     ExecuteThroughLocks,
-    /// The messages and events of a transaction leave before it is committed.
+    /// A transaction's messages and events are sent before the transaction is committed.
     NotifyBeforeCommit,
-    /// The log keeps the writes of a transaction that the leader has undone, so followers compute
-    /// another result.
+    /// The log keeps the writes of a transaction that the leader rolled back, so followers compute
+    /// a different result.
     LogUndoneWrites,
-    /// A transaction in one entry is not counted in its partitions, so a read of several of them
-    /// sees half of it.
+    /// A single-entry transaction is not counted in its partitions, so a read across several of
+    /// those partitions sees only part of the transaction.
     HideLinkedSections,
-    /// A late freeze of a hand-over that is over takes effect.
+    /// A delayed freeze takes effect after its handover has finished.
     FreezeAgain,
-    /// The confirmation of an earlier hand-over counts for a later one.
+    /// A confirmation of an earlier handover is counted toward a later handover.
     ConfuseHandovers,
-    /// A target takes partitions over without the confirmations of the other nodes.
+    /// A handover's target takes over partitions without confirmation from the other nodes.
     TakeOverUnconfirmed,
-    /// A node confirms a freeze before its log knows durably that the freeze is committed.
+    /// A node confirms a freeze before its log has durably recorded that the freeze is committed.
     ConfirmBeforeSync,
-    /// A source serves its partitions again after a deadline, whatever the target has decided.
+    /// A handover's source resumes serving its partitions after a deadline, regardless of what the
+    /// target decided.
     ThawOnDeadline,
-    /// A replica answers reads of partitions that it has frozen.
+    /// A replica serves reads from partitions that it has frozen.
     ReadFrozenPartitions,
-    /// A snapshot is installed over partitions that another replica of the node has.
+    /// A snapshot is installed over partitions that belong to another replica on the same node.
     InstallOverOtherGroup,
-    /// A replica is removed before the engine has made its hand-overs durable.
+    /// A replica is removed before the engine has made the replica's handovers durable.
     RemoveBeforeFlush,
-    /// Partitions are deleted although a replica of the node is about to take them over.
+    /// Partitions are deleted even though a replica on the node is about to take them over.
     DeleteAwaitedPartitions,
-    /// A group does not repeat the steps of a hand-over that a recovery has taken back.
+    /// A Raft group does not redo the handover steps that a recovery rolled back.
     ForgetLostSteps,
-    /// A partition that is taken over counts on from the index of the target's log.
+    /// After a takeover, a partition's applied index continues from the target's log index.
     AdoptIndexOfTarget,
-    /// A follower answers a linearizable read although it is not as far as its leader.
+    /// A follower serves a linearizable read before it has caught up with its leader.
     ReadAtAnyPosition,
-    /// A read on a follower uses the answer to a question that was asked before the read began.
+    /// A follower read reuses the leader's reply to a query that was sent before the read began.
     ShareEarlierQuestion,
-    /// The transfer of a snapshot goes on after its term, and its report counts for a later one.
+    /// A snapshot transfer continues after its term has ended, and its result is attributed to a
+    /// later transfer.
     KeepOldTransfers,
     /// A replica does not record that it has discarded its data.
     ForgetDiscard,
-    /// A pipeline is divided by partition, so its requests for one group overtake each other.
+    /// A pipeline is split by partition, so its requests for the same Raft group overtake each
+    /// other.
     SplitPartsByPartition,
-    /// A FIFO group goes on with its second blocked message, if it has one.
+    /// A FIFO group continues with its second blocked message, if it has one, skipping the first.
     ActivateOutOfOrder,
-    /// A node confirms a repair by the reports of leaders, however old they are.
+    /// A node confirms a repair based on the leaders' reports, no matter how stale they are.
     RepairOnOldReports,
-    /// Every error of a disk counts as corruption.
+    /// Every disk error is treated as corruption.
     TakeErrorsForCorruption,
-    /// A copy of a node may take the place of its running original.
+    /// A copy of a node can replace the original while the original is still running.
     AdmitCopies,
-    /// Two log positions with the same index and term count as the same history.
+    /// Two log positions with the same index and term are assumed to share the same history.
     IgnoreForks,
     /// A script runs concurrently with the requests of its pipeline for other Raft groups.
     SkipScriptBarrier,
-    /// The coordinator of a transaction assigns keys to partitions by their slots alone.
+    /// A transaction's coordinator assigns keys to partitions by hash slot alone, ignoring key
+    /// families.
     CoordinateWithoutFamilies,
 }
 
@@ -156,12 +161,12 @@ mod active {
         static ACTIVE: Cell<Option<Bug>> = const { Cell::new(None) };
     }
 
-    /// Whether `bug` is active in this thread.
+    /// Returns whether `bug` is active on this thread.
     pub fn is_active(bug: Bug) -> bool {
         ACTIVE.get() == Some(bug)
     }
 
-    /// Activates a bug for this thread, or none.
+    /// Activates a bug on this thread. `None` deactivates the current bug.
     pub fn activate(bug: Option<Bug>) {
         ACTIVE.set(bug);
     }
@@ -170,7 +175,7 @@ mod active {
 #[cfg(feature = "deliberate")]
 pub use active::{activate, is_active};
 
-/// Whether `bug` is active, which it never is in this build.
+/// Returns whether `bug` is active, which is never the case in this build.
 #[cfg(not(feature = "deliberate"))]
 #[inline(always)]
 pub const fn is_active(_bug: Bug) -> bool {

@@ -1,15 +1,15 @@
-//! What is wrong with a cluster, in the same words for `flin cluster status`, `flin top` and the
-//! console.
+//! Describes a cluster's health problems, so that `flin cluster status`, `flin top` and the console
+//! all use the same wording.
 
 use crate::admin::member::State;
 use crate::admin::{Cluster, Member};
 
-/// Something that needs attention.
+/// A cluster problem that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Problem {
-    /// What is wrong, in lower case.
+    /// A description of the problem, in lower case.
     pub what: String,
-    /// What to do, in sentences.
+    /// Advice on fixing the problem, in complete sentences.
     pub advice: &'static str,
 }
 
@@ -17,11 +17,13 @@ const NO_MAJORITY: &str =
     "Bring the missing nodes back. If their disks are lost for good, run `flin cluster recover`.";
 
 impl Cluster {
-    /// Everything that needs attention. Moving replicas does not, unless it is stalled.
+    /// Returns all problems that need attention. A replica move only counts as a problem if it is
+    /// stalled.
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut add = |what, advice| problems.push(Problem { what, advice });
         let partitions = counted(self.partitions, "partition");
+
         if !self.formed {
             let advice = "Wait until all of its first nodes run.";
             add("it is still forming and serves no clients".to_owned(), advice);
@@ -40,7 +42,8 @@ impl Cluster {
                 advice,
             );
         }
-        // A member that was replaced is not meant to come back.
+
+        // A member that was replaced is not expected to come back.
         let is_missed = |member: &&Member| !member.alive && member.state() != State::Replaced;
         let silent: Vec<_> =
             self.members.iter().filter(is_missed).map(|member| member.name.as_str()).collect();
@@ -48,11 +51,13 @@ impl Cluster {
             let advice = "Check that they run and can be reached, and read their logs.";
             add(format!("not heard of: {}", silent.join(", ")), advice);
         }
-        if let Some(rebalance) = self.rebalance.as_ref().filter(|it| !it.stalled.is_empty()) {
+
+        if let Some(rebalance) = self.rebalance.as_ref().filter(|state| !state.stalled.is_empty()) {
             let advice = "It goes on by itself once the cause is gone. `flin cluster rebalance` \
                 lists all transfers.";
             add(rebalance.stalled.clone(), advice);
         }
+
         problems
     }
 }

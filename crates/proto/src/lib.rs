@@ -1,5 +1,5 @@
-//! The gRPC services of Flin for clients ([`keys`]), administrators ([`admin`]) and other nodes
-//! ([`peer`]). Their contracts are the comments of `proto/*.proto`.
+//! Flin's gRPC services for clients ([`keys`]), administrators ([`admin`]) and other nodes
+//! ([`peer`]). The comments in `proto/*.proto` define their contracts.
 
 mod cluster;
 pub mod health;
@@ -7,17 +7,17 @@ pub mod raft_groups;
 
 use serde::{Serialize, Serializer};
 
-/// `flin.v1`: keys, queues and streams, for clients.
+/// The `flin.v1` package, which gives clients access to keys, queues and streams.
 pub mod keys {
     tonic::include_proto!("flin.v1");
 }
 
-/// `flin.admin.v1`: administration.
+/// The `flin.admin.v1` package, for cluster administration.
 pub mod admin {
     tonic::include_proto!("flin.admin.v1");
 }
 
-/// `flin.peer.v1`: between nodes.
+/// The `flin.peer.v1` package, for communication between nodes.
 pub mod peer {
     tonic::include_proto!("flin.peer.v1");
 }
@@ -25,7 +25,8 @@ pub mod peer {
 /// The descriptors of all services, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// Writes an absent setting as its default, so that JSON always has a number or a boolean there.
+/// Serializes an absent setting as its default, so that the JSON field is always a number or a
+/// boolean.
 fn or_default<T, S>(setting: &Option<T>, serializer: S) -> Result<S::Ok, S::Error>
 where
     T: Copy + Default + Serialize,

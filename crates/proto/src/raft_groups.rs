@@ -1,15 +1,16 @@
-//! What the operator, `flin` and the console derive from the Raft groups of a cluster.
+//! Information that the operator, `flin` and the console derive from a cluster's Raft groups.
 
 use crate::admin::Cluster;
 
-/// The feature level from which a Raft group can own several partitions.
+/// The lowest feature level at which a Raft group can own several partitions.
 pub const FEATURE_LEVEL: u32 = 3;
 
-/// The feature level from which a cluster has key families and ties.
+/// The lowest feature level that supports key families and ties.
 pub const WORKLOAD_FEATURE_LEVEL: u32 = 5;
 
 impl Cluster {
-    /// The number of Raft groups. Nodes of 0.2.0 list none, and have one for each partition.
+    /// Returns the number of Raft groups. Nodes running 0.2.0 do not list their groups, but always
+    /// have one per partition.
     pub fn raft_group_count(&self) -> u32 {
         match self.raft_groups.len() {
             0 => self.partitions,
@@ -17,9 +18,10 @@ impl Cluster {
         }
     }
 
-    /// Advice about the layout, in lower case. The cluster is healthy all the same.
+    /// Returns advice about the cluster's layout, in lower case. Hints do not mean that the cluster
+    /// is unhealthy.
     pub fn hints(&self) -> Vec<String> {
-        // A scale-up that could not help is described with that reason already.
+        // If the last scale-up could not help, its description already includes this reason.
         let uneven = Some(&self.uneven).filter(|uneven| !self.last_scale_up.contains(*uneven));
         uneven.into_iter().chain(&self.advice).cloned().collect()
     }

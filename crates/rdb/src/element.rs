@@ -1,86 +1,89 @@
-//! Data, whatever its encoding. All times are Unix milliseconds.
+//! A representation of the data that is independent of its encoding. All times are Unix timestamps
+//! in milliseconds.
 
 use bytes::Bytes;
 
-/// A step through a data set.
+/// An event in the traversal of a data set.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A key begins. Its elements follow, and then [`Event::EndOfKey`].
+    /// The start of a key. It is followed by the key's elements and then by [`Event::EndOfKey`].
     Key(Key),
     /// A part of the current key's value.
     Element(Element),
-    /// The current key is complete.
+    /// The end of the current key.
     EndOfKey,
-    /// The current key cannot be carried over, for this reason; its elements so far are void.
-    /// Outside of a key it describes other data.
+    /// The current key cannot be transferred, for the given reason, and any elements emitted for it
+    /// must be discarded. Outside of a key, this event describes other unsupported data.
     Unsupported(String),
-    /// The source code of a library of functions.
+    /// The source code of a function library.
     Library(Bytes),
-    /// Name and value of a property of the file, such as `redis-ver`.
+    /// The name and value of a file property, such as `redis-ver`.
     Property(Bytes, Bytes),
 }
 
 /// A key without its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Key {
-    /// The number of its database.
+    /// The index of the key's database.
     pub database: u64,
-    /// Its name.
+    /// The key's name.
     pub name: Bytes,
-    /// When it expires.
+    /// The key's expiry time, if any.
     pub expiry_ms: Option<i64>,
 }
 
-/// A part of a value. A stream has its entries, then its state, then its groups.
+/// A part of a value. A stream consists of its entries, followed by its state and then its consumer
+/// groups.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Element {
-    /// A whole string.
+    /// An entire string.
     String(Bytes),
-    /// An item of a list.
+    /// A list item.
     Item(Bytes),
-    /// A member of a set.
+    /// A set member.
     Member(Bytes),
-    /// A member of a sorted set, and its score.
+    /// A sorted set member and its score.
     Scored(Bytes, f64),
-    /// The first element of a hash whose fields may expire.
+    /// A marker that precedes the fields of a hash whose fields may expire.
     ExpiringHash,
-    /// A field of a hash.
+    /// A hash field.
     Field {
-        /// Its name.
+        /// The field's name.
         name: Bytes,
-        /// Its value.
+        /// The field's value.
         value: Bytes,
-        /// When it expires; only after [`Element::ExpiringHash`].
+        /// The field's expiry time. It can only be set after an [`Element::ExpiringHash`].
         expiry_ms: Option<u64>,
     },
-    /// An entry of a stream; each field is followed by its value.
+    /// A stream entry, with alternating field names and values.
     Entry(EntryId, Vec<Bytes>),
-    /// The counters of a stream.
+    /// A stream's counters.
     StreamState(StreamState),
-    /// A consumer group of a stream.
+    /// One of a stream's consumer groups.
     Group(Group),
 }
 
 impl Element {
-    /// About the memory that it takes.
+    /// Returns the approximate amount of memory that the element uses.
     pub fn bytes(&self) -> usize {
         let of = |string: &Bytes| size_of::<Bytes>() + string.len();
         match self {
-            Self::String(one) | Self::Item(one) | Self::Member(one) | Self::Scored(one, _) => {
-                of(one)
+            Self::String(data) | Self::Item(data) | Self::Member(data) | Self::Scored(data, _) => {
+                of(data)
             }
             Self::Field { name, value, .. } => of(name) + of(value),
             Self::Entry(_, fields) => fields.iter().map(of).sum(),
             Self::ExpiringHash | Self::StreamState(_) => 0,
             Self::Group(group) => {
-                let consumer = |one: &Consumer| of(&one.name) + size_of_val(&one.pending[..]);
+                let consumer = |c: &Consumer| of(&c.name) + size_of_val(&c.pending[..]);
                 of(&group.name) + group.consumers.iter().map(consumer).sum::<usize>()
             }
         }
     }
 }
 
-/// The id of an entry of a stream: its time in the upper 64 bits, its sequence number in the lower.
+/// A stream entry id, with the time in the upper 64 bits and the sequence number in the lower 64
+/// bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{}-{}", self.ms(), self.sequence())]
 pub struct EntryId(pub u128);
@@ -104,48 +107,48 @@ impl EntryId {
     }
 }
 
-/// The counters of a stream.
+/// A stream's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamState {
-    /// The id after which new entries follow.
+    /// The last generated id. New entries must have a higher id.
     pub last_id: EntryId,
-    /// The highest id that `XDEL` removed.
+    /// The highest id that `XDEL` has removed.
     pub max_deleted_id: EntryId,
-    /// How many entries were ever added.
+    /// The total number of entries ever added.
     pub entries_added: u64,
 }
 
 /// A consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Its name.
+    /// The group's name.
     pub name: Bytes,
-    /// The last entry that it was given.
+    /// The id of the last entry that was delivered to the group.
     pub last_id: EntryId,
-    /// How many entries it has read, if that is known.
+    /// The number of entries that the group has read, if known.
     pub entries_read: Option<u64>,
-    /// Its consumers.
+    /// The group's consumers.
     pub consumers: Vec<Consumer>,
 }
 
-/// A consumer of a group.
+/// A consumer in a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consumer {
-    /// Its name.
+    /// The consumer's name.
     pub name: Bytes,
-    /// When it last read.
+    /// The time of the consumer's last read.
     pub seen_ms: u64,
-    /// The entries that it has not acknowledged.
+    /// The entries that the consumer has not acknowledged.
     pub pending: Vec<PendingEntry>,
 }
 
-/// An entry that was delivered and not acknowledged.
+/// An entry that has been delivered but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingEntry {
-    /// Its id.
+    /// The entry's id.
     pub id: EntryId,
-    /// When it was last delivered.
+    /// The time of the last delivery.
     pub delivered_ms: u64,
-    /// How often it was delivered.
+    /// The number of times that the entry has been delivered.
     pub deliveries: u64,
 }

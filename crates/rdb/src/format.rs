@@ -1,9 +1,9 @@
-//! The constants of the format.
+//! Constants of the RDB format.
 
 use crc_fast::CrcAlgorithm;
 
 pub(crate) const SIGNATURE: &str = "REDIS";
-/// From version 9 on, Valkey has its own signature and versions.
+/// The signature of Valkey 9 and later, which also uses its own version numbers.
 pub(crate) const VALKEY_SIGNATURE: &str = "VALKEY";
 pub(crate) const CHECKSUM: CrcAlgorithm = CrcAlgorithm::Crc64Redis;
 
@@ -14,13 +14,13 @@ pub(crate) const VERSION_REDIS_8_6: u16 = 13;
 pub(crate) const VERSION_REDIS_8_8: u16 = 14;
 pub(crate) const VERSION_VALKEY_9: u16 = 80;
 
-/// In place of a length: the string is compressed with LZF.
+/// The marker that takes the place of a length when a string is compressed with LZF.
 pub(crate) const COMPRESSED_STRING: u8 = 0xC3;
-/// The first bytes of lengths of 32 and of 64 bits.
+/// The prefix bytes of 32-bit and 64-bit lengths.
 pub(crate) const LENGTH_32: u8 = 0x80;
 pub(crate) const LENGTH_64: u8 = 0x81;
 
-/// The types of values, with their encodings.
+/// The type tags, which identify a value's data type and encoding.
 pub(crate) mod tag {
     pub(crate) const STRING: u8 = 0;
     pub(crate) const LIST: u8 = 1;
@@ -49,7 +49,7 @@ pub(crate) mod tag {
     pub(crate) const ARRAY: u8 = 28;
 }
 
-/// The records of a file that are not values.
+/// The opcodes of file records that are not values.
 pub(crate) mod opcode {
     pub(crate) const KEY_METADATA: u8 = 243;
     pub(crate) const VALKEY_SLOT_IMPORT: u8 = 243;
@@ -66,29 +66,29 @@ pub(crate) mod opcode {
     pub(crate) const END: u8 = 255;
 }
 
-/// The flags of an entry of a stream.
+/// The flags of a stream entry.
 pub(crate) const ENTRY_DELETED: i64 = 1;
 pub(crate) const ENTRY_SAME_FIELDS: i64 = 2;
 
 pub(crate) const LISTPACK_HEADER_BYTES: usize = 6;
 /// The last byte of a listpack or ziplist.
 pub(crate) const PACK_END: u8 = 0xFF;
-/// The count of a listpack or ziplist whose readers have to count its entries themselves.
+/// The count that a listpack or ziplist stores when readers have to count the entries themselves.
 pub(crate) const UNKNOWN_COUNT: u16 = u16::MAX;
 
-/// The forms of the back-length, which follows an entry of a listpack and is its size in groups of
-/// 7 bits. They differ for the sizes that just fill their groups, such as 16,383, and a server
-/// reads only its own form.
+/// The two encodings of the back-length, which follows each listpack entry and stores the entry's
+/// size in 7-bit groups. The encodings differ for sizes that exactly fill their groups, such as
+/// 16,383, and each server can only read its own encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackLength {
-    /// Such a size begins with a group of zeros, as in Redis 7.
+    /// These sizes start with an extra all-zero group, as in Redis 7.
     Padded,
-    /// As in Redis 8.8 and Valkey 9.1.
+    /// These sizes have no extra group, as in Redis 8.8 and Valkey 9.1.
     Minimal,
 }
 
 impl BackLength {
-    /// Whether the forms differ for an entry of this size.
+    /// Returns whether the two encodings differ for an entry of this size.
     pub(crate) fn is_ambiguous(entry_bytes: usize) -> bool {
         matches!(entry_bytes, 16_383 | 2_097_151 | 268_435_455)
     }

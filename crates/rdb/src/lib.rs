@@ -1,7 +1,8 @@
-//! The RDB format of Redis up to 8.8 and Valkey up to 9.1: files, and the payloads of `DUMP` and
-//! `RESTORE`.
+//! Reads and writes the RDB format of Redis (up to 8.8) and Valkey (up to 9.1), both in files and
+//! in the payloads of `DUMP` and `RESTORE`.
 //!
-//! A value is a sequence of [`Element`]s, so that a large one is never in memory as a whole.
+//! A value is represented as a sequence of [`Element`]s, so that a large value never has to be held
+//! in memory in its entirety.
 //!
 //! | form | to elements | from elements |
 //! |---|---|---|
@@ -9,9 +10,10 @@
 //! | payload | [`read_payload`] | [`ValueEncoder`] |
 //! | commands | [`commands::ValueReader`] | [`commands::ValueWriter`] |
 //!
-//! A string is one element. For a long one there is [`SparseString`], and [`read_string_payload`].
+//! A string is a single element. For long strings, use [`SparseString`] and
+//! [`read_string_payload`].
 //!
-//! The crate opens no files or sockets: callers pass readers, writers and functions.
+//! This crate does not open any files or sockets. Callers pass in readers, writers and callbacks.
 
 pub mod commands;
 mod decode;

@@ -1,24 +1,25 @@
-//! A string of up to 512 MiB without its zeros in memory. Long strings are nearly always bitmaps.
+//! Holds a string of up to 512 MiB in memory without storing its runs of zeros. This pays off
+//! because long strings are nearly always bitmaps.
 
 use bytes::{BufMut, Bytes};
 
 use crate::encode::output::{put_length, put_trailer};
 use crate::format::{COMPRESSED_STRING, VERSION_REDIS_5, tag};
 
-/// A block is left out if it has only zeros.
+/// The block size. Blocks that contain only zeros are not stored.
 const BLOCK_BYTES: usize = 4 << 10;
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
-/// The longest run of literals in LZF, and the shortest and longest reference in its long form.
+/// The longest literal run in LZF, and the shortest and longest back-reference in the long form.
 const LITERALS_MAX: usize = 32;
 const REPEATED_MIN: usize = 9;
 const REPEATED_MAX: usize = REPEATED_MIN + 255;
 
-/// A string that is built from its beginning to its end.
+/// A sparse string, which is built by appending to it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SparseString {
     length: usize,
-    /// Each with its offset. None crosses the boundary of a block.
+    /// The stored parts and their offsets. No part crosses a block boundary.
     parts: Vec<(usize, Bytes)>,
     stored_bytes: usize,
 }
@@ -38,22 +39,22 @@ impl SparseString {
         }
     }
 
-    /// Its length.
+    /// Returns the length of the string, including zeros.
     pub fn length(&self) -> usize {
         self.length
     }
 
-    /// The bytes of its parts.
+    /// Returns the total size of the stored parts.
     pub fn stored_bytes(&self) -> usize {
         self.stored_bytes
     }
 
-    /// The parts between the zeros, each with its offset.
+    /// Returns the parts between the runs of zeros, each with its offset.
     pub fn into_parts(self) -> Vec<(usize, Bytes)> {
         self.parts
     }
 
-    /// The whole string.
+    /// Returns the entire string, including zeros.
     pub fn into_bytes(self) -> Bytes {
         let mut whole = vec![0; self.length];
         for (offset, part) in self.parts {
@@ -62,7 +63,8 @@ impl SparseString {
         whole.into()
     }
 
-    /// The payload for `RESTORE`. Its zeros are compressed with LZF, to 12 KiB for each MiB.
+    /// Encodes the string as a `RESTORE` payload. Runs of zeros are compressed with LZF to 12 KiB
+    /// per MiB.
     pub fn into_payload(self) -> Bytes {
         let mut compressed = Vec::new();
         let mut end = 0;
@@ -88,7 +90,7 @@ fn put_literals(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// One zero, and then references to the byte before.
+/// Writes `count` zeros as one literal zero followed by back-references to the previous byte.
 fn put_zeros(count: usize, out: &mut Vec<u8>) {
     put_literals(&ZEROS[..count.min(1)], out);
     let mut rest = count.saturating_sub(1);

@@ -1,23 +1,23 @@
-//! Limits the bytes of old entries that are on their way to followers, for all leaders of a node
-//! together.
+//! Limits the total size of old entries in flight to followers, across all leaders on a node.
 //!
-//! raft-rs limits messages for each follower of each group, and sends until that window is full.
-//! When a node comes back, all groups would read, copy and encode hundreds of megabytes at once.
-//! Here a message with entries that the leader has applied already counts against one window until
-//! it is answered. New entries are never held back.
+//! raft-rs limits the messages in flight per follower and per group, and sends until that window is
+//! full. When a node comes back, all groups would therefore read, copy and encode hundreds of
+//! megabytes at the same time. To prevent that, a message with entries that the leader has already
+//! applied counts against one shared window until the follower responds to it. New entries are
+//! never held back.
 //!
-//! The caller may also limit the bytes that a leader sends from one tick to the next.
+//! The caller can also limit the number of bytes that a leader sends per tick.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft::eraftpb;
 
-/// A full window allows each group one message of this size, so that a follower that lacks little
-/// does not wait for others that lack much.
+/// The size of the one message that each group may still send when the window is full. This keeps a
+/// follower that is only slightly behind from waiting for followers that are far behind.
 const SMALL_MESSAGE_BYTES: u64 = 16 << 10;
 
-/// The window of a node. Clones share one count.
+/// A node's catch-up window. Clones share one count.
 #[derive(Clone, Debug)]
 pub struct CatchUpWindow {
     bytes_max: u64,
@@ -25,26 +25,27 @@ pub struct CatchUpWindow {
 }
 
 impl CatchUpWindow {
-    /// Allows about `bytes_max` in flight, and as much again in small messages.
+    /// Creates a window that allows about `bytes_max` bytes in flight, plus the same amount again
+    /// in small messages.
     pub fn new(bytes_max: u64) -> Self {
         CatchUpWindow { bytes_max, bytes: Arc::default() }
     }
 }
 
-/// The messages of one leader that count against the window.
+/// One leader's messages that count against the window.
 pub(crate) struct CatchUpMessages {
     window: CatchUpWindow,
     in_flight: Vec<InFlight>,
-    /// What is left of the caller's limit.
+    /// The remainder of the caller's limit.
     credit_bytes: u64,
-    /// The ticks since raft last asked for old entries.
+    /// The number of ticks since Raft last asked for old entries.
     idle_ticks: u32,
 }
 
 struct InFlight {
-    /// The index before its entries, which a rejection names.
+    /// The index that precedes the message's entries. A rejection refers to this index.
     previous: u64,
-    /// Its last index, which an acknowledgement names.
+    /// The index of the message's last entry. An acknowledgement refers to this index.
     last: u64,
     age_ticks: u32,
     bytes: u64,
@@ -62,21 +63,22 @@ impl CatchUpMessages {
         CatchUpMessages { window, in_flight: vec![], credit_bytes: u64::MAX, idle_ticks: u32::MAX }
     }
 
-    /// Allows so many bytes until the next call, but at least one small message.
+    /// Allows `bytes` bytes to be sent until the next call, but always at least one small message.
     pub fn limit(&mut self, bytes: Option<u64>) {
         self.credit_bytes = bytes.map_or(u64::MAX, |bytes| bytes.max(SMALL_MESSAGE_BYTES));
     }
 
-    /// Whether raft has asked for old entries in the last `ticks`.
+    /// Returns whether Raft has asked for old entries within the last `ticks` ticks.
     pub fn is_active(&self, ticks: u32) -> bool {
         self.idle_ticks <= ticks
     }
 
-    /// How large the next message may be; `None` if it has to wait. Raft tries again at the
-    /// follower's next response, at the latest that to a heartbeat.
+    /// Returns the maximum size of the next message, or `None` if the message has to wait. Raft
+    /// tries again on the follower's next response, which is the response to a heartbeat at the
+    /// latest.
     pub fn allowed_bytes(&mut self) -> Option<u64> {
         self.idle_ticks = 0;
-        // A rest would only be enough for a tiny message.
+        // A smaller remainder would only be enough for a tiny message.
         let has_credit = self.credit_bytes >= SMALL_MESSAGE_BYTES;
         Some(self.room_bytes().filter(|_| has_credit)?.min(self.credit_bytes))
     }
@@ -90,20 +92,21 @@ impl CatchUpMessages {
         (self.in_flight.is_empty() && used - max < max).then_some(SMALL_MESSAGE_BYTES)
     }
 
-    /// Counts a message with these entries.
+    /// Counts a message containing `entries` against the window.
     pub fn sent(&mut self, entries: &[eraftpb::Entry]) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
         self.window.bytes.fetch_add(bytes, Relaxed);
         self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
+
         let previous = first.index - 1;
         let last = last.index;
         let window = self.window.clone();
         self.in_flight.push(InFlight { previous, last, age_ticks: 0, bytes, window });
     }
 
-    /// Releases the messages that an append response answers. `matched` is what its sender had
-    /// acknowledged before.
+    /// Releases the messages that an append response covers. `matched` is the index that the
+    /// follower had acknowledged before this response.
     pub fn answered(&mut self, response: &eraftpb::Message, matched: u64) {
         self.in_flight.retain(|message| match response.reject {
             true => message.previous != response.index,
@@ -111,7 +114,8 @@ impl CatchUpMessages {
         });
     }
 
-    /// Lets a tick pass. Messages without an answer after `ticks_max` count as lost.
+    /// Advances by one tick. Messages that have had no response for `ticks_max` ticks count as
+    /// lost.
     pub fn tick(&mut self, ticks_max: u32) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         self.in_flight.retain_mut(|message| {

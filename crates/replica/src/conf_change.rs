@@ -1,17 +1,18 @@
-//! The encoding of configuration changes, the data of entries of kind
-//! [`flin_storage::log::EntryKind::Configuration`].
+//! Encodes configuration changes, which are the data of
+//! [`flin_storage::log::EntryKind::Configuration`] entries.
 //!
-//! raft-rs has to be able to read such an entry, so the data is raft's own message `ConfChangeV2`
-//! (Protocol Buffers). That cannot say everything, for example not which node a replica is on. So
-//! the whole change is in the context of that message, in an encoding of our own. The other fields
-//! follow from it; the decoder checks that they agree:
+//! raft-rs has to be able to read these entries, so the data is its own `ConfChangeV2` message
+//! (Protocol Buffers). That message cannot express everything, such as which node a replica is on.
+//! The complete change is therefore stored in the message's context field, in the custom encoding
+//! shown below. The other fields are derived from it, and the decoder checks that they agree:
 //!
 //! ```text
 //! 0   version, 1
 //! 1   kind: 1 add a learner, 2 remove a learner, 3 exchange, 4 leave the joint configuration
 //! 2   1: the replica, the node   2: the replica   3: how many to promote, each, how many to remove, each
 //! ```
-//! Numbers are 8 bytes, big-endian; the replicas of an exchange ascend. Persisted: keep stable.
+//! Numbers are 8 bytes, big-endian. The replicas in an exchange are in ascending order. This format
+//! is persisted and must remain stable.
 
 use std::collections::BTreeSet;
 
@@ -32,8 +33,8 @@ const LEAVE_JOINT: u8 = 4;
 /// Decodes the data of an entry of kind [`flin_storage::log::EntryKind::Configuration`].
 ///
 /// # Errors
-/// [`Malformed::Change`] for an unknown version or kind, and if raft would understand the entry
-/// differently. The node must not skip such an entry.
+/// Returns [`Malformed::Change`] if the version or kind is unknown, or if Raft would interpret the
+/// entry differently. The node must not skip such an entry.
 pub fn configuration_change(data: &[u8]) -> Result<ConfigurationChange, Malformed> {
     let raft = ConfChangeV2::decode(data).map_err(|error| Malformed::Change(error.to_string()))?;
     let change =
@@ -44,10 +45,11 @@ pub fn configuration_change(data: &[u8]) -> Result<ConfigurationChange, Malforme
     Ok(change)
 }
 
-/// Encodes a change for raft.
+/// Encodes a change for Raft.
 ///
-/// Only an exchange goes through a joint configuration. It is of the explicit kind, so raft never
-/// leaves that configuration by itself; the leader proposes it, as a change without changes.
+/// Only an exchange goes through a joint configuration. It uses an explicit transition, so Raft
+/// never leaves that configuration automatically. The leader leaves it by proposing an empty
+/// change.
 pub(crate) fn to_raft(change: &ConfigurationChange) -> ConfChangeV2 {
     let single = |kind: ConfChangeType, replica: &ReplicaId| ConfChangeSingle {
         change_type: kind as i32,

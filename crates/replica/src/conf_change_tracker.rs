@@ -1,6 +1,7 @@
-//! Tracks the configuration changes in a log, and which of them are durably known as committed.
+//! Tracks the configuration changes in a log, and which of them are durably known to be committed.
 //!
-//! The next change may only be proposed once the last one is, see [`crate::replica`].
+//! The next change may be proposed only once the previous one is durably known to be committed. See
+//! [`crate::replica`].
 
 use std::collections::BTreeSet;
 
@@ -9,29 +10,30 @@ use flin_storage::ids::LogIndex;
 /// The configuration changes in one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfChangeTracker {
-    /// All changes up to this index are durably known as committed.
+    /// The index up to which all changes are durably known to be committed.
     persisted: LogIndex,
     /// The indexes of all later changes.
     unpersisted: BTreeSet<LogIndex>,
 }
 
 impl ConfChangeTracker {
-    /// A log whose changes up to `persisted` are durably known as committed.
+    /// Creates a tracker for a log whose changes up to `persisted` are durably known to be
+    /// committed.
     pub fn new(persisted: LogIndex) -> Self {
         ConfChangeTracker { persisted, unpersisted: BTreeSet::new() }
     }
 
-    /// Adds the change at `index`, the last entry of the log.
+    /// Adds the change at `index`, which is the last entry in the log.
     pub fn add(&mut self, index: LogIndex) {
         self.unpersisted.insert(index);
     }
 
-    /// Removes the changes from `index` on, because other entries replace them.
+    /// Removes the changes at or after `index`, because other entries are replacing them.
     pub fn truncate(&mut self, index: LogIndex) {
         self.unpersisted.split_off(&index);
     }
 
-    /// The log durably has `commit` as its commit index.
+    /// Records that `commit` is the log's durable commit index.
     pub fn set_persisted_commit(&mut self, commit: LogIndex) {
         let later = self.unpersisted.split_off(&commit.next());
         if let Some(last) = std::mem::replace(&mut self.unpersisted, later).last() {
@@ -39,12 +41,13 @@ impl ConfChangeTracker {
         }
     }
 
-    /// Whether `commit` commits a change that is not durably known as committed.
+    /// Returns whether `commit` covers a change that is not yet durably known to be committed.
     pub fn has_unpersisted_commit(&self, commit: LogIndex) -> bool {
         self.unpersisted.first().is_some_and(|index| *index <= commit)
     }
 
-    /// An index at or after the last change, if all changes are durably known as committed.
+    /// Returns an index at or after the last change, provided that all changes are durably known to
+    /// be committed.
     pub fn last_if_all_persisted(&self) -> Option<LogIndex> {
         self.unpersisted.is_empty().then_some(self.persisted)
     }

@@ -1,4 +1,4 @@
-//! Converts between our types and those of raft-rs.
+//! Converts between Flin's types and the raft-rs types.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,8 @@ pub(crate) fn conf_state(configuration: &Configuration) -> eraftpb::ConfState {
     }
 }
 
-/// Whether raft's configuration equals this one. Raft's sets are unordered.
+/// Returns whether Raft's configuration `state` equals `configuration`, ignoring the order of
+/// Raft's replica lists.
 pub(crate) fn is_state_of(state: eraftpb::ConfState, configuration: &Configuration) -> bool {
     let sorted = |mut state: eraftpb::ConfState| {
         let eraftpb::ConfState { voters, learners, voters_outgoing, learners_next, .. } =
@@ -74,11 +75,12 @@ pub(crate) fn is_state_of(state: eraftpb::ConfState, configuration: &Configurati
     sorted(state) == conf_state(configuration)
 }
 
-/// Checks the rules of joint configurations, without which raft-rs would panic, and that exactly
-/// the replicas of the configuration have a node.
+/// Checks that a configuration follows the rules for joint configurations, because raft-rs would
+/// panic otherwise. Also checks that `nodes` lists exactly the replicas in the configuration.
 pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &'static str> {
     let Configuration { voters, learners, voters_outgoing, learners_next, auto_leave, nodes } =
         configuration;
+
     let zero = ReplicaId(0);
     if [voters, learners, voters_outgoing, learners_next].iter().any(|set| set.contains(&zero)) {
         return Err("a replica id is zero");
@@ -98,6 +100,7 @@ pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &
     if *auto_leave {
         return Err("raft must not leave a joint configuration by itself");
     }
+
     let named: BTreeSet<&ReplicaId> =
         voters.iter().chain(learners).chain(voters_outgoing).chain(learners_next).collect();
     if !named.into_iter().eq(nodes.keys()) {

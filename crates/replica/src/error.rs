@@ -1,4 +1,4 @@
-//! Errors, split by what the caller can do about them.
+//! The crate's errors, classified by what the caller can do about them.
 
 use std::sync::Arc;
 
@@ -6,20 +6,21 @@ use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
 use flin_storage::log::LogError;
 use flin_storage::membership::ImpossibleChange;
 
-/// The replica cannot start, or cannot go on. The node has to stop.
+/// The replica cannot start or cannot continue, and the node has to stop.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Error {
-    /// Options that contradict each other.
+    /// The options contradict each other.
     #[error("impossible options for group {group}: {what}")]
     Options { group: GroupId, what: String },
-    /// A configuration that breaks the rules of raft.
+    /// The configuration breaks Raft's rules.
     #[error("impossible configuration of group {group}: {what}")]
     Configuration { group: GroupId, what: String },
-    /// The log has no such replica, or a tombstone of it. A removed replica never comes back.
+    /// The log has no such replica, or has only a tombstone for it. A removed replica never comes
+    /// back.
     #[error("the log does not host replica {replica} of group {group}")]
     NotHosted { group: GroupId, replica: ReplicaId },
-    /// Entries between the applied state and the log are missing.
+    /// Entries are missing between the applied state and the start of the log.
     #[error("group {group}: the log begins at {first}, but the state ends at {applied}")]
     StateBehindLog {
         /// The group.
@@ -29,23 +30,23 @@ pub enum Error {
         /// The first index of the log.
         first: LogIndex,
     },
-    /// The log ends before the last index that is known as committed. It has lost entries, so the
-    /// replica may not vote. After an interrupted installation of a snapshot, [`crate::repair_log`]
+    /// The log ends before the last index that is known to be committed. It has lost entries, so
+    /// the replica must not vote. After an interrupted snapshot installation, [`crate::repair_log`]
     /// has to be called first.
     #[error("group {group}: the log ends at {last}, but {known} was committed")]
     LogBehindState { group: GroupId, known: LogIndex, last: LogIndex },
-    /// The log could not be read. What raft has decided since is discarded.
+    /// The log could not be read. Everything that Raft has decided since the failure is discarded.
     #[error("read the log of group {group}")]
     Log { group: GroupId, source: Arc<LogError> },
 }
 
-/// Bytes that are not a valid message of this version.
+/// The reason why some bytes are not a valid message in this version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// The message has another version.
+    /// The message has a different version.
     #[error("message envelope version {found}, this node speaks {known}")]
     Version {
-        /// The version found.
+        /// The version in the message.
         found: u8,
         /// The version that this code writes and reads.
         known: u8,
@@ -53,7 +54,7 @@ pub enum Malformed {
     /// The message cannot be decoded.
     #[error("undecodable message: {0}")]
     Undecodable(String),
-    /// No correct replica sends such a message.
+    /// No correct replica would send this message.
     #[error("impossible message: {0}")]
     Impossible(&'static str),
     /// A configuration change cannot be decoded.
@@ -61,36 +62,39 @@ pub enum Malformed {
     Change(String),
 }
 
-/// Why a message was dropped. Raft tolerates lost messages; the reason is for logs and metrics.
+/// The reason why a message was dropped. Raft tolerates lost messages, so the reason is only used
+/// for logs and metrics.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum StepError {
     /// The message is for another group.
     #[error("message for group {found}, this is group {own}")]
     WrongGroup { found: GroupId, own: GroupId },
-    /// The message is for another replica: the one on this node was replaced, or the sender has an
-    /// old configuration.
+    /// The message is for another replica. Either the replica on this node was replaced, or the
+    /// sender has an outdated configuration.
     #[error("message for replica {found}, this is replica {own}")]
     WrongReplica { found: ReplicaId, own: ReplicaId },
-    /// The sender is not in the configuration: it was removed, or this is a response to no request.
+    /// The sender is not in the configuration. Either it was removed, or the message is an
+    /// unsolicited response.
     #[error("message from replica {0}, which is not in the configuration")]
     NotMember(ReplicaId),
     /// The message is not valid in this version.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// A kind that raft only uses locally. That includes proposals and leader transfers, since raft
-    /// does not forward them here.
+    /// The message has a type that Raft only uses locally. This includes proposals and leadership
+    /// transfers, because Flin does not use Raft to forward them.
     #[error("messages of kind {0} are not accepted from peers")]
     LocalMessage(&'static str),
-    /// A vote request while a leader may have a lease (leader stickiness). The candidate tries
-    /// again.
+    /// A vote request arrived while a leader may still hold a lease (leader stickiness). The
+    /// candidate will retry.
     #[error("no vote while a leader was heard, or might have been before the start, a moment ago")]
     LeaderAlive,
-    /// A read index request that this replica cannot answer now. The sender tries again.
+    /// This replica cannot answer a read index request at the moment. The sender will retry.
     #[error("a read request cannot be answered: {0}")]
     ReadNotReady(&'static str),
-    /// The leader has committed entries that this replica acknowledged, and its log does not have
-    /// them: the disk has lost synced data. The replica must not go on, and the node stops.
+    /// The leader has committed entries that this replica acknowledged but does not have in its
+    /// log, which means that the disk has lost synced data. The replica must not continue, and the
+    /// node stops.
     #[error("the leader committed {commit} here, but the log ends at {last}: entries were lost")]
     LostLog {
         /// The leader's commit index for this replica.
@@ -98,30 +102,31 @@ pub enum StepError {
         /// The last index of the log.
         last: LogIndex,
     },
-    /// The log has failed; [`crate::Replica::ready`] returns the cause.
+    /// The log has failed. [`crate::Replica::ready`] returns the cause.
     #[error("the replica stopped after a failure of its log")]
     Stopped,
 }
 
-/// Why nothing was proposed. In every case the data is certainly not in the log.
+/// The reason why a proposal was rejected. In every case, the data is definitely not in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This replica does not lead.
+    /// This replica is not the leader.
     #[error("not the leader")]
     NotLeader {
         /// The leader, if this replica knows one.
         leader: Option<ReplicaId>,
     },
-    /// The leadership is being transferred. That succeeds or fails within `election_ticks`.
+    /// A leadership transfer is in progress. It will succeed or fail within `election_ticks`.
     #[error("leadership is being transferred")]
     Transferring,
-    /// [`crate::Options::uncommitted_bytes_max`] is reached.
+    /// [`crate::Options::uncommitted_bytes_max`] has been reached.
     #[error("too much is waiting to be committed")]
     Busy,
-    /// Entries without data are reserved for the first one of a leader.
+    /// The data is empty. Empty entries are reserved for a leader's first entry.
     #[error("empty data cannot be proposed")]
     Empty,
-    /// The last configuration change is not settled, see [`crate::Status::configuration_settled`].
+    /// The last configuration change has not settled yet. See
+    /// [`crate::Status::configuration_settled`].
     #[error("the last change of the configuration is not settled yet")]
     ConfigurationPending,
     /// The change is not possible in the current configuration.
@@ -129,19 +134,20 @@ pub enum ProposeError {
     Impossible(#[from] ImpossibleChange),
 }
 
-/// Why no read index was requested.
+/// The reason why a read index could not be requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {
     /// No leader is known.
     #[error("no leader is known")]
     NoLeader,
-    /// A new leader has to commit an entry of its term first. Try again in a moment.
+    /// A new leader has to commit an entry in its own term first. Retry shortly.
     #[error("the leader has not committed in its term yet")]
     TryLater,
-    /// [`crate::READS_PENDING_MAX`] requests wait already.
+    /// [`crate::READS_PENDING_MAX`] requests are already pending.
     #[error("too many reads are waiting")]
     Busy,
-    /// Contexts must ascend, so that an answer cannot be taken for one to a later request.
+    /// The context is not greater than the previous one. Contexts must increase, so that a response
+    /// cannot be mistaken for the response to a later request.
     #[error("the context of a read must be greater than those before")]
     ContextReused,
 }

@@ -1,10 +1,10 @@
-//! One replica of one raft group, as a state machine without input or output. It wraps raft-rs, and
-//! is the only crate that names the types of raft-rs.
+//! One replica of one Raft group, implemented as a state machine that performs no I/O. This crate
+//! wraps raft-rs and is the only one that refers to raft-rs types.
 //!
-//! The caller owns the clock, the network, the disk and the state machine: it calls
-//! [`Replica::tick`], passes messages to [`Replica::step`], and carries out what [`Replica::ready`]
-//! returns. So the same code runs on a node with hundreds of groups, and in a simulation that
-//! decides about every crash and lost message.
+//! The caller owns the clock, the network, the disk and the state machine. It calls
+//! [`Replica::tick`], passes messages to [`Replica::step`], and carries out the work that
+//! [`Replica::ready`] returns. The same code can therefore run both on a node with hundreds of
+//! groups and in a simulation that controls every crash and lost message.
 //!
 //! # The ready loop
 //!
@@ -24,66 +24,68 @@
 //! ```
 //!
 //! - After stepping a snapshot message, run the loop before stepping anything else. The staged
-//!   state belongs to that message, and [`Ready::snapshot`] tells whether raft has accepted it.
-//! - One round may serve many replicas: collect the edits of all, write and sync once, then advance
-//!   each.
-//! - Between [`Replica::ready`] and [`Replica::advance`] only the getters may be called. The
-//!   replica asserts that, because raft-rs would fail later and less clearly.
-//! - An asynchronous log writer would fit behind the same calls: `advance(number)` already means
-//!   that everything up to ready `number` is durable.
+//!   state belongs to that message, and [`Ready::snapshot`] tells whether Raft has accepted it.
+//! - One round can serve many replicas: collect all their edits, write and sync once, and then
+//!   advance each replica.
+//! - Only getters may be called between [`Replica::ready`] and [`Replica::advance`]. The replica
+//!   asserts this, because raft-rs would otherwise fail later and less clearly.
+//! - The same interface would support an asynchronous log writer, because `advance(number)` already
+//!   means that everything up to ready `number` is durable.
 //!
 //! # Configuration changes
 //!
-//! The configuration (voters, learners, and their nodes) is part of the replicated state. A
+//! The configuration (voters, learners and their nodes) is part of the replicated state. A
 //! [`flin_storage::membership::ConfigurationChange`] is proposed as an entry
 //! ([`Replica::propose_configuration`]). The state machine computes the new configuration, and the
-//! caller reports it ([`Replica::apply_configuration`]). After a restart the configuration is that
-//! of the durable state, and the entries after it are applied again. [`next_move_step`] decides
-//! which change is next.
+//! caller reports it to the replica ([`Replica::apply_configuration`]). After a restart, the
+//! replica uses the configuration in the durable state, and later entries are applied again.
+//! [`next_move_step`] decides which change comes next.
 //!
-//! Changes have to be kept apart: a replica that is two changes behind could be elected beside the
-//! leader of the current group (etcd issue 11284). The next change waits until majorities of the
-//! old and of the new voters have durably recorded the last one as committed
-//! ([`Status::configuration_settled`]). From then on the others can elect a leader without a
-//! replica that was removed, so that one may be shut down.
+//! Changes must not follow each other too closely, because a replica that is two changes behind
+//! could be elected alongside the current group's leader (etcd issue 11284). The next change
+//! therefore waits until majorities of both the old and the new voters have durably recorded the
+//! previous change as committed ([`Status::configuration_settled`]). From then on, the remaining
+//! replicas can elect a leader without a removed replica, so the removed replica can be shut down.
 //!
-//! A new replica starts with an empty log and no configuration, and accepts any leader. It gets a
-//! snapshot, because every log begins after [`flin_storage::log::INITIAL_INDEX`]. A replica that
-//! was removed may not know it, so the meta state decides when it is deleted.
+//! A new replica starts with an empty log and no configuration, and accepts any leader. It always
+//! receives a snapshot, because every log starts after [`flin_storage::log::INITIAL_INDEX`]. A
+//! removed replica may not know that it was removed, so the meta state decides when it is deleted.
 //!
 //! # Messages are not trusted
 //!
-//! raft-rs trusts its input, and panics on much of what a confused peer could send: a heartbeat
-//! that commits beyond the log, entries with a gap, a vote of term zero. So the `validation` module
-//! checks every message first. Invalid ones are dropped with a reason ([`StepError`]).
+//! raft-rs trusts its input and panics on many messages that a confused peer could send, such as a
+//! heartbeat that commits beyond the end of the log, entries with a gap, or a vote in term zero.
+//! The `validation` module therefore checks every message first. Invalid messages are dropped with
+//! a reason ([`StepError`]).
 //!
 //! # Determinism
 //!
-//! raft-rs takes its election timeouts from the thread's random generator. The replica overwrites
-//! them with values that are computed from its seed (the `timeout` module), so two runs with the
-//! same seeds and inputs are equal.
+//! raft-rs draws its election timeouts from the thread's random number generator. The replica
+//! overwrites them with values derived from its seed (see the `timeout` module), so two runs with
+//! the same seeds and inputs behave identically.
 //!
 //! # Decisions for raft-rs 0.7
 //!
-//! - Pre-vote and check-quorum are on. Reads use a read index with a round of heartbeats; raft's
-//!   own lease, which counts ticks, is not used.
-//! - Read index contexts contain the replica and its incarnation, so that no two replicas, nor one
-//!   before and after a restart, use the same. raft-rs answers a duplicate with the older index.
-//! - The commit index alone is not persisted, unless it commits a configuration change; it is
-//!   written with the next entries. At start the commit index is the greater one of the log's and
-//!   the applied index.
-//! - raft-rs silently replaces a configuration change that it does not allow by an empty entry.
-//!   Everything is checked before.
-//! - Raft never leaves a joint configuration by itself, since it would propose an entry that our
-//!   state machine cannot read. The leader does that ([`next_move_step`]).
-//! - raft-rs keeps a leader that is not in its configuration, and panics when that commits. So a
-//!   leader steps down when it applies its own removal.
-//! - A leader does not broadcast a new commit index alone (`skip_bcast_commit`); followers learn it
-//!   with the next append or heartbeat.
-//! - All messages of a ready that changes term or vote wait for the sync, also the leader's. A
-//!   single voter becomes leader without an election, and must not replicate entries in a term that
-//!   it could forget.
-//! - raft-rs does not batch appends, since its batches ignore the limit for the size of messages.
+//! - Pre-vote and check-quorum are enabled. Reads use a read index with a round of heartbeats. The
+//!   tick-based lease built into raft-rs is not used.
+//! - Read index contexts include the replica and its incarnation, so they are unique across
+//!   replicas and across restarts. raft-rs would answer a duplicate context with the older index.
+//! - A new commit index is not persisted on its own unless it commits a configuration change. It is
+//!   written together with the next entries instead. At startup, the commit index is the greater of
+//!   the logged commit index and the applied index.
+//! - raft-rs silently replaces a disallowed configuration change with an empty entry, so every
+//!   change is checked before it is proposed.
+//! - raft-rs is never allowed to leave a joint configuration automatically, because it would
+//!   propose an entry that Flin's state machine cannot read. The leader proposes that change
+//!   explicitly ([`next_move_step`]).
+//! - raft-rs lets a leader that is not in its own configuration keep leading, and panics when that
+//!   leader commits. A leader therefore steps down when it applies its own removal.
+//! - A leader does not broadcast a new commit index on its own (`skip_bcast_commit`). Followers
+//!   learn it from the next append or heartbeat.
+//! - If a ready changes the term or the vote, all of its messages wait for the sync, even on a
+//!   leader. A single voter becomes leader without an election, and must not replicate entries in a
+//!   term that it could forget.
+//! - Append batching in raft-rs is disabled, because its batches ignore the message size limit.
 
 mod catch_up;
 mod conf_change;

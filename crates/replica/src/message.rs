@@ -1,12 +1,12 @@
-//! The messages between replicas: raft's own encoding, preceded by a version and the kind.
+//! Messages between replicas, which use Raft's own encoding prefixed with a version and a type.
 //!
 //! ```text
 //! 0  version, 1
 //! 1  kind, raft's message type
 //! 2  the raft message (Protocol Buffers)
 //! ```
-//! A snapshot message has no data, only a head with index, term and configuration. The node
-//! transfers the data.
+//! A snapshot message carries no data, only a head with the index, term and configuration. The node
+//! transfers the data separately.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
@@ -20,24 +20,24 @@ use crate::error::Malformed;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 2;
 
-/// A message from one replica of a group to another. The transport need not understand it, and may
-/// lose, duplicate, delay and reorder messages.
+/// A message from one replica of a group to another. The transport does not have to understand it,
+/// and may lose, duplicate, delay and reorder messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The group of both.
+    /// The group that the sender and the receiver belong to.
     pub group: GroupId,
     /// The sender.
     pub from: ReplicaId,
     /// The receiver.
     pub to: ReplicaId,
-    /// Version, kind and raft message.
+    /// The encoded version, message type and Raft message.
     pub bytes: Bytes,
 }
 
-/// What a snapshot contains: everything that was applied up to `index`.
+/// The metadata of a snapshot, which contains everything that was applied up to `index`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHead {
-    /// The last index applied to it.
+    /// The last index that was applied to the snapshot's state.
     pub index: LogIndex,
     /// The term of `index`.
     pub term: Term,
@@ -46,38 +46,38 @@ pub struct SnapshotHead {
 }
 
 impl Message {
-    /// Whether it is the message of a snapshot. The sender's node sends the group's state along
-    /// with it. The receiver's node stages that state before it steps the message.
+    /// Returns whether this is a snapshot message. The sending node sends the group's state along
+    /// with it, and the receiving node stages that state before it steps the message.
     pub fn is_snapshot(&self) -> bool {
         self.bytes.get(1) == Some(&(MessageType::MsgSnapshot as u8))
     }
 
-    /// Whether it is a leader's request to append entries.
+    /// Returns whether this is a leader's request to append entries.
     pub fn is_append(&self) -> bool {
         self.bytes.get(1) == Some(&(MessageType::MsgAppend as u8))
     }
 
-    /// Whether it tells a replica that the sender would vote for it.
+    /// Returns whether this message tells a replica that the sender would vote for it.
     pub fn grants_pre_vote(&self) -> bool {
         self.bytes.get(1) == Some(&(MessageType::MsgRequestPreVoteResponse as u8))
             && decode(self).is_ok_and(|message| !message.reject)
     }
 
-    /// The kind of message, for logs and metrics.
+    /// Returns the name of the message type, for logs and metrics.
     pub fn kind(&self) -> &'static str {
         let kind = self.bytes.get(1).and_then(|kind| MessageType::from_i32(i32::from(*kind)));
         kind.map_or("unknown", kind_name)
     }
 
-    /// The term of its sender; `None` if it is malformed.
+    /// Returns the sender's term, or `None` if the message is malformed.
     pub fn term(&self) -> Option<Term> {
         decode(self).ok().map(|message| Term(message.term))
     }
 
-    /// The head of a snapshot message.
+    /// Returns the head of a snapshot message.
     ///
     /// # Errors
-    /// [`Malformed`] if it is another message, or malformed.
+    /// Returns [`Malformed`] if this is not a snapshot message or is malformed.
     pub fn snapshot_head(&self) -> Result<SnapshotHead, Malformed> {
         let message = decode(self)?;
         if message.msg_type != MessageType::MsgSnapshot as i32 {
@@ -87,11 +87,11 @@ impl Message {
     }
 }
 
-/// Replaces the head of the snapshot message `announced` by that of the state which the node
-/// actually read. That may be newer than when raft created the message.
+/// Replaces the head of the snapshot message `announced` with the head of the state that the node
+/// actually read. That state may be newer than it was when Raft created the message.
 ///
 /// # Errors
-/// [`Malformed`] if `announced` is another message, or its head is newer than `head`.
+/// Returns [`Malformed`] if `announced` is not a snapshot message or its head is newer than `head`.
 pub fn snapshot_message(announced: &Message, head: &SnapshotHead) -> Result<Message, Malformed> {
     if announced.snapshot_head()?.index > head.index {
         return Err(Malformed::Impossible("a snapshot older than announced"));
@@ -101,7 +101,7 @@ pub fn snapshot_message(announced: &Message, head: &SnapshotHead) -> Result<Mess
     Ok(encode(announced.group, &message))
 }
 
-/// Encodes a raft message.
+/// Encodes a Raft message.
 pub(crate) fn encode(group: GroupId, message: &eraftpb::Message) -> Message {
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + message.encoded_len());
     bytes.put_u8(VERSION);
@@ -112,7 +112,7 @@ pub(crate) fn encode(group: GroupId, message: &eraftpb::Message) -> Message {
     Message { group, from, to, bytes: bytes.freeze() }
 }
 
-/// Decodes a raft message, and checks only that it agrees with the fields around it.
+/// Decodes a Raft message, checking only that it is consistent with its envelope.
 pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
     let bytes = &message.bytes;
     match bytes.first() {
@@ -123,6 +123,7 @@ pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
     let Some(kind) = bytes.get(1) else {
         return Err(Malformed::Undecodable("it ends after the version".to_owned()));
     };
+
     let inner = eraftpb::Message::decode(bytes.slice(HEADER_BYTES..))
         .map_err(|error| Malformed::Undecodable(error.to_string()))?;
     if inner.msg_type != i32::from(*kind) {
@@ -134,8 +135,8 @@ pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
     Ok(inner)
 }
 
-/// Encodes a head as a raft snapshot. Raft's own field for the configuration stays empty, and is
-/// filled by the receiver ([`fill_conf_state`]).
+/// Encodes a head as a Raft snapshot. Raft's own configuration field is left empty for the receiver
+/// to fill in ([`fill_conf_state`]).
 pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
     let data = serde_json::to_vec(&head.configuration).expect("sets of numbers become JSON");
     let metadata =
@@ -143,7 +144,7 @@ pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
     eraftpb::Snapshot { data, metadata: Some(metadata) }
 }
 
-/// Decodes and checks the head in the `snapshot` of a message that was sent in `term`.
+/// Decodes and validates the head in the `snapshot` of a message that was sent in `term`.
 pub(crate) fn read_head(
     snapshot: Option<&eraftpb::Snapshot>,
     term: u64,
@@ -155,20 +156,21 @@ pub(crate) fn read_head(
     if metadata.index == 0 || metadata.term == 0 || metadata.term > term {
         return Err(Malformed::Impossible("a snapshot of no state"));
     }
+
     let configuration: Configuration = serde_json::from_slice(&snapshot.data)
         .map_err(|error| Malformed::Undecodable(format!("snapshot configuration: {error}")))?;
     convert::check_configuration(&configuration).map_err(Malformed::Impossible)?;
     Ok(SnapshotHead { index: LogIndex(metadata.index), term: Term(metadata.term), configuration })
 }
 
-/// Fills raft's own field for the configuration from a checked head. Raft would panic on a wrong
-/// one.
+/// Fills in Raft's own configuration field from a validated head. Raft would panic on an invalid
+/// configuration.
 pub(crate) fn fill_conf_state(snapshot: &mut eraftpb::Snapshot, head: &SnapshotHead) {
     let metadata = snapshot.metadata.get_or_insert_with(Default::default);
     metadata.conf_state = Some(convert::conf_state(&head.configuration));
 }
 
-/// The name of a kind of message, for logs.
+/// Returns the name of a message type, for logs.
 pub(crate) fn kind_name(kind: MessageType) -> &'static str {
     match kind {
         MessageType::MsgHup => "hup",

@@ -1,5 +1,5 @@
-//! Decides how a group's leader carries out the move of a replica: the next configuration change,
-//! as a pure function.
+//! Pure functions that decide which configuration change a group's leader makes next to carry out a
+//! replica move.
 
 use std::collections::BTreeSet;
 
@@ -9,29 +9,30 @@ use flin_storage::membership::{Configuration, ConfigurationChange};
 
 use crate::status::{Role, Status};
 
-/// What the leader has to do next.
+/// The leader's next action in a replica move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveStep {
-    /// Nothing now. There is no job, or an earlier step is not complete.
+    /// Do nothing for now, because there is no job or an earlier step has not completed.
     Wait,
     /// Propose this configuration change.
     Propose(ConfigurationChange),
-    /// Transfer the leadership to another one of [`Configuration::voters`] that is not to be
+    /// Transfer the leadership to another member of [`Configuration::voters`] that is not being
     /// removed.
     TransferLeader,
     /// The job is finished.
     Finished {
-        /// Whether it was undone, so that the group has the same members as before.
+        /// Whether the job was rolled back, leaving the group with the same members as before.
         undone: bool,
     },
 }
 
-/// Returns the next step of a group's leader. `configuration` is the applied one, `own` the
-/// leader's id, and `job` the group's job in the meta state.
+/// Returns the next step for a group's leader. `configuration` is the applied configuration, `own`
+/// is the leader's id, and `job` is the group's job in the meta state.
 ///
-/// A new replica is added as a learner. Once it has caught up, it is exchanged for the old one in a
-/// joint configuration, which is then left. A joint configuration is also left without a job. A job
-/// can be undone until the new replica is a voter; after that it is completed.
+/// A new replica is first added as a learner. Once it has caught up, it is exchanged for the old
+/// replica in a joint configuration, which the group then leaves. The group leaves a joint
+/// configuration even if there is no job. A job can be rolled back until the new replica is a
+/// voter. After that, it runs to completion.
 pub fn next_move_step(
     status: &Status,
     configuration: &Configuration,
@@ -47,6 +48,7 @@ pub fn next_move_step(
     if !status.configuration_settled {
         return MoveStep::Wait;
     }
+
     match job {
         _ if configuration.is_joint() => MoveStep::Propose(ConfigurationChange::LeaveJoint),
         Some(job) => Reconfiguration { status, configuration, own }.next_step(job),
@@ -54,12 +56,12 @@ pub fn next_move_step(
     }
 }
 
-/// Returns the next step of the leader of a group that has no job and no joint configuration: it
-/// removes learners whose job has ended. A leader adds one if it has not heard yet that the job was
-/// undone.
+/// Returns the next step for the leader of a group that has no job and no joint configuration,
+/// which is to remove any learner whose job has ended. A leader can add such a learner if it has
+/// not yet learned that the job was rolled back.
 ///
-/// `next_replica_id` is from the same meta state that has no job. A learner with that id or a later
-/// one belongs to a job that this leader has yet to hear of.
+/// `next_replica_id` must come from the same meta state that shows no job. A learner with that id
+/// or a higher one belongs to a job that this leader does not know about yet.
 pub fn next_cleanup_step(
     status: &Status,
     configuration: &Configuration,
@@ -75,8 +77,8 @@ fn keeps_leading(status: &Status) -> bool {
     status.role == Role::Leader && status.transferring_to.is_none()
 }
 
-/// Removes a learner with an id below `first_in_use`. Ids ascend and a group has one job at a time,
-/// so its job has ended.
+/// Returns a step that removes a learner with an id below `first_in_use`. Ids increase and a group
+/// has only one job at a time, so that learner's job must have ended.
 fn remove_leftover_learner(
     configuration: &Configuration,
     first_in_use: ReplicaId,
@@ -97,6 +99,7 @@ impl Reconfiguration<'_> {
         let Configuration { voters, learners, .. } = self.configuration;
         let removed: BTreeSet<ReplicaId> =
             job.remove.iter().map(|gone| gone.replica).filter(|id| voters.contains(id)).collect();
+
         match job.add {
             Some(new) if voters.contains(&new.replica) => self.exchange(BTreeSet::new(), removed),
             Some(new) if job.undo && learners.contains(&new.replica) => {
@@ -124,27 +127,31 @@ impl Reconfiguration<'_> {
         self.exchange(BTreeSet::from([replica]), removed)
     }
 
-    /// Exchanges voters. The job is finished if there is nothing to exchange.
+    /// Returns the step that exchanges voters. The job is finished if there is nothing to exchange.
     fn exchange(&self, promote: BTreeSet<ReplicaId>, remove: BTreeSet<ReplicaId>) -> MoveStep {
         if promote.is_empty() && remove.is_empty() {
             return MoveStep::Finished { undone: false };
         }
+
         let leaves = remove.contains(&self.own);
         let another_stays =
             self.configuration.voters.iter().any(|id| *id != self.own && !remove.contains(id));
+
         let change = ConfigurationChange::Exchange { promote, remove };
         let Ok(next) = self.configuration.after(&change) else { return MoveStep::Wait };
-        // A joint configuration needs a majority of the new voters too, and cannot be undone.
+
+        // A joint configuration also needs a majority of the new voters, and cannot be rolled back.
         let ready = next.voters.iter().filter(|id| self.is_ready(**id)).count();
         if ready * 2 <= next.voters.len() {
             return MoveStep::Wait;
         }
-        // A single voter transfers the leadership in the joint configuration, since there is no
-        // other voter before.
+
+        // A sole voter has no other voter to transfer the leadership to, so it does that later, in
+        // the joint configuration.
         if leaves && another_stays { MoveStep::TransferLeader } else { MoveStep::Propose(change) }
     }
 
-    /// Whether a replica is the leader, or is up and caught up.
+    /// Returns whether a replica is either the leader or a peer that is up and caught up.
     fn is_ready(&self, replica: ReplicaId) -> bool {
         let mut peers = self.status.peers.iter();
         replica == self.own
@@ -178,7 +185,8 @@ mod tests {
         }
     }
 
-    /// A leader whose peers are all up and caught up, except those in `down`.
+    /// Returns the status of a leader whose peers are all caught up, and are all up except for
+    /// those in `down`.
     fn leader(configuration: &Configuration, down: &[u64]) -> Status {
         let peers = configuration.nodes.keys().filter(|replica| **replica != OWN);
         let peer = |replica: &ReplicaId| PeerProgress {
@@ -251,7 +259,7 @@ mod tests {
             (three, &[], &[7], &[2], Some(job(7, 3)), exchange(&[7], &[3])),
             (&[1, 2, 7], three, &[], &[], Some(job(7, 3)), LEAVE),
             (&[1, 2, 7], &[], &[], &[], Some(job(7, 3)), DONE),
-            // The leader itself is removed.
+            // The leader itself is being removed.
             (three, &[], &[], &[], Some(job(7, 1)), add(7)),
             (three, &[], &[7], &[7], Some(job(7, 1)), MoveStep::Wait),
             (three, &[], &[7], &[], Some(job(7, 1)), MoveStep::TransferLeader),
@@ -259,10 +267,10 @@ mod tests {
             (three, &[], &[], &[], Some(job(0, 1)), MoveStep::TransferLeader),
             (&[1], &[], &[7], &[], Some(job(7, 1)), exchange(&[7], &[1])),
             (&[7], &[1], &[], &[], Some(job(7, 1)), MoveStep::TransferLeader),
-            // A learner of an earlier job.
+            // A learner is left over from an earlier job.
             (three, &[], &[6], &[], Some(job(7, 3)), remove(6)),
             (three, &[], &[6, 7], &[], Some(job(7, 3)), remove(6)),
-            // More or fewer replicas.
+            // The number of replicas increases or decreases.
             (three, &[], &[7], &[], Some(job(7, 0)), exchange(&[7], &[])),
             (&[1, 2, 3, 7], three, &[], &[], Some(job(7, 0)), LEAVE),
             (&[1, 2, 3, 7], &[], &[], &[], Some(job(7, 0)), DONE),
@@ -274,7 +282,7 @@ mod tests {
             // The new voters would have no majority.
             (three, &[], &[], &[2], Some(job(0, 3)), MoveStep::Wait),
             (three, &[], &[7], &[2, 3], Some(job(7, 0)), MoveStep::Wait),
-            // Undone.
+            // The job is rolled back.
             (three, &[], &[], &[], Some(undo(job(7, 3))), UNDONE),
             (three, &[], &[7], &[7], Some(undo(job(7, 3))), remove(7)),
             (three, &[], &[7], &[], Some(undo(job(7, 1))), remove(7)),
@@ -286,6 +294,7 @@ mod tests {
             (&[1, 2], &[], &[], &[], Some(undo(job(0, 3))), DONE),
             (&[1, 2, 3, 7], &[], &[], &[], Some(undo(job(7, 0))), DONE),
         ];
+
         for (voters, outgoing, learners, down, job, step) in table {
             let configuration = configuration(voters, outgoing, learners);
             let status = leader(&configuration, down);
@@ -300,12 +309,12 @@ mod tests {
         let plain = configuration(&[1, 2, 3], &[], &[7]);
         let jobs = [None, Some(job(7, 3)), Some(undo(job(7, 3))), Some(job(0, 3))];
         for configuration in [joint, plain] {
-            let well = leader(&configuration, &[]);
+            let healthy = leader(&configuration, &[]);
             for status in [
-                Status { role: Role::Follower, ..well.clone() },
-                Status { role: Role::Candidate, ..well.clone() },
-                Status { transferring_to: Some(ReplicaId(2)), ..well.clone() },
-                Status { configuration_settled: false, ..well.clone() },
+                Status { role: Role::Follower, ..healthy.clone() },
+                Status { role: Role::Candidate, ..healthy.clone() },
+                Status { transferring_to: Some(ReplicaId(2)), ..healthy.clone() },
+                Status { configuration_settled: false, ..healthy.clone() },
             ] {
                 for job in jobs {
                     let step = next_move_step(&status, &configuration, OWN, job.as_ref());
@@ -318,10 +327,10 @@ mod tests {
     #[test]
     fn learner_without_a_job_is_removed_only_if_its_job_is_known_to_have_ended() {
         let configuration = configuration(&[1, 2, 3], &[], &[7]);
-        let well = leader(&configuration, &[7]);
-        assert_eq!(next_cleanup_step(&well, &configuration, ReplicaId(8)), remove(7));
-        assert_eq!(next_cleanup_step(&well, &configuration, ReplicaId(7)), MoveStep::Wait);
-        let unsettled = Status { configuration_settled: false, ..well };
+        let healthy = leader(&configuration, &[7]);
+        assert_eq!(next_cleanup_step(&healthy, &configuration, ReplicaId(8)), remove(7));
+        assert_eq!(next_cleanup_step(&healthy, &configuration, ReplicaId(7)), MoveStep::Wait);
+        let unsettled = Status { configuration_settled: false, ..healthy };
         assert_eq!(next_cleanup_step(&unsettled, &configuration, ReplicaId(8)), MoveStep::Wait);
     }
 

@@ -4,59 +4,61 @@ use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 
 use crate::catch_up::CatchUpWindow;
 
-/// The most read index requests that wait at a leader; more are refused. One request serves a whole
-/// batch of reads, so this is never reached in practice.
+/// The maximum number of read index requests that can be pending on a leader. Further requests are
+/// rejected. One request serves a whole batch of reads, so this limit is never reached in practice.
 pub const READS_PENDING_MAX: usize = 1024;
 
-/// A peer counts as caught up while it lacks at most this many committed entries.
+/// The maximum number of committed entries that a peer can be missing and still count as caught up.
 pub const CAUGHT_UP_LAG_MAX: u64 = 256;
 
-/// Messages with a greater term are refused as malformed. No cluster gets there by elections, and
-/// raft-rs does not check terms for overflow.
+/// The highest valid term. Messages with a higher term are rejected as malformed, because no
+/// cluster reaches it through elections and raft-rs does not check terms for overflow.
 pub const TERM_MAX: Term = Term(1 << 56);
 
-/// Messages with greater indexes are refused for the same reason.
+/// The highest valid log index. Messages with a higher index are rejected for the same reason.
 pub const INDEX_MAX: LogIndex = LogIndex(1 << 56);
 
-/// The options of a replica. [`Options::new`] has the defaults.
+/// The options of a replica. [`Options::new`] provides the defaults.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The group.
     pub group: GroupId,
     /// The replica's id.
     pub replica: ReplicaId,
-    /// The election timeout. A follower that hears no leader for
-    /// `election_ticks..2 * election_ticks` ticks campaigns, and a leader that hears no majority
-    /// for `election_ticks` steps down. Greater than `heartbeat_ticks`.
+    /// The election timeout, which must be greater than `heartbeat_ticks`. A follower campaigns if
+    /// it has not heard from a leader for `election_ticks..2 * election_ticks` ticks. A leader
+    /// steps down if it has not heard from a majority for `election_ticks` ticks.
     pub election_ticks: u32,
-    /// The ticks between two heartbeats of a leader.
+    /// The number of ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// The most bytes of entries in one append message. A larger entry is sent alone.
+    /// The maximum total size of the entries in one append message. A larger entry is sent on its
+    /// own.
     pub message_bytes_max: u64,
-    /// The most append messages in flight to one peer.
+    /// The maximum number of append messages in flight to one peer.
     pub inflight_max: usize,
-    /// Limits the old entries in flight, together with the other replicas that have this window.
+    /// The limit on old entries in flight, which is shared with all other replicas that use the
+    /// same window.
     pub catch_up_window: CatchUpWindow,
-    /// The most bytes of proposals that are not committed yet; more are refused with
-    /// [`crate::ProposeError::Busy`], except if there is no other. Not less than
-    /// `message_bytes_max`.
+    /// The maximum total size of uncommitted proposals, which must be at least `message_bytes_max`.
+    /// Further proposals are rejected with [`crate::ProposeError::Busy`], unless no other proposal
+    /// is uncommitted.
     pub uncommitted_bytes_max: u64,
-    /// The most bytes of committed entries that are returned at once. A larger entry is returned
-    /// alone.
+    /// The maximum total size of the committed entries that are returned in one page. A larger
+    /// entry is returned on its own.
     pub committed_page_bytes_max: u64,
-    /// Determines the election timeouts, and the contexts of read index requests. It must differ
-    /// after a restart of the replica: a node uses a new random number at each start, a simulation
-    /// derives it from its own seed and the number of the restart.
+    /// The seed for election timeouts and read index contexts. It must be different each time the
+    /// replica restarts. A node uses a new random number at each start, and a simulation derives
+    /// the seed from its own seed and the restart count.
     pub seed: u64,
-    /// Set if the state machine was discarded: what [`crate::Replica::lacked_snapshot`] had
-    /// returned. The replica takes no entries then, and asks for a snapshot until it has installed
-    /// one.
+    /// The value that [`crate::Replica::lacked_snapshot`] returned, if the state machine was
+    /// discarded. While this is set, the replica accepts no entries and keeps requesting a snapshot
+    /// until it has installed one.
     pub needed_snapshot: Option<(LogIndex, Term)>,
 }
 
 impl Options {
-    /// The defaults: elections after 8 to 15 ticks, heartbeats every 2, 1 MiB messages, 256 in
-    /// flight, 64 MiB uncommitted, pages of 4 MiB.
+    /// Returns the default options: elections after 8 to 15 ticks, heartbeats every 2 ticks, 1 MiB
+    /// messages, 256 messages in flight, 64 MiB of uncommitted proposals, and 4 MiB pages.
     pub fn new(group: GroupId, replica: ReplicaId, seed: u64) -> Self {
         Options {
             group,

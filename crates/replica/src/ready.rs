@@ -1,4 +1,4 @@
-//! What a replica has for its caller to persist, send and apply.
+//! The output of a replica, which its caller has to persist, send and apply.
 
 use flin_storage::ids::{LogIndex, ReplicaId, Term};
 use flin_storage::log::{Entry, LogEdit};
@@ -6,21 +6,22 @@ use flin_storage::log::{Entry, LogEdit};
 use crate::message::{Message, SnapshotHead};
 use crate::status::Role;
 
-/// What the caller has to do, in the order of the fields. The crate's documentation shows the whole
-/// loop.
+/// The work that the caller has to carry out, in the order of the fields. The crate documentation
+/// shows the whole loop.
 #[derive(Debug)]
 pub struct Ready {
     /// The argument for [`crate::Replica::advance`].
     pub number: u64,
-    /// Set if the role or the leader has changed. Earlier read index requests may never be answered
-    /// then. Proposals that are not committed may still be, or not.
+    /// The new role and leader, if either has changed. After such a change, earlier read index
+    /// requests may never be answered, and uncommitted proposals may or may not still commit.
     pub role_changed: Option<RoleChange>,
     /// Messages to send now, before the log is written.
     pub messages: Vec<Message>,
     /// A snapshot that replaces the whole state. Its data was staged before the message was
-    /// stepped. Install it in the engine, then write `edits`.
+    /// stepped. Install it in the engine before writing `edits`.
     pub snapshot: Option<SnapshotHead>,
-    /// What to write to the log, in order and as one record. Empty unless `must_sync`.
+    /// The edits to write to the log, in order and as a single record. Empty unless `must_sync` is
+    /// set.
     pub edits: Vec<LogEdit>,
     /// Whether the log has to be synced before the next steps.
     pub must_sync: bool,
@@ -28,22 +29,22 @@ pub struct Ready {
     pub messages_after_sync: Vec<Message>,
     /// Committed entries to apply, in order. Always empty if there is a snapshot.
     pub committed: Vec<Entry>,
-    /// Answers to [`crate::Replica::read_index`]. There may be several to one request, if a message
-    /// was duplicated.
+    /// Responses to [`crate::Replica::read_index`]. One request can have several responses if a
+    /// message was duplicated.
     pub reads: Vec<ReadState>,
 }
 
-/// What the sync has made possible.
+/// The work that became possible once the log was synced.
 #[derive(Debug, Default)]
 pub struct Advanced {
     /// Messages to send now.
     pub messages: Vec<Message>,
-    /// Committed entries to apply after those of the [`Ready`].
+    /// Committed entries to apply after the entries in the [`Ready`].
     pub committed: Vec<Entry>,
 }
 
-/// The answer to [`crate::Replica::read_index`]. Once `index` is applied, the state has everything
-/// that was committed when the read index was requested.
+/// A response to [`crate::Replica::read_index`]. Once `index` has been applied, the state contains
+/// everything that was committed when the read index was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadState {
     /// The context of the request.

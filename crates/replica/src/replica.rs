@@ -1,4 +1,4 @@
-//! The replica: drives raft-rs within the rules that it expects from its callers.
+//! The replica, which drives raft-rs while following the rules that raft-rs expects of its callers.
 
 mod leader_stickiness;
 mod membership;
@@ -30,33 +30,34 @@ use crate::storage::GroupLog;
 use crate::timeout::election_timeout;
 use crate::validation;
 
-/// One replica of one raft group. The crate's documentation shows how to drive it.
+/// One replica of one Raft group. The crate documentation shows how to drive it.
 pub struct Replica {
     raft: RawNode<GroupLog>,
     options: Options,
     read_contexts: ReadContexts,
-    /// The hard state in the log, to tell whether term or vote changed since.
+    /// The hard state in the log, which is used to detect changes to the term or vote.
     persisted: HardState,
-    /// The next ready has to persist at least this commit index.
+    /// The minimum commit index that the next ready has to persist.
     required_commit: LogIndex,
-    /// The [`crate::Ready`] that the caller is carrying out.
+    /// The [`crate::Ready`] that the caller is currently processing.
     pending: Option<PendingReady>,
-    /// The last committed index that the caller was given.
+    /// The index of the last committed entry that was returned to the caller.
     handed_out: LogIndex,
-    /// Ticks since the start.
+    /// The number of ticks since startup.
     ticks: u64,
-    /// Elections that this replica has begun since the start.
+    /// The number of elections that this replica has started since startup.
     elections: u64,
-    /// When each member last sent a message, in ticks since the start.
+    /// The tick at which each member last sent a message, counted from startup.
     last_contact: BTreeMap<ReplicaId, u64>,
-    /// The configuration changes in the log, and which of them are durably known as committed.
+    /// The configuration changes in the log, and which of them are durably known to be committed.
     conf_changes: ConfChangeTracker,
-    /// The data of configuration changes that the caller was given and has not reported as applied.
+    /// The data of configuration changes that were returned to the caller but not yet reported as
+    /// applied.
     unapplied: BTreeMap<LogIndex, Bytes>,
-    /// Messages that tell a configuration change as committed. They wait until that is durable
-    /// here.
+    /// Messages that announce a configuration change as committed. They are held until this replica
+    /// has made that commit index durable.
     delayed_messages: Vec<Message>,
-    /// The greatest id of a replica that was in a configuration since the start.
+    /// The highest replica id that has been in any configuration since startup.
     newest_replica: ReplicaId,
     leader_stickiness: LeaderStickiness,
 }
@@ -67,15 +68,15 @@ struct PendingReady {
 }
 
 impl Replica {
-    /// Starts the replica from its log. `applied` and `configuration` are those of the durable
-    /// state machine, which has to fit the log (see [`crate::repair_log`]). Both are default for a
-    /// replica that waits for its first snapshot.
+    /// Starts the replica from its log. `applied` and `configuration` come from the durable state
+    /// machine, which must be consistent with the log (see [`crate::repair_log`]). For a replica
+    /// that is waiting for its first snapshot, both have their default values.
     ///
-    /// From then on, the group in `log` is only changed by [`crate::Ready::edits`], and between two
-    /// calls by compaction up to what is applied and durable.
+    /// From then on, the group in `log` may be changed only by [`crate::Ready::edits`], and by
+    /// compaction between calls. Compaction must not go beyond what is applied and durable.
     ///
     /// # Errors
-    /// [`Error`]; the replica must then not take part in its group.
+    /// Returns an [`Error`], in which case the replica must not take part in its group.
     pub fn restore(
         options: Options,
         log: Arc<dyn Log>,
@@ -86,10 +87,12 @@ impl Replica {
         let impossible = |error: raft::Error| Error::Options { group, what: error.to_string() };
         let config = options.raft_config(applied.0);
         config.validate().map_err(impossible)?;
+
         let persisted = log.hard_state(group);
         let state = restore::hard_state(&options, &*log, &configuration, applied)?;
         let conf_changes = restore::conf_changes(&options, &*log, applied, persisted.commit)?;
         let leader_stickiness = LeaderStickiness::after_start(state.term, options.election_ticks);
+
         let storage = GroupLog {
             group,
             log,
@@ -101,6 +104,7 @@ impl Replica {
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raft = RawNode::new(&config, storage, &logger).map_err(impossible)?;
+
         let mut replica = Replica {
             raft,
             read_contexts: ReadContexts::new(options.replica, options.seed),
@@ -123,45 +127,51 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Takes a message from a peer.
+    /// Processes a message from a peer.
     ///
     /// # Errors
-    /// Why the message was dropped. Only [`StepError::LostLog`] and [`StepError::Stopped`] tell of
-    /// a failure of this replica.
+    /// Returns the reason why the message was dropped. Only [`StepError::LostLog`] and
+    /// [`StepError::Stopped`] indicate a failure of this replica.
     pub fn step(&mut self, message: Message) -> Result<(), StepError> {
         if !self.begin_call() {
             return Err(StepError::Stopped);
         }
+
         let inner = validation::validate(&message, &self.raft.raft, self.newest_replica)?;
         if self.is_premature_vote_request(&inner) {
             return Err(StepError::LeaderAlive);
         }
+
         self.record_leader_contact(&inner);
         let known = self.raft.raft.prs().get(inner.from).is_some();
         if known && inner.term >= self.raft.raft.term {
             self.last_contact.insert(message.from, self.ticks);
         }
+
         if let Some(matched) = self.matched_by_responder(&inner) {
             self.raft.mut_store().catch_up.get_mut().answered(&inner, matched);
             if self.handle_snapshot_request(&inner) || self.handle_late_rejection(&inner) {
                 return Ok(());
             }
         }
-        // After validation, raft-rs only refuses responses of replicas that are not in the
+
+        // For a validated message, raft-rs only rejects responses from replicas that are not in the
         // configuration.
         let stepped = self.step_or_request(inner).map_err(|_| StepError::NotMember(message.from));
         self.reset_election_timeout();
         stepped
     }
 
-    /// Lets one tick pass. Call it at regular intervals, and once after a pause: a burst of ticks
-    /// starts elections.
+    /// Advances the replica by one tick. Call this at regular intervals, and only once after a
+    /// pause, because a burst of ticks triggers elections.
     pub fn tick(&mut self) {
         if !self.begin_call() {
             return;
         }
+
         self.ticks += 1;
         self.raft.mut_store().catch_up.get_mut().tick(self.options.election_ticks);
+
         let leading = self.leading();
         if !leading && self.must_persist_before_election() {
             return;
@@ -173,35 +183,36 @@ impl Replica {
         self.reset_election_timeout();
     }
 
-    /// Begins an election now if this replica is a voter and does not lead. Because of pre-vote it
-    /// has no effect while the others hear a leader.
+    /// Starts an election immediately if this replica is a voter and is not the leader. Because of
+    /// pre-vote, this has no effect while the other replicas are hearing from a leader.
     pub fn campaign(&mut self) {
         let can_campaign = self.begin_call() && self.raft.raft.promotable() && !self.leading();
         if !can_campaign || self.has_live_leader() || self.must_persist_before_election() {
             return;
         }
         self.elections += 1;
-        // Raft refuses while committed configuration changes wait to be applied.
+        // Raft does not campaign while committed configuration changes are waiting to be applied.
         let _ = self.raft.campaign();
         self.reset_election_timeout();
     }
 
-    /// Proposes an entry with `data`, and returns its index.
+    /// Proposes an entry containing `data` and returns its index.
     ///
-    /// The proposal is accepted if the entry that is committed at this index has the current term
-    /// ([`crate::Status::term`]). If it has another one, a new leader has replaced the proposal.
+    /// The proposal has succeeded if the entry that is committed at this index has the current term
+    /// ([`crate::Status::term`]). If it has a different term, a new leader has replaced the
+    /// proposal.
     ///
     /// # Errors
-    /// [`ProposeError`]; then it is certainly not in the log.
+    /// Returns a [`ProposeError`], in which case the entry is definitely not in the log.
     pub fn propose(&mut self, data: Bytes) -> Result<LogIndex, ProposeError> {
         self.propose_all(vec![data])
     }
 
-    /// As [`Replica::propose`] for one or more entries, which followers get in one message. Returns
-    /// the index of the last.
+    /// Works like [`Replica::propose`], but for one or more entries, which followers receive in a
+    /// single message. Returns the index of the last entry.
     ///
     /// # Errors
-    /// [`ProposeError`]; then none of them is in the log.
+    /// Returns a [`ProposeError`], in which case none of the entries is in the log.
     pub fn propose_all(&mut self, entries: Vec<Bytes>) -> Result<LogIndex, ProposeError> {
         if !self.begin_call() || !self.leading() {
             return Err(ProposeError::NotLeader { leader: self.leader() });
@@ -212,6 +223,7 @@ impl Replica {
         if self.raft.raft.lead_transferee.is_some() {
             return Err(ProposeError::Transferring);
         }
+
         let entry = |data| eraftpb::Entry { data: Vec::from(data), ..eraftpb::Entry::default() };
         let proposal = eraftpb::Message {
             msg_type: MessageType::MsgPropose.into(),
@@ -219,44 +231,47 @@ impl Replica {
             entries: entries.into_iter().map(entry).collect(),
             ..eraftpb::Message::default()
         };
+
         self.raft.raft.step(proposal).map_err(|_| ProposeError::Busy)?;
         self.reset_election_timeout();
         Ok(self.last_index())
     }
 
-    /// Whether followers are told of each commit at once, and not only with the next append or
-    /// heartbeat.
+    /// Sets whether followers are notified of each commit immediately, instead of with the next
+    /// append or heartbeat.
     pub fn set_eager_commit(&mut self, is_eager: bool) {
         self.raft.skip_bcast_commit(!is_eager);
     }
 
-    /// Has the next ready persist that the entries up to `index`, which are applied, are committed.
-    /// Otherwise the commit index is written only with something else.
+    /// Makes the next ready persist a commit index of at least `index`, which must already be
+    /// applied. Otherwise, the commit index is only written together with other data.
     pub fn persist_commit(&mut self, index: LogIndex) {
         self.required_commit = index;
     }
 
-    /// Whether this replica sends applied entries to a follower that lacks them, or waits to do so.
+    /// Returns whether this replica is sending applied entries to a follower that is missing them,
+    /// or is waiting to do so.
     pub fn sends_old_entries(&self) -> bool {
-        // Without new entries, raft tries again at the response to each heartbeat.
+        // If there are no new entries, Raft retries on each heartbeat response.
         self.raft.store().catch_up.borrow().is_active(self.options.heartbeat_ticks + 1)
     }
 
-    /// Allows about so many bytes of applied entries to be sent until the next call; `None` is no
-    /// limit.
+    /// Allows about `bytes` bytes of applied entries to be sent until the next call. `None` removes
+    /// the limit.
     pub fn limit_old_entries(&mut self, bytes: Option<u64>) {
         self.raft.mut_store().catch_up.get_mut().limit(bytes);
     }
 
-    /// Requests a read index: an index that is at least what was committed when this was called.
-    /// The leader confirms its leadership with a round of heartbeats; a follower forwards the
-    /// request to it.
+    /// Requests a read index, which is an index that is at least as high as the commit index at the
+    /// time of this call. The leader confirms its leadership with a round of heartbeats. A follower
+    /// forwards the request to the leader.
     ///
-    /// The answer comes as [`crate::Ready::reads`], or never. So use a timeout, and repeat the
-    /// request after [`crate::Ready::role_changed`]. One request can serve any number of reads.
+    /// The response arrives in [`crate::Ready::reads`], but it may never arrive. Use a timeout, and
+    /// retry the request after [`crate::Ready::role_changed`]. One request can serve any number of
+    /// reads.
     ///
     /// # Errors
-    /// [`ReadIndexError`]; `context` may then be used again.
+    /// Returns a [`ReadIndexError`], in which case `context` may be reused.
     pub fn read_index(&mut self, context: u64) -> Result<(), ReadIndexError> {
         if !self.begin_call() || self.leader().is_none() {
             return Err(ReadIndexError::NoLeader);
@@ -269,28 +284,32 @@ impl Replica {
                 return Err(ReadIndexError::Busy);
             }
         }
+
         let context = self.read_contexts.encode(context)?;
         self.raft.read_index(context);
         self.reset_election_timeout();
         Ok(())
     }
 
-    /// Begins to transfer the leadership to `to`. Proposals are refused until that has succeeded,
-    /// or `election_ticks` have passed. Returns false if nothing begins: this replica does not
-    /// lead, or `to` is no other voter of the configuration that is in force or about to be.
+    /// Starts a leadership transfer to `to`. Proposals are rejected until the transfer succeeds or
+    /// `election_ticks` have passed. Returns false if no transfer was started, either because this
+    /// replica is not the leader or because `to` is not another voter in the current or incoming
+    /// configuration.
     pub fn transfer_leader(&mut self, to: ReplicaId) -> bool {
         let leading = self.begin_call() && self.leading();
         let voter = self.configuration().voters.contains(&to);
         if !leading || !voter || to == self.options.replica {
             return false;
         }
+
         self.raft.transfer_leader(to.0);
         self.leader_stickiness.record_transfer(self.term());
         self.reset_election_timeout();
         self.raft.raft.lead_transferee == Some(to.0)
     }
 
-    /// Reports that messages to `to` were lost. The leader then probes it instead of sending ahead.
+    /// Reports that messages to `to` were lost. The leader then probes that replica instead of
+    /// pipelining entries to it.
     pub fn report_unreachable(&mut self, to: ReplicaId) {
         if self.begin_call() {
             self.raft.report_unreachable(to.0);
@@ -298,8 +317,8 @@ impl Replica {
         }
     }
 
-    /// Reports whether a snapshot has reached `to` and was stepped there. Before this report the
-    /// leader sends nothing else to `to`.
+    /// Reports whether a snapshot reached `to` and was stepped there. The leader sends nothing else
+    /// to `to` until this report.
     pub fn report_snapshot(&mut self, to: ReplicaId, delivered: bool) {
         if self.begin_call() {
             let status = if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
@@ -308,8 +327,8 @@ impl Replica {
         }
     }
 
-    /// What the sender of `message` has acknowledged so far, if it responds to an append of this
-    /// leader.
+    /// Returns the index that the sender of `message` has acknowledged so far, if `message` is a
+    /// response to an append from this leader.
     fn matched_by_responder(&self, message: &eraftpb::Message) -> Option<u64> {
         let raft = &self.raft.raft;
         let responds =
@@ -317,9 +336,9 @@ impl Replica {
         (responds && self.leading()).then(|| Some(raft.prs().get(message.from)?.matched))?
     }
 
-    /// Handles the rejection of a probe whose hint is below what the follower has acknowledged
-    /// since, and returns whether `response` is one. raft-rs 0.7 would go back to the hint, or send
-    /// a snapshot (tikv/raft-rs#557).
+    /// Handles a late probe rejection, whose hint is below the index that the follower has since
+    /// acknowledged. Returns whether `response` is such a rejection. raft-rs 0.7 would go back to
+    /// the hint or send a snapshot (tikv/raft-rs#557).
     fn handle_late_rejection(&mut self, response: &eraftpb::Message) -> bool {
         let Some(progress) = self.raft.raft.mut_prs().get_mut(response.from) else { return false };
         let is_late = response.reject
@@ -333,16 +352,16 @@ impl Replica {
         is_late
     }
 
-    /// Whether this replica is the only voter and has entries that are not persisted. It would win
-    /// an election at once, but raft-rs asserts that a new leader's log is persisted. With more
-    /// voters it always is, since vote requests wait for the sync.
+    /// Returns whether this replica is the only voter and has unpersisted entries. It would win an
+    /// election immediately, but raft-rs asserts that a new leader's log is persisted. With more
+    /// voters, that always holds because vote requests wait for the sync.
     fn must_persist_before_election(&self) -> bool {
         let raft = &self.raft.raft;
         raft.prs().is_singleton() && !raft.raft_log.unstable_entries().is_empty()
     }
 
-    /// Has to follow every call in which raft-rs may have drawn a new timeout, see
-    /// [`crate::timeout`].
+    /// Overwrites the election timeout. This must follow every call in which raft-rs may have drawn
+    /// a new timeout. See [`crate::timeout`].
     fn reset_election_timeout(&mut self) {
         let ticks = election_timeout(&self.options, self.raft.raft.term, self.elections);
         self.raft.raft.set_randomized_election_timeout(ticks);
@@ -366,11 +385,12 @@ impl Replica {
         assert!(self.pending.is_none(), "the last ready must be advanced first");
     }
 
-    /// Has to precede every call that may change raft. Returns false if the log has failed.
+    /// Prepares for a call that may change Raft's state, and must precede every such call. Returns
+    /// false if the log has failed.
     ///
-    /// The caller compacts only what is applied, but may do so before it reports that. raft-rs
-    /// panics if entries are missing that it considers unapplied, so what is compacted counts as
-    /// applied here.
+    /// The caller compacts only applied entries, but may do so before it reports them as applied.
+    /// raft-rs panics if entries that it considers unapplied are missing, so compacted entries are
+    /// marked as applied here.
     fn begin_call(&mut self) -> bool {
         self.assert_advanced();
         if self.stopped() {

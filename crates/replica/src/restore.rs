@@ -1,4 +1,5 @@
-//! Checks at start that log and state machine fit together; before that a replica may not vote.
+//! Checks at startup that the log and the state machine are consistent. A replica must not vote
+//! before these checks pass.
 
 use std::sync::Arc;
 
@@ -12,17 +13,17 @@ use crate::convert;
 use crate::error::Error;
 use crate::options::Options;
 
-/// Repairs the log after a crash that interrupted the installation of a snapshot: the engine had
-/// the new state, the log did not.
+/// Repairs the log after a crash during a snapshot installation that left the new state in the
+/// engine but not in the log.
 ///
-/// `applied` and `applied_term` are those of the durable state. Returns the edit that has to be
-/// written and synced before [`crate::Replica::restore`], or `None` if log and state fit. There is
-/// no other case in which the state is ahead of an intact log, since entries are durable before
-/// they are applied.
+/// `applied` and `applied_term` come from the durable state. Returns the edit that has to be
+/// written and synced before [`crate::Replica::restore`], or `None` if the log and the state are
+/// consistent. This is the only way in which the state can be ahead of an intact log, because
+/// entries are durable before they are applied.
 ///
 /// # Errors
-/// [`Error::StateBehindLog`] if entries between the state and the log are missing. That cannot be
-/// repaired.
+/// Returns [`Error::StateBehindLog`] if entries are missing between the state and the log, which
+/// cannot be repaired.
 pub fn repair_log(
     log: &dyn Log,
     group: GroupId,
@@ -38,8 +39,8 @@ pub fn repair_log(
     Ok((!fits).then_some(LogEdit::Reset { group, index: applied, term: applied_term }))
 }
 
-/// Checks that log, state and configuration fit together, and returns the hard state that raft
-/// starts from.
+/// Checks that the log, state and configuration are consistent, and returns the hard state that
+/// Raft starts from.
 pub(crate) fn hard_state(
     options: &Options,
     log: &dyn Log,
@@ -48,27 +49,33 @@ pub(crate) fn hard_state(
 ) -> Result<HardState, Error> {
     let group = options.group;
     check_hosted(log, group, options.replica)?;
+
     let first = log.first_index(group);
     let last = log.last_index(group);
     if applied.next() < first {
         return Err(Error::StateBehindLog { group, applied, first });
     }
+
     let mut state = log.hard_state(group);
     let known = state.commit.max(applied);
     if known > last {
         return Err(Error::LogBehindState { group, known, last });
     }
-    // A new replica without a snapshot has no configuration yet.
+
+    // A new replica has no configuration until it receives a snapshot.
     let is_uninitialized = last == LogIndex(0) && *configuration == Configuration::default();
     if !is_uninitialized {
         convert::check_configuration(configuration)
             .map_err(|what| Error::Configuration { group, what: what.to_owned() })?;
     }
+
     state.commit = known;
     if is_active(Bug::ForgetVote) {
         state.vote = ReplicaId(0);
     }
-    // The first term of a new group began without an election, so the log has no hard state of it.
+
+    // A new group's first term begins without an election, so the log has no hard state for that
+    // term.
     let last_term = log.term(group, last).map_err(|source| log_error(group, source))?;
     if state.term < last_term {
         state.term = last_term;
@@ -77,8 +84,8 @@ pub(crate) fn hard_state(
     Ok(state)
 }
 
-/// Finds the configuration changes after `applied` in the log, whose persisted commit index is
-/// `commit`.
+/// Finds the configuration changes after `applied` in the log. `commit` is the log's persisted
+/// commit index.
 pub(crate) fn conf_changes(
     options: &Options,
     log: &dyn Log,
@@ -87,6 +94,7 @@ pub(crate) fn conf_changes(
 ) -> Result<ConfChangeTracker, Error> {
     let group = options.group;
     let mut conf_changes = ConfChangeTracker::new(applied);
+
     let mut from = applied.next();
     let end = log.last_index(group).next();
     while from < end {
@@ -99,6 +107,7 @@ pub(crate) fn conf_changes(
         let Some(last) = page.last() else { break };
         from = last.index.next();
     }
+
     conf_changes.set_persisted_commit(commit);
     Ok(conf_changes)
 }

@@ -1,4 +1,4 @@
-//! The raft status of a replica, and on a leader that of its peers.
+//! The Raft status of a replica and, on a leader, the progress of its peers.
 
 use flin_storage::ids::{LogIndex, ReplicaId, Term};
 
@@ -9,7 +9,7 @@ pub enum Role {
     /// Replicates the log of a leader.
     #[default]
     Follower,
-    /// Asks whether it would win an election, without a new term (pre-vote).
+    /// Asks whether it would win an election, without starting a new term (pre-vote).
     PreCandidate,
     /// Requests votes.
     Candidate,
@@ -28,7 +28,7 @@ impl From<raft::StateRole> for Role {
     }
 }
 
-/// The raft status of a replica.
+/// The Raft status of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The role.
@@ -43,30 +43,32 @@ pub struct Status {
     pub last: LogIndex,
     /// The last index that the caller has reported as applied.
     pub applied_to: LogIndex,
-    /// Whether this leader may propose the next configuration change. It has applied the last one,
-    /// and a majority of the voters (in a joint configuration of both the old and the new ones)
-    /// have durably recorded that it is committed.
+    /// Whether this leader may propose the next configuration change. This requires that it has
+    /// applied the previous change, and that a majority of the voters have durably recorded that
+    /// change as committed. In a joint configuration, it requires majorities of both the old and
+    /// the new voters.
     pub configuration_settled: bool,
     /// The replica to which the leadership is being transferred.
     pub transferring_to: Option<ReplicaId>,
-    /// The other replicas, by ascending id. Empty unless this replica leads.
+    /// The other replicas, in ascending order of id. Empty unless this replica is the leader.
     pub peers: Vec<PeerProgress>,
 }
 
-/// What a leader knows of another replica.
+/// A leader's view of another replica's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
     /// The replica.
     pub replica: ReplicaId,
-    /// Whether it is a voter.
+    /// Whether the replica is a voter.
     pub voter: bool,
-    /// The last index that it has acknowledged in this term.
+    /// The last index that the replica has acknowledged in this term.
     pub matched: LogIndex,
-    /// Whether it has sent a message within the last `election_ticks`.
+    /// Whether the replica has sent a message within the last `election_ticks`.
     pub active: bool,
-    /// Whether it lacks at most [`crate::CAUGHT_UP_LAG_MAX`] committed entries; if it is being
-    /// probed, it has to have the whole log.
+    /// Whether the replica is missing at most [`crate::CAUGHT_UP_LAG_MAX`] committed entries. A
+    /// replica that is being probed must have the whole log.
     pub caught_up: bool,
-    /// Whether it is being sent a snapshot. It gets nothing else before the result is reported.
+    /// Whether a snapshot is being sent to the replica. It receives nothing else until the outcome
+    /// is reported.
     pub in_snapshot: bool,
 }

@@ -1,8 +1,8 @@
-//! The storage that raft-rs reads from: one group of the shared log.
+//! The storage that raft-rs reads from, which is one group's part of the shared log.
 //!
-//! raft-rs panics if its storage fails. So when the log fails, this returns something harmless and
-//! keeps the error. The replica checks for it before it returns anything that raft has decided
-//! since.
+//! raft-rs panics if its storage fails. When the log fails, this storage therefore returns a
+//! harmless result and records the error. The replica checks for that error before it returns
+//! anything that Raft has decided since.
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -17,40 +17,42 @@ use crate::catch_up::CatchUpMessages;
 use crate::convert;
 use crate::message::{self, SnapshotHead};
 
-/// The bytes of entries that are in memory at a time while raft looks for configuration changes.
+/// The maximum size of the entries held in memory at one time while Raft scans for configuration
+/// changes.
 const PAGE_BYTES: u64 = 1 << 20;
 
-/// Entries that were read for raft.
+/// Entries that were read for Raft.
 type Page = Result<Vec<eraftpb::Entry>, LogError>;
 
-/// One group of the shared log as a storage of raft-rs.
+/// An adapter that presents one group of the shared log as raft-rs storage.
 pub(crate) struct GroupLog {
     pub group: GroupId,
     pub log: Arc<dyn Log>,
-    /// The hard state at the start.
+    /// The hard state at startup.
     pub hard_state: eraftpb::HardState,
-    /// The last applied index. A snapshot that is taken now has at least that.
+    /// The last applied index. A snapshot taken now covers at least this index.
     pub applied: LogIndex,
     /// The configuration at `applied`.
     pub configuration: Configuration,
-    /// The messages with old entries that are in flight.
+    /// The in-flight messages that contain old entries.
     pub catch_up: RefCell<CatchUpMessages>,
     /// The first failure of the log.
     pub failure: OnceLock<Arc<LogError>>,
 }
 
 impl GroupLog {
-    /// The entries `low..high` that fit into `bytes_max`, but at least one.
+    /// Returns as many of the entries `low..high` as fit into `bytes_max`, but at least one.
     fn page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let entries = self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max)?;
         Ok(fitting(entries, bytes_max))
     }
 
-    /// The same for a follower that catches up. There are none if it has to wait for its turn, or
-    /// for the disk.
+    /// Works like `page`, but for a follower that is catching up. Returns no entries if the
+    /// follower has to wait for its turn or for the disk.
     fn old_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
+
         let from = LogIndex(low);
         let to = LogIndex(high);
         let bytes_max = bytes_max.min(allowed);
@@ -60,9 +62,9 @@ impl GroupLog {
         Ok(page)
     }
 
-    /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all
-    /// unapplied entries at once, only to look at their types (tikv/raft-rs#530). It gives a limit
-    /// for every other read.
+    /// Returns the entries `low..high` without their data. Before an election, raft-rs 0.7 reads
+    /// all unapplied entries in one call just to check their types (tikv/raft-rs#530). All its
+    /// other reads specify a size limit.
     fn headers(&self, mut low: u64, high: u64) -> Page {
         let mut headers = Vec::new();
         while low < high {
@@ -74,13 +76,14 @@ impl GroupLog {
         Ok(headers)
     }
 
-    /// Keeps the first failure, the cause of all later ones.
+    /// Records the first failure, which is the cause of all later ones.
     fn fail(&self, error: LogError) {
         let _ = self.failure.set(Arc::new(error));
     }
 }
 
-/// The log may return one entry more than the limit allows, but a message has a maximum size.
+/// Converts as many entries as fit into `bytes_max`, but at least one. The log may return one entry
+/// beyond the limit, but messages have a maximum size.
 fn fitting(entries: Vec<Entry>, bytes_max: u64) -> Vec<eraftpb::Entry> {
     let mut bytes = 0;
     let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
@@ -102,7 +105,7 @@ impl Storage for GroupLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<eraftpb::Entry>> {
-        // Only reads for a message to a follower can wait.
+        // Only reads for a message to a follower can be deferred.
         let is_catch_up = context.can_async() && low <= self.applied.0;
         let entries = match max_size.into() {
             None => self.headers(low, high),
@@ -114,12 +117,14 @@ impl Storage for GroupLog {
             },
             Some(bytes_max) => self.page(low, high, bytes_max),
         };
+
         match entries {
             Ok(entries) => Ok(entries),
             Err(LogError::Compacted { .. }) => Err(StorageError::Compacted.into()),
             Err(error) => {
                 self.fail(error);
-                // Without entries raft neither sends nor applies anything, and does not panic.
+                // If it gets no entries, Raft neither sends nor applies anything, and does not
+                // panic.
                 match context.can_async() {
                     true => Err(StorageError::LogTemporarilyUnavailable.into()),
                     false => Ok(Vec::new()),
@@ -153,7 +158,8 @@ impl Storage for GroupLog {
         if self.applied.0 < request_index {
             return unavailable;
         }
-        // Only entries before this one are compacted, so its term is known.
+
+        // Only entries before the applied one are compacted, so its term is known.
         match self.log.term(self.group, self.applied) {
             Ok(term) if term.0 > 0 => {
                 let configuration = self.configuration.clone();

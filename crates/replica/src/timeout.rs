@@ -1,24 +1,25 @@
 //! Deterministic election timeouts.
 //!
-//! raft-rs takes a random timeout from the thread's generator whenever it resets itself, and uses
-//! it at the next tick. For reproducible simulations the replica overwrites that timeout after
-//! every call in which it may have changed. The value is a function of seed, replica, term and the
-//! number of elections, and not the next one of a random sequence, because it cannot be seen from
-//! outside whether raft has reset itself.
+//! raft-rs draws a random timeout from the thread's generator whenever it resets its state, and
+//! uses that timeout at the next tick. To keep simulations reproducible, the replica overwrites the
+//! timeout after every call that may have changed it. The value is a function of the seed, replica,
+//! term and election count. It cannot be the next number in a random sequence, because there is no
+//! way to tell from outside whether Raft has reset its state.
 
 use crate::options::Options;
 
-/// The timeout in `term`, after the replica has begun `elections`, in ticks of `election_ticks..2 *
-/// election_ticks`. Two replicas with the same timeout get different ones for the next election.
+/// Returns the timeout in ticks for `term`, after the replica has started `elections` elections.
+/// The result is in `election_ticks..2 * election_ticks`. Two replicas that have the same timeout
+/// get different timeouts for the next election.
 pub(crate) fn election_timeout(options: &Options, term: u64, elections: u64) -> usize {
     let mut hash = mix(options.seed ^ mix(options.replica.0));
     hash = mix(hash ^ term);
     hash = mix(hash ^ elections);
-    let least = u64::from(options.election_ticks);
-    (least + hash % least) as usize
+    let minimum = u64::from(options.election_ticks);
+    (minimum + hash % minimum) as usize
 }
 
-/// The mixing function of SplitMix64.
+/// Applies the SplitMix64 mixing function.
 pub(crate) fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -32,7 +33,7 @@ mod tests {
 
     use super::*;
 
-    /// The first timeout of a replica in each of so many terms.
+    /// Returns a replica's first timeout in each of the first `terms` terms.
     fn timeouts(replica: u64, terms: u64) -> Vec<usize> {
         let options =
             Options { election_ticks: 8, ..Options::new(GroupId(1), ReplicaId(replica), 7) };

@@ -1,5 +1,5 @@
-//! Validates messages of peers before raft-rs sees them. Without any of these checks raft-rs 0.7
-//! would panic on such a message, or get into a state that it cannot leave.
+//! Validates messages from peers before raft-rs sees them. Each check guards against a message that
+//! would make raft-rs 0.7 panic or enter a state that it cannot recover from.
 
 use flin_storage::ids::{LogIndex, ReplicaId};
 use raft::eraftpb::{self, EntryType, MessageType};
@@ -11,11 +11,11 @@ use crate::message::{self, Message};
 use crate::options::{INDEX_MAX, READS_PENDING_MAX, TERM_MAX};
 use crate::storage::GroupLog;
 
-/// The length of read index contexts, see `replica::read_contexts`.
+/// The length of a read index context. See `replica::read_contexts`.
 const READ_CONTEXT_BYTES: usize = 24;
 
-/// Decodes `message` if `raft` may see it. `newest_replica` is the greatest id that was in a
-/// configuration since the start.
+/// Decodes `message` if it is safe to pass to `raft`. `newest_replica` is the highest id that has
+/// been in any configuration since startup.
 pub(crate) fn validate(
     message: &Message,
     raft: &Raft<GroupLog>,
@@ -32,10 +32,12 @@ pub(crate) fn validate(
     if message.from.0 == 0 || message.from == replica {
         return impossible("its sender is nobody or its receiver");
     }
+
     let mut inner = message::decode(message)?;
     let Some(kind) = MessageType::from_i32(inner.msg_type) else {
         return Err(Malformed::Undecodable(format!("kind {}", inner.msg_type)).into());
     };
+
     check_sender(message.from, kind, raft, newest_replica)?;
     check_common(&inner, kind)?;
     match kind {
@@ -59,7 +61,7 @@ fn impossible<T>(what: &'static str) -> Result<T, StepError> {
     Err(Malformed::Impossible(what).into())
 }
 
-/// Whether `raft` leads in the term of the message.
+/// Returns whether `raft` is the leader in the message's term.
 fn concerns_leader(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> bool {
     raft.state == StateRole::Leader && inner.term == raft.term
 }
@@ -81,8 +83,8 @@ fn check_sender(
         | MessageType::MsgTransferLeader => {
             return Err(StepError::LocalMessage(message::kind_name(kind)));
         }
-        // A leader or candidate with a newer id may have been added by an entry that the receiver
-        // does not have yet.
+        // A leader or candidate with a newer id may have been added by an entry that this replica
+        // has not received yet.
         MessageType::MsgAppend
         | MessageType::MsgHeartbeat
         | MessageType::MsgSnapshot
@@ -100,27 +102,31 @@ fn check_sender(
 }
 
 fn check_common(inner: &eraftpb::Message, kind: MessageType) -> Result<(), StepError> {
-    // Raft uses term zero for local messages, and for read index requests that are forwarded.
+    // Raft uses term zero for local messages and for forwarded read index requests.
     if (inner.term == 0) != (kind == MessageType::MsgReadIndex) {
         return impossible("a term where none belongs, or none where one does");
     }
     if inner.term > TERM_MAX.0 || inner.log_term > inner.term {
         return impossible("a term out of range");
     }
+
     let snapshot_index = inner.snapshot.as_ref().and_then(|s| s.metadata.as_ref()).map(|m| m.index);
     let indexes = [inner.index, inner.commit, inner.reject_hint, snapshot_index.unwrap_or(0)];
     if indexes.iter().any(|index| *index > INDEX_MAX.0) {
         return impossible("an index out of range");
     }
+
     let is_rejection = kind == MessageType::MsgAppendResponse && inner.reject;
     let has_stray_request = inner.request_snapshot != 0 && !is_rejection;
     if inner.priority != 0 || inner.deprecated_priority != 0 || has_stray_request {
         return impossible("a field that this version does not use");
     }
+
     let snapshot = kind == MessageType::MsgSnapshot;
     if inner.snapshot.is_some() != snapshot {
         return impossible("a snapshot where none belongs");
     }
+
     let entries = matches!(
         kind,
         MessageType::MsgAppend | MessageType::MsgReadIndex | MessageType::MsgReadIndexResp
@@ -131,12 +137,13 @@ fn check_common(inner: &eraftpb::Message, kind: MessageType) -> Result<(), StepE
     Ok(())
 }
 
-/// Entries must follow each other without a gap, or raft computes wrong offsets.
+/// Checks an append message. Its entries must be consecutive, or Raft would compute wrong offsets.
 fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
-    // For indexes outside of its log raft finds term zero, which would match a zero here.
+    // Raft reports term zero for indexes outside its log, which would match a zero here.
     if inner.log_term == 0 {
         return impossible("an append after an entry without a term");
     }
+
     let mut index = inner.index;
     let mut term = inner.log_term;
     for entry in &inner.entries {
@@ -146,6 +153,7 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
         if entry.term < term || entry.term > inner.term {
             return impossible("entries whose terms do not ascend to the leader's");
         }
+
         let kind = EntryType::from_i32(entry.entry_type);
         if !matches!(kind, Some(EntryType::EntryNormal | EntryType::EntryConfChangeV2)) {
             return impossible("an entry of an unknown kind");
@@ -161,9 +169,10 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
     Ok(())
 }
 
-/// An acknowledgement beyond the leader's log would be taken for progress, and never be corrected.
+/// Checks an append response. An acknowledgement beyond the end of the leader's log would be
+/// mistaken for progress and never be corrected.
 fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
-    // A request for a snapshot has the end of the follower's log as its hint, which is not used.
+    // A snapshot request carries the end of the follower's log as its hint, which is not used.
     let hint = if inner.request_snapshot == 0 { inner.reject_hint } else { 0 };
     if concerns_leader(inner, raft) && inner.index.max(hint) > raft.raft_log.last_index() {
         return impossible("it acknowledges what the leader does not have");
@@ -171,8 +180,9 @@ fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Res
     check_commit(inner, raft)
 }
 
-/// Committed entries are in the log of every later leader. The leader uses this index to see
-/// whether a configuration change is settled.
+/// Checks that a response's commit index is within the leader's log, because every later leader has
+/// all committed entries. The leader uses this index to determine whether a configuration change
+/// has settled.
 fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     if concerns_leader(inner, raft) && inner.commit > raft.raft_log.last_index() {
         return impossible("it knows as committed what the leader does not have");
@@ -180,8 +190,8 @@ fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), S
     Ok(())
 }
 
-/// A leader's heartbeat commits only what this replica has acknowledged. If the log does not have
-/// that, it has lost entries; raft would panic.
+/// Checks a heartbeat. A leader's heartbeat commits only entries that this replica has
+/// acknowledged. If they are not in the log, the log has lost entries and Raft would panic.
 fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let commit = LogIndex(inner.commit);
     let last = LogIndex(raft.raft_log.last_index());
@@ -191,7 +201,8 @@ fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<()
     Ok(())
 }
 
-/// Raft silently drops read index requests that come too early, and may forward others in circles.
+/// Checks a read index request. Raft silently drops requests that arrive too early, and could
+/// forward other requests in circles.
 fn check_read(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let [request] = inner.entries.as_slice() else {
         return impossible("not one context in a read request");
@@ -199,6 +210,7 @@ fn check_read(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), Ste
     if request.data.len() != READ_CONTEXT_BYTES {
         return impossible("a read context of the wrong length");
     }
+
     if raft.state != StateRole::Leader {
         return Err(StepError::ReadNotReady("this replica does not lead"));
     }

@@ -1,17 +1,20 @@
-//! The text of floating point numbers.
+//! Formats floating point numbers the way Redis does.
 
-/// Up to this magnitude all digits of a whole number are written.
+/// The largest magnitude up to which whole numbers are written out with all their digits.
 const INTEGER_MAX: f64 = (1_u64 << 62) as f64;
 
-/// The shortest digits that identify `number`, in the notation that Redis 7.2 chooses.
+/// Formats `number` with the fewest digits that identify it uniquely, in the notation that Redis
+/// 7.2 would choose.
 pub fn format_double(number: f64) -> String {
     if number.fract() == 0.0 && (1.0..=INTEGER_MAX).contains(&number.abs()) {
         return (number as i64).to_string();
     }
+
     let scientific = format!("{number:e}");
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
         return scientific.to_ascii_lowercase();
     };
+
     let exponent: i32 = exponent.parse().expect("an exponent is a number");
     let last_digit_exponent =
         exponent + 1 - mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;

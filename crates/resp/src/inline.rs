@@ -1,11 +1,13 @@
-//! Inline requests: words of a line, with the quoting of `redis-cli` (Redis's `sdssplitargs`).
+//! Splits inline requests into words, using the quoting rules of `redis-cli` (Redis's
+//! `sdssplitargs`).
 
 use bytes::Bytes;
 
-/// The words of `line`; `None` when a quote is not closed, or is closed in the middle of a word.
+/// Splits `line` into words. Returns `None` if a quote is not closed, or is closed in the middle of
+/// a word.
 ///
-/// Inside double quotes `\n \r \t \b \a \xHH` and an escaped byte mean themselves; inside single
-/// quotes only `\'` is an escape.
+/// Inside double quotes, `\n \r \t \b \a \xHH` have their usual meanings, and any other escaped
+/// byte stands for itself. Inside single quotes, the only escape is `\'`.
 pub(crate) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
@@ -17,7 +19,7 @@ pub(crate) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
     Some(words)
 }
 
-/// The first word of `text` and what follows it.
+/// Returns the first word of `text` and the remaining text.
 fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let mut word = Vec::new();
     let mut rest = text;
@@ -35,7 +37,7 @@ fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     Some((word, rest))
 }
 
-/// Appends the text before the closing `quote` to `word`, and returns the text behind it.
+/// Appends the text before the closing `quote` to `word`, and returns the text after the quote.
 fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         let byte;

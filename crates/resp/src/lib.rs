@@ -1,9 +1,10 @@
-//! The Redis serialization protocol, RESP2 and RESP3: an incremental decoder of requests, an
-//! encoder and a decoder of replies. Pure: bytes in, bytes out.
+//! Implements the Redis serialization protocol, RESP2 and RESP3. The crate provides an incremental
+//! request decoder, a reply encoder and a reply decoder. It only transforms bytes and performs no
+//! I/O.
 //!
 //! Requests are decoded without copying: each argument is a slice of the connection's read buffer.
-//! [`Limits`] bounds the memory that a peer can make us use; an error names the limit that was
-//! exceeded.
+//! [`Limits`] bounds the memory that a peer can make the decoder use, and errors name the limit
+//! that was exceeded.
 
 mod double;
 mod inline;

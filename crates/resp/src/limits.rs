@@ -1,33 +1,35 @@
-//! Limits of the memory that one request can take.
+//! Limits on the memory that a single request can use.
 
-/// The longest payload of `DUMP` and `RESTORE`: 64 MiB of data, and their framing.
+/// The maximum payload size of `DUMP` and `RESTORE`: 64 MiB of data plus framing.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + 64;
 
-/// The limits of one request. If it exceeds one of them, the connection is closed with an error
-/// that names the limit, because the next request cannot be found in the rest of the stream.
+/// The limits on a single request. If a request exceeds one of them, the connection is closed with
+/// an error that names the limit, because the decoder cannot find the start of the next request in
+/// the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// All of a request: its bytes on the wire plus [`Limits::ARGUMENT_OVERHEAD_BYTES`] per
-    /// argument.
+    /// The maximum size of a whole request, counted as its bytes on the wire plus
+    /// [`Limits::ARGUMENT_OVERHEAD_BYTES`] per argument.
     pub request_bytes_max: usize,
-    /// One argument.
+    /// The maximum size of one argument.
     pub bulk_bytes_max: usize,
-    /// The payload of `RESTORE`, if it is longer than other arguments may be. It then does not
-    /// count for the request.
+    /// The maximum size of a `RESTORE` payload. A payload that exceeds the limit for ordinary
+    /// arguments does not count towards the request size.
     pub payload_bytes_max: usize,
-    /// The arguments of one request, its name included.
+    /// The maximum number of arguments in a request, including the command name.
     pub arguments_max: usize,
-    /// One inline request (a line of text without length prefixes).
+    /// The maximum size of an inline request (a line of text without length prefixes).
     pub inline_bytes_max: usize,
 }
 
 impl Limits {
-    /// The memory that an argument takes besides its bytes. Without it, a request with many empty
-    /// arguments could take several times the memory of what was sent.
+    /// The memory that an argument uses in addition to its bytes. If this were not counted, a
+    /// request with many empty arguments could use several times more memory than its size on the
+    /// wire.
     pub const ARGUMENT_OVERHEAD_BYTES: usize = size_of::<bytes::Bytes>();
 
-    /// The limits before authentication: enough for any `HELLO` or `AUTH`, but little memory
-    /// (as in Redis since CVE-2021-32675).
+    /// The limits that apply before authentication. They are large enough for any `HELLO` or
+    /// `AUTH`, but let a client use very little memory (as in Redis since CVE-2021-32675).
     pub const UNAUTHENTICATED: Limits = Limits {
         request_bytes_max: 64 << 10,
         bulk_bytes_max: 16 << 10,
@@ -36,7 +38,7 @@ impl Limits {
         inline_bytes_max: 16 << 10,
     };
 
-    /// The smaller of each pair of limits.
+    /// Combines two sets of limits, taking the smaller value of each limit.
     pub fn min(self, other: Limits) -> Limits {
         Limits {
             request_bytes_max: self.request_bytes_max.min(other.request_bytes_max),
@@ -60,7 +62,7 @@ impl Default for Limits {
     }
 }
 
-/// The name of a limit, as errors and the configuration spell it.
+/// The name of a limit, as it appears in error messages and in the configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Limit {
     /// [`Limits::request_bytes_max`]

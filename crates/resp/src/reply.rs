@@ -1,4 +1,4 @@
-//! The decoder of replies, for clients and tests.
+//! The reply decoder, which is used by clients and tests.
 
 use std::borrow::Cow;
 
@@ -8,26 +8,26 @@ use crate::limits::Limits;
 use crate::request::number;
 use crate::value::Value;
 
-/// The deepest nesting of a reply.
+/// The maximum nesting depth of a reply.
 const DEPTH_MAX: usize = 16;
-/// From this much input on, an array is checked for completeness before it is decoded.
+/// The input size from which an array is checked for completeness before it is decoded.
 const LONG_BYTES: usize = 64 << 10;
 
-/// Bytes that are not a reply of RESP2 or RESP3, or exceed the limits.
+/// An error for input that is not a valid RESP2 or RESP3 reply, or that exceeds the limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplyError {
-    /// A type byte that the protocol does not have.
+    /// The type byte is not defined by the protocol.
     #[error("'{}' begins no reply", .0.escape_ascii())]
     UnknownType(u8),
-    /// A number, length or truth value that is none.
+    /// A number, length or boolean is malformed.
     #[error("malformed {0}")]
     Malformed(&'static str),
-    /// A reply larger or deeper than the limits allow.
+    /// The reply is larger or more deeply nested than the limits allow.
     #[error("reply too big: it exceeds {0}")]
     TooBig(&'static str),
 }
 
-/// Unwraps a [`Parsed`], or returns that more input is needed.
+/// Unwraps a [`Parsed`], or returns early if more input is needed.
 macro_rules! whole {
     ($parsed:expr) => {
         match $parsed? {
@@ -37,29 +37,31 @@ macro_rules! whole {
     };
 }
 
-/// Decodes replies. A reply that is not whole yet is parsed again from its start when more has
-/// arrived.
+/// Decodes replies. An incomplete reply is parsed again from the start when more input arrives.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplyDecoder {
     limits: Limits,
 }
 
 impl ReplyDecoder {
-    /// A decoder of replies within `limits`.
+    /// Creates a decoder that enforces `limits`.
     pub fn new(limits: Limits) -> Self {
         ReplyDecoder { limits }
     }
 
-    /// Takes the next whole reply off the front of `input`; `None` when more input is needed.
+    /// Removes the next complete reply from the front of `input` and returns it. Returns `None` if
+    /// more input is needed.
     ///
     /// # Errors
-    /// [`ReplyError`] when the input is no reply; the connection cannot go on.
+    /// Returns a [`ReplyError`] if the input is not a valid reply. The connection is unusable after
+    /// that.
     pub fn decode(&self, input: &mut BytesMut) -> Result<Option<Value>, ReplyError> {
         let mut cursor = Cursor { rest: input, limits: self.limits, items: 0, skips_bulks: false };
-        // A long array arrives in many reads. Its strings are copied only once it is whole.
+        // A long array arrives over many reads, so avoid copying its strings until it is complete.
         if input.len() >= LONG_BYTES && input[0] == b'*' {
             whole!(Cursor { skips_bulks: true, ..cursor }.value(0));
         }
+
         let Some(value) = cursor.value(0)? else { return Ok(None) };
         let taken = input.len() - cursor.rest.len();
         input.advance(taken);
@@ -67,13 +69,13 @@ impl ReplyDecoder {
     }
 }
 
-/// `Ok(None)` means that the input is incomplete.
+/// The result of parsing a value, where `Ok(None)` means that the input is incomplete.
 type Parsed<T> = Result<Option<T>, ReplyError>;
 
 struct Cursor<'a> {
     rest: &'a [u8],
     limits: Limits,
-    /// Elements seen so far in the whole reply.
+    /// The number of elements seen so far in the entire reply.
     items: usize,
     /// Whether bulk strings are returned empty.
     skips_bulks: bool,
@@ -88,10 +90,12 @@ impl<'a> Cursor<'a> {
         if self.items > self.limits.arguments_max {
             return Err(ReplyError::TooBig("max_arguments"));
         }
+
         let Some(kind) = self.rest.first().copied() else { return Ok(None) };
         if !b"+-:$*_#,%~>=".contains(&kind) {
             return Err(ReplyError::UnknownType(kind));
         }
+
         let line = whole!(self.line());
         let head = &line[1..];
         Ok(Some(match kind {
@@ -156,6 +160,7 @@ impl<'a> Cursor<'a> {
             }
             return Ok(None);
         };
+
         let line = self.rest[..end]
             .strip_suffix(b"\r")
             .filter(|line| !line.is_empty())
@@ -181,7 +186,7 @@ fn text(bytes: &[u8]) -> Cow<'static, str> {
     Cow::Owned(String::from_utf8_lossy(bytes).into_owned())
 }
 
-/// A length; `None` for -1, which is how RESP2 writes a null.
+/// Parses a length. Returns `None` for -1, which is how RESP2 encodes null.
 fn length(digits: &[u8]) -> Result<Option<usize>, ReplyError> {
     match number(digits).ok_or(ReplyError::Malformed("length"))? {
         -1 => Ok(None),

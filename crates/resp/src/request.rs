@@ -1,40 +1,43 @@
-//! The decoder of requests: multi-bulk (from clients) and inline (typed into telnet).
+//! The request decoder. It accepts multi-bulk requests, which clients send, and inline requests,
+//! which users type into telnet.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::inline;
 use crate::limits::{Limit, Limits};
 
-/// A line that announces a length: its type byte, a number and CRLF need no more.
+/// The maximum size of a length header. This is enough for a type byte, a number and CRLF.
 const HEADER_BYTES_MAX: usize = 32;
 
-/// The most arguments for which memory is reserved before they arrive.
+/// The maximum number of arguments for which memory is reserved before they arrive.
 const ARGUMENTS_TRUSTED: usize = 64;
 
-/// The input is not RESP, or exceeds a limit. The connection has to be closed.
+/// An error for input that is not valid RESP or that exceeds a limit. The connection must be
+/// closed.
 ///
-/// The message is that of Redis after `ERR Protocol error: `, where it has one.
+/// Where Redis has an equivalent error, the message matches the text that follows Redis's
+/// `ERR Protocol error: ` prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// The number after `*` is no number.
+    /// The argument count after `*` is not a number.
     #[error("invalid multibulk length")]
     ArgumentCount,
-    /// The number after `$` is no number, or negative.
+    /// The length after `$` is not a number, or is negative.
     #[error("invalid bulk length")]
     BulkLength,
-    /// An argument that does not begin with `$`.
+    /// An argument does not begin with `$`.
     #[error("expected '$', got '{}'", .0.escape_ascii())]
     ExpectedBulk(u8),
-    /// A length, or an argument, without CRLF where it ends.
+    /// A length or an argument is not terminated by CRLF.
     #[error("expected CRLF at the end of {0}")]
     ExpectedCrlf(&'static str),
-    /// An inline request that opens a quote and does not close it.
+    /// An inline request opens a quote and does not close it.
     #[error("unbalanced quotes in request")]
     UnbalancedQuotes,
-    /// A request beyond one of the [`Limits`].
+    /// The request exceeds one of the [`Limits`].
     #[error("request too big: it exceeds {limit} ({max})")]
     TooBig {
-        /// The limit it met.
+        /// The limit that was exceeded.
         limit: Limit,
         /// The value of that limit.
         max: usize,
@@ -43,7 +46,7 @@ pub enum ProtocolError {
 
 type Result<T, E = ProtocolError> = std::result::Result<T, E>;
 
-/// Decodes the requests of one connection, in whatever pieces they arrive.
+/// Decodes the requests on one connection, regardless of how the input is split across reads.
 ///
 /// ```
 /// use bytes::{Bytes, BytesMut};
@@ -62,22 +65,22 @@ pub struct RequestDecoder {
     state: State,
     /// The size of the current request so far, limited by `request_bytes_max`.
     charged_bytes: usize,
-    /// What it has beyond that, as a long payload of `RESTORE`.
+    /// The size of an oversized `RESTORE` payload, which is not included in `charged_bytes`.
     payload_bytes: usize,
 }
 
 #[derive(Debug)]
 enum State {
-    /// Between requests. The first `searched` bytes of the input hold no line end.
+    /// Between requests. The first `searched` bytes of the input are known to contain no newline.
     Start { searched: usize },
     /// Inside a multi-bulk request, at the header of its next argument.
     Header(Arguments),
     /// Inside an argument of `len` bytes.
     Bulk(Arguments, usize),
-    /// Inside a skipped request, of which this many bytes and then this many arguments are still to
-    /// come.
+    /// Inside a skipped request. The decoder still has to discard `bytes` bytes, followed by
+    /// `arguments` arguments.
     Skipping { bytes: usize, arguments: usize },
-    /// After an error, which is returned again and again.
+    /// After an error. Every later call returns the same error.
     Failed(ProtocolError),
 }
 
@@ -88,20 +91,20 @@ struct Arguments {
 }
 
 impl RequestDecoder {
-    /// A decoder at the start of a stream.
+    /// Creates a decoder that is positioned at the start of a stream.
     pub fn new(limits: Limits) -> Self {
         let state = State::Start { searched: 0 };
         RequestDecoder { limits, state, charged_bytes: 0, payload_bytes: 0 }
     }
 
-    /// Changes the limits, from the next header on.
+    /// Changes the limits. The new limits take effect at the next header.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// How many bytes the argument being received still lacks, given that `buffered` bytes are
-    /// there: a hint for the size of the next read. Never more than an argument may have, and its
-    /// line end.
+    /// Returns the number of bytes that are still missing from the current argument, given that
+    /// `buffered` bytes have arrived. This is a hint for the size of the next read. It never
+    /// exceeds the maximum argument size plus CRLF.
     pub fn lacking_bytes(&self, buffered: usize) -> usize {
         match &self.state {
             State::Bulk(_, len) => (len + 2).saturating_sub(buffered),
@@ -109,8 +112,8 @@ impl RequestDecoder {
         }
     }
 
-    /// The memory that the current request takes once its current argument is complete; 0 between
-    /// requests.
+    /// Returns the memory that the current request will use once its current argument is complete,
+    /// or 0 between requests.
     pub fn request_bytes(&self) -> usize {
         match &self.state {
             State::Header(_) | State::Bulk(..) => self.charged_bytes + self.payload_bytes,
@@ -118,9 +121,8 @@ impl RequestDecoder {
         }
     }
 
-    /// Discards the request that is being received, because memory is short.
-    /// [`RequestDecoder::decode`] then skips the rest of it. Returns false if no multi-bulk request
-    /// is being received.
+    /// Discards the partially received request when memory is low. [`RequestDecoder::decode`] then
+    /// skips the rest of that request. Returns false if no multi-bulk request is being received.
     pub fn skip(&mut self) -> bool {
         let (bytes, arguments) = match &self.state {
             State::Header(arguments) => (0, arguments.expected - arguments.done.len()),
@@ -131,16 +133,18 @@ impl RequestDecoder {
         true
     }
 
-    /// Takes the next whole request off the front of `input`: its arguments, the command's name
-    /// first, never empty. `None` when more input is needed; what was understood so far is
-    /// remembered.
+    /// Removes the next complete request from the front of `input` and returns its arguments. The
+    /// list is never empty and starts with the command name. Returns `None` if more input is
+    /// needed, in which case the decoder remembers what it has parsed so far.
     ///
     /// # Errors
-    /// [`ProtocolError`], and the same one for ever after: the stream's framing is lost.
+    /// Returns a [`ProtocolError`] if the input is invalid. Every later call returns the same
+    /// error, because the stream's framing is lost.
     pub fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
         self.advance(input).inspect_err(|error| self.state = State::Failed(error.clone()))
     }
 
+    /// Runs the state machine until a request is complete or the input is exhausted.
     fn advance(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
         loop {
             match std::mem::replace(&mut self.state, State::Start { searched: 0 }) {
@@ -192,6 +196,7 @@ impl RequestDecoder {
                     if &input[len..len + 2] != b"\r\n" {
                         return Err(ProtocolError::ExpectedCrlf("an argument"));
                     }
+
                     arguments.done.push(input.split_to(len).freeze());
                     bytes::Buf::advance(input, 2);
                     if arguments.done.len() == arguments.expected {
@@ -203,21 +208,25 @@ impl RequestDecoder {
         }
     }
 
-    /// Begins a multi-bulk request from its first line; one of no arguments is skipped, as Redis
-    /// does.
+    /// Starts a multi-bulk request from its header line. A request with no arguments is skipped, as
+    /// in Redis.
     fn begin(&mut self, header: &Header) -> Result<()> {
         let count = header.number.ok_or(ProtocolError::ArgumentCount)?;
         let Ok(expected @ 1..) = usize::try_from(count) else { return Ok(()) };
         self.check(Limit::Arguments, expected)?;
+
         (self.charged_bytes, self.payload_bytes) = (0, 0);
         self.charge(header.bytes)?;
+
         let done = Vec::with_capacity(expected.min(ARGUMENTS_TRUSTED));
         self.state = State::Header(Arguments { expected, done });
         Ok(())
     }
 
-    /// The length of the next argument, once its header is there. It is checked against the limits
-    /// before a byte of the argument is awaited. A skipped request has no `earlier` arguments.
+    /// Parses the next argument's header, if it has arrived, and returns the argument's length. The
+    /// length is checked against the limits before the decoder waits for any of the argument's
+    /// bytes. `earlier` contains the preceding arguments, or is `None` if the request is being
+    /// skipped.
     fn bulk_header(
         &mut self,
         input: &mut BytesMut,
@@ -226,9 +235,13 @@ impl RequestDecoder {
         if let Some(first) = input.first().filter(|byte| **byte != b'$') {
             return Err(ProtocolError::ExpectedBulk(*first));
         }
+
         let Some(header) = Header::take(input, "a bulk length")? else { return Ok(None) };
         let len = header.number.and_then(|len| usize::try_from(len).ok());
         let len = len.ok_or(ProtocolError::BulkLength)?;
+
+        // An oversized `RESTORE` payload has its own limit. In a skipped request the command is
+        // unknown, so any argument could be such a payload.
         let is_restore = |earlier: &[Bytes]| matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
         let Limits { bulk_bytes_max, payload_bytes_max, .. } = self.limits;
         if len > bulk_bytes_max && len <= payload_bytes_max && earlier.is_none_or(is_restore) {
@@ -253,6 +266,7 @@ impl RequestDecoder {
             self.state = State::Start { searched: input.len() };
             return Ok(None);
         };
+
         let line = input.split_to(end + 1);
         let arguments = inline::split(line[..end].strip_suffix(b"\r").unwrap_or(&line[..end]))
             .ok_or(ProtocolError::UnbalancedQuotes)?;
@@ -271,16 +285,16 @@ impl RequestDecoder {
     }
 }
 
-/// A line that announces a length.
+/// A line that announces an argument count or an argument length.
 struct Header {
-    /// What follows its type byte; `None` when that is no number.
+    /// The number after the type byte, or `None` if it is not a valid number.
     number: Option<i64>,
-    /// Its length with CRLF.
+    /// The length of the line, including CRLF.
     bytes: usize,
 }
 
 impl Header {
-    /// Takes a header off the input; `what` it announces is for the error.
+    /// Removes a header from the front of `input`. `what` describes the header in error messages.
     fn take(input: &mut BytesMut, what: &'static str) -> Result<Option<Header>> {
         let window = &input[..input.len().min(HEADER_BYTES_MAX)];
         let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
@@ -289,6 +303,7 @@ impl Header {
             }
             return Ok(None);
         };
+
         let line = input[..end].strip_suffix(b"\r").ok_or(ProtocolError::ExpectedCrlf(what))?;
         let header = Header { number: number(&line[1..]), bytes: end + 1 };
         bytes::Buf::advance(input, header.bytes);
@@ -296,7 +311,7 @@ impl Header {
     }
 }
 
-/// A decimal integer with an optional minus sign and nothing else.
+/// Parses a decimal integer, which may only consist of an optional minus sign and digits.
 pub(crate) fn number(text: &[u8]) -> Option<i64> {
     let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
     let append = |number: i64, digit: &u8| {

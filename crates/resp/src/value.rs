@@ -1,4 +1,4 @@
-//! Replies: one model for both protocol versions, and its encoder.
+//! The reply type, which is shared by both protocol versions, and its encoder.
 
 use std::borrow::Cow;
 
@@ -6,39 +6,42 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::double::format_double;
 
-/// The version of the protocol that a connection speaks; RESP2 until `HELLO 3`.
+/// The protocol version that a connection uses. A connection uses RESP2 until it sends `HELLO 3`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// Supported by every client.
+    /// The version that every client supports.
     #[default]
     Resp2,
-    /// Adds types: null, map, set, boolean, double, verbatim text, push.
+    /// The version that adds the null, map, set, boolean, double, verbatim text and push types.
     Resp3,
 }
 
-/// A reply. What RESP2 has no type for is encoded there as Redis does it: a map as a flat array, a
-/// set or push as an array, a boolean as 1 or 0, a double and a verbatim text as bulk strings.
+/// A reply. Types that do not exist in RESP2 are encoded the way Redis encodes them: a map as a
+/// flat array, a set or push as an array, a boolean as 1 or 0, and a double or verbatim text as a
+/// bulk string.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A short text without line breaks, such as `OK`.
+    /// A short string without line breaks, such as `OK`.
     Simple(Cow<'static, str>),
-    /// An error: a code word, a blank and a sentence.
+    /// An error, which consists of an error code, a space and a message.
     Error(Cow<'static, str>),
-    /// A number.
+    /// An integer.
     Integer(i64),
-    /// Any bytes.
+    /// A binary-safe string.
     Bulk(Bytes),
-    /// Null (in RESP2 the null bulk string).
+    /// Null, which RESP2 encodes as the null bulk string.
     Null,
-    /// Null in place of an array (in RESP2 the null array).
+    /// Null in place of an array, which RESP2 encodes as the null array.
     NullArray,
-    /// Replies in order.
+    /// An ordered list of replies.
     Array(Vec<Value>),
-    /// Names and values, in order.
+    /// An ordered list of names and their values.
     Map(Vec<(Value, Value)>),
-    /// Pairs that are not a map (in RESP3 an array of arrays of two, in RESP2 a flat array).
+    /// Pairs that do not form a map. They are encoded as an array of two-element arrays in RESP3,
+    /// and as a flat array in RESP2.
     Pairs(Vec<(Value, Value)>),
-    /// Names and values (in RESP3 a map, in RESP2 an array of arrays of two).
+    /// Names and their values. They are encoded as a map in RESP3, and as an array of two-element
+    /// arrays in RESP2.
     Named(Vec<(Value, Value)>),
     /// Values in no particular order.
     Set(Vec<Value>),
@@ -53,35 +56,36 @@ pub enum Value {
 }
 
 impl Value {
-    /// The reply of a command without another result.
+    /// The reply to a successful command that has no other result.
     pub const OK: Value = Value::Simple(Cow::Borrowed("OK"));
 
-    /// An error reply; `text` begins with the code word.
+    /// Creates an error reply. `text` must begin with the error code.
     pub fn error(text: impl Into<Cow<'static, str>>) -> Value {
         Value::Error(text.into())
     }
 
-    /// A bulk string.
+    /// Creates a bulk string.
     pub fn bulk(bytes: impl Into<Bytes>) -> Value {
         Value::Bulk(bytes.into())
     }
 
-    /// A bulk string of constant text.
+    /// Creates a bulk string from static text.
     pub const fn text(text: &'static str) -> Value {
         Value::Bulk(Bytes::from_static(text.as_bytes()))
     }
 
-    /// A map whose names are constant text.
+    /// Creates a map whose names are static strings.
     pub fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
         Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
     }
 
-    /// Whether this is an error.
+    /// Returns whether this reply is an error.
     pub fn is_error(&self) -> bool {
         matches!(self, Value::Error(_))
     }
 
-    /// About the encoded size, to limit the replies that wait to be sent.
+    /// Estimates the encoded size. The estimate is used to limit the size of the replies that are
+    /// waiting to be sent.
     pub fn approximate_bytes(&self) -> usize {
         const HEADER_BYTES: usize = 16;
         HEADER_BYTES
@@ -103,8 +107,8 @@ impl Value {
             }
     }
 
-    /// Appends this reply to `out`. Line breaks inside simple strings and errors become spaces, so
-    /// that input of a client that is part of an error cannot forge a second reply.
+    /// Appends this reply to `out`. Line breaks in simple strings and errors are replaced with
+    /// spaces, so that client input quoted in an error cannot forge a second reply.
     pub fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
         let resp3 = protocol == Protocol::Resp3;
         match self {
@@ -120,18 +124,18 @@ impl Value {
             Value::Push(items) => array(if resp3 { b'>' } else { b'*' }, items, protocol, out),
             Value::Map(pairs) | Value::Named(pairs) if resp3 => {
                 length(b'%', pairs.len(), out);
-                pairs.iter().for_each(|it| pair(it, protocol, out));
+                pairs.iter().for_each(|entry| pair(entry, protocol, out));
             }
             Value::Map(pairs) | Value::Pairs(pairs) if !resp3 => {
                 length(b'*', pairs.len() * 2, out);
-                pairs.iter().for_each(|it| pair(it, protocol, out));
+                pairs.iter().for_each(|entry| pair(entry, protocol, out));
             }
-            // A map never gets here.
+            // `Map` is always handled above. It is only listed to make the match exhaustive.
             Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => {
                 length(b'*', pairs.len(), out);
-                for it in pairs {
+                for entry in pairs {
                     length(b'*', 2, out);
-                    pair(it, protocol, out);
+                    pair(entry, protocol, out);
                 }
             }
             Value::Boolean(truth) if resp3 => {
@@ -177,9 +181,9 @@ fn bulk(kind: u8, parts: &[&[u8]], out: &mut BytesMut) {
     out.put_slice(b"\r\n");
 }
 
-fn pair((one, other): &(Value, Value), protocol: Protocol, out: &mut BytesMut) {
-    one.encode(protocol, out);
-    other.encode(protocol, out);
+fn pair((first, second): &(Value, Value), protocol: Protocol, out: &mut BytesMut) {
+    first.encode(protocol, out);
+    second.encode(protocol, out);
 }
 
 fn array(kind: u8, items: &[Value], protocol: Protocol, out: &mut BytesMut) {

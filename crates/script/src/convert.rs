@@ -1,5 +1,5 @@
-//! Conversions between replies and the values of Lua, in the protocol that a script has chosen with
-//! `redis.setresp`.
+//! Converts between replies and Lua values, according to the protocol that the script has selected
+//! with `redis.setresp`.
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value as Reply, format_double};
@@ -8,10 +8,11 @@ use crate::errors::Result;
 use crate::limits::Meter;
 use crate::lua::{self, Lua, Table, Value};
 
-/// Replies are encoded and dropped recursively, so their depth is limited.
+/// The maximum nesting depth of a reply. It is limited because replies are encoded and dropped
+/// recursively.
 const DEPTH_MAX: usize = 128;
 
-/// Pushes `reply` as a script sees it.
+/// Converts `reply` to the Lua value that a script sees, and pushes it.
 pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result<()> {
     let resp3 = protocol == Protocol::Resp3;
     let push = |reply: &Reply| push_reply(lua, reply, protocol);
@@ -21,7 +22,9 @@ pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result
         lua.set_pair()
     };
     let push_nested = |pairs: &[(Reply, Reply)]| {
-        push_array(lua, pairs.len(), pairs, |(one, other)| push_array(lua, 2, [one, other], push))
+        push_array(lua, pairs.len(), pairs, |(first, second)| {
+            push_array(lua, 2, [first, second], push)
+        })
     };
 
     match reply {
@@ -53,13 +56,13 @@ pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result
         Reply::Pairs(pairs) if resp3 => push_nested(pairs),
         Reply::Named(pairs) => push_nested(pairs),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
-            let items = pairs.iter().flat_map(|(one, other)| [one, other]);
+            let items = pairs.iter().flat_map(|(first, second)| [first, second]);
             push_array(lua, 2 * pairs.len(), items, push)
         }
     }
 }
 
-/// Pushes an array of `len` values, one that `push` makes of each item.
+/// Pushes an array of `len` values, calling `push` to convert each item.
 pub(crate) fn push_array<T>(
     lua: &Lua,
     len: usize,
@@ -88,12 +91,13 @@ fn push_tagged_table(
     lua.set_pair()
 }
 
-/// The reply for the `value` that a script has returned.
+/// Converts a script's return `value` to a reply.
 pub(crate) fn to_reply(lua: &Lua, value: Value, protocol: Protocol) -> Result<Reply> {
     ReplyBuilder { meter: Meter::new(lua.limits()), protocol }.value(value, 0)
 }
 
-/// A small table can hold the same large one many times, so replies are metered.
+/// Builds a reply from Lua values. The reply's size is metered, because a small table can reference
+/// the same large table many times.
 struct ReplyBuilder<'a> {
     meter: Meter<'a>,
     protocol: Protocol,
@@ -116,7 +120,7 @@ impl ReplyBuilder<'_> {
         })
     }
 
-    /// The items of an array, which ends before its first nil.
+    /// Converts the items of an array, which ends at the first nil.
     fn items(&mut self, table: Table, depth: usize) -> Result<Vec<Reply>> {
         let mut items = Vec::new();
         loop {
@@ -127,7 +131,7 @@ impl ReplyBuilder<'_> {
         }
     }
 
-    /// The reply for a table such as `{ok = "OK"}`.
+    /// Converts a tagged table such as `{ok = "OK"}`. Returns `None` if the table has no tag.
     fn tagged(&mut self, table: Table, depth: usize) -> Result<Option<Reply>> {
         for tag in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
             let field = table.get(tag)?;

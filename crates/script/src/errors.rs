@@ -1,29 +1,32 @@
-//! The errors of Rust code that works for a script. Lua raises one after its function has returned.
+//! Errors from Rust functions that a script calls. An error is only raised in Lua after the Rust
+//! function has returned.
 
-/// The chunk name of `sandbox.lua`, whose lines mean nothing to users.
+/// The chunk name of `sandbox.lua`, whose line numbers are meaningless to users.
 pub(crate) const SANDBOX: &str = "=sandbox";
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// Scripts see the table `{err = text}`. The text begins with the code word.
+    /// An error that scripts see as the table `{err = text}`. The text begins with the error code.
     #[error("{0}")]
     Reply(String),
-    /// Scripts see the text after the position of the calling line, as from Lua's own functions.
+    /// An error that scripts see as the text prefixed with the caller's position, like the errors
+    /// from Lua's built-in functions.
     #[error("{0}")]
     Message(String),
-    /// Scripts see the text alone.
+    /// An error that scripts see as just the text.
     #[error("{0}")]
     Text(String),
-    /// Source text does not compile.
+    /// The source text does not compile.
     #[error("{0}")]
     Syntax(String),
-    /// Lua code has raised a value, which waits in Lua to be raised again.
+    /// Lua code has raised an error value, which is stored in the Lua state until it is raised
+    /// again.
     #[error("unknown error")]
     Raised,
-    /// The script has to stop, and its limits hold the reason. Only a compilation shows this text,
-    /// and nothing but memory stops that.
+    /// The script has to stop, and its `Limits` record the reason. The message is only shown when a
+    /// compilation is stopped, which can only happen for lack of memory.
     #[error("memory error: not enough memory")]
     Stopped,
 }

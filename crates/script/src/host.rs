@@ -1,30 +1,30 @@
-//! What a script needs from the server.
+//! The interface through which a script accesses the server.
 
 use bytes::Bytes;
 use flin_resp::Value;
 
-/// Executes the commands of one run of a script.
+/// Executes the commands for a single run of a script.
 pub trait Host {
-    /// Executes `request`, which begins with the name of a command. The error of a command is a
-    /// reply like any other.
+    /// Executes `request`, which begins with the command name. If the command fails, its error is
+    /// returned as an ordinary reply.
     ///
     /// # Errors
-    /// [`Aborted`] ends the script, which cannot catch that.
+    /// Returns [`Aborted`] to stop the script. The script cannot catch this error.
     fn call(&mut self, request: &[Bytes]) -> Result<Value, Aborted>;
 
-    /// Whether a command is called `name`, in any case of letters.
+    /// Returns whether a command called `name` exists, ignoring case.
     fn has_command(&self, name: &[u8]) -> bool;
 
-    /// Whether the user who runs the script may send `request`.
+    /// Returns whether the user who is running the script may send `request`.
     fn allows(&self, request: &[Bytes]) -> bool;
 
-    /// The check for this run.
+    /// Returns the callback that decides whether this run should stop.
     fn stop_check(&self) -> StopCheck;
 }
 
-/// Returns whether a script should stop. It is called every few microseconds.
+/// A callback that returns whether a script should stop. It is called every few microseconds.
 pub type StopCheck = Box<dyn Fn() -> bool>;
 
-/// The host ends the script, and remembers why.
+/// The error with which a host stops a script. The host keeps track of the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted;

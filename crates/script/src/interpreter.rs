@@ -1,4 +1,4 @@
-//! One Lua state, and the scripts and libraries that are compiled in it.
+//! A Lua state, together with the scripts and libraries that have been compiled in it.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -19,16 +19,17 @@ use crate::{convert, shebang};
 #[cfg(test)]
 mod tests;
 
-/// An interpreter that has grown beyond this is not reused. That bounds both its garbage and what
-/// it has compiled.
+/// The memory size above which an interpreter is not reused. This bounds both its garbage and its
+/// compiled code.
 const REUSED_BYTES_MAX: usize = 16 << 20;
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(crate) struct Interpreter {
     state: State,
-    /// Where [`Part::Compiled`] has the function of each script.
+    /// The index of each script's function in [`Part::Compiled`].
     scripts: HashMap<Digest, usize>,
-    /// Where it has the table of each library's callbacks, by their names in lower case.
+    /// The index of each library's callback table in `Part::Compiled`. The callbacks are keyed by
+    /// their lowercase names.
     libraries: HashMap<Digest, usize>,
     request: Request,
 }
@@ -48,8 +49,8 @@ impl Interpreter {
         limits.lua_bytes.get() <= REUSED_BYTES_MAX && !limits.has_overflowed.get()
     }
 
-    /// Compiles `script` unless that has been done, and returns its index. The error is the text of
-    /// a reply.
+    /// Compiles `script` unless it is already compiled, and returns its index. On failure, returns
+    /// the text of an error reply.
     pub(crate) fn compile(&mut self, script: &Script) -> Result<usize, String> {
         if let Some(index) = self.scripts.get(&script.digest) {
             return Ok(*index);
@@ -67,8 +68,8 @@ impl Interpreter {
         Ok(index)
     }
 
-    /// Runs the code of a library, and returns the functions that it registers. The error is the
-    /// text of a reply.
+    /// Runs a library's code and returns the functions that it registers. On failure, returns the
+    /// text of an error reply.
     pub(crate) fn load(&mut self, digest: Digest, source: &[u8]) -> Result<Vec<Function>, String> {
         let index = self.libraries.get(&digest).copied().unwrap_or(self.free_index());
         let functions = self.state.enter(|lua| {
@@ -126,6 +127,7 @@ impl Interpreter {
         {
             return Ok(Reply::error(text));
         }
+
         let index = self.libraries[&library.digest];
         self.run(host, |lua| {
             lua.push(Part::RunFunction.of(lua))?;
@@ -136,7 +138,7 @@ impl Interpreter {
         })
     }
 
-    /// Calls `body` within the limits, and connected to `host`.
+    /// Calls `body` with the limits enforced and with commands routed to `host`.
     fn run(
         &mut self,
         host: &mut dyn Host,
@@ -155,12 +157,12 @@ impl Interpreter {
     }
 }
 
-/// Pushes the function of a user's `source`.
+/// Compiles a user's `source` and pushes the resulting function.
 fn compile(lua: &Lua, name: &str, source: &[u8]) -> Result<()> {
     lua.compile(name, shebang::code(source), Some(Part::Environment.table(lua)))
 }
 
-/// Calls the code of a library, which is pushed after its runner.
+/// Runs a library's code. The caller must have pushed the runner, followed by the code.
 fn load(lua: &Lua) -> Result<()> {
     lua.call(1, 2)?;
     let outcome = lua.hold();
@@ -168,7 +170,8 @@ fn load(lua: &Lua) -> Result<()> {
     if succeeded.is_true() { Ok(()) } else { Err(Error::Reply(catch::uncaught(lua, error)?)) }
 }
 
-/// Calls the script or function `name`, which is pushed after its runner, and returns its reply.
+/// Calls the script or function `name` and returns its reply. The caller must have pushed the
+/// runner, followed by the function.
 fn run(lua: &Lua, name: &dyn Display, keys: &[Bytes], arguments: &[Bytes]) -> Result<Reply> {
     for strings in [keys, arguments] {
         convert::push_array(lua, strings.len(), strings, |string| lua.push(&**string))?;

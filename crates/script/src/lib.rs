@@ -1,8 +1,8 @@
-//! Lua 5.1 as Redis 7.2 offers it to scripts and functions.
+//! Implements the Lua 5.1 environment that Redis 7.2 provides to scripts and functions.
 //!
-//! Source text is compiled to a [`Script`] or a [`Library`], which then runs on the calling thread.
-//! Its commands go to a [`Host`]. A script reaches nothing else, cannot change what the next script
-//! sees, and can be [stopped](Stopped) at any time.
+//! Source text is compiled to a [`Script`] or a [`Library`], which then runs on the calling thread
+//! and sends its commands to a [`Host`]. A script has no access to anything else, cannot change
+//! what the next script sees, and can be [stopped](Stopped) at any time.
 
 mod convert;
 mod errors;

@@ -1,55 +1,62 @@
-//! Stops a script that takes too much time or memory.
+//! Stops scripts that use too much time or memory.
 //!
-//! Lua can only be interrupted with an error, and scripts can catch errors. So the reason is also
-//! kept outside of Lua, and every function that catches errors calls [`Limits::check`].
+//! The only way to interrupt Lua is to raise an error, but scripts can catch errors. The reason for
+//! stopping is therefore also stored outside of Lua, and every function that catches errors calls
+//! [`Limits::check`].
 
 use std::cell::{Cell, RefCell};
 
 use crate::errors::{Error, Result};
 use crate::host::StopCheck;
 
-/// The most memory of one interpreter, garbage included.
+/// The maximum memory of one interpreter, including garbage.
 pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 
-/// Few, because one instruction can copy megabytes.
+/// The number of Lua instructions between checks. It is small because a single instruction can copy
+/// megabytes.
 pub(crate) const INSTRUCTIONS_PER_CHECK: i32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
-/// All calls between two checks of the hook read shorter strings within a few milliseconds.
+/// The length from which reading a string triggers a check. With shorter strings, all the calls
+/// between two checks by the hook finish within a few milliseconds.
 const LONG_STRING_BYTES: usize = 64 << 10;
-/// Most strings that scripts build fit into this, so their buffer never grows.
+/// The initial capacity of a buffer. Most strings that scripts build fit in it, so their buffer
+/// never has to grow.
 const BUFFER_BYTES: usize = 256;
 
-/// Why a script did not run to its end.
+/// The reason why a script did not run to completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stopped {
-    /// The host aborted a command, or its check said so.
+    /// The host aborted a command, or its stop check returned true.
     #[error("stopped by the host")]
     ByHost,
-    /// It needed more than [`MEMORY_BYTES_MAX`].
+    /// The script needed more than [`MEMORY_BYTES_MAX`].
     #[error("out of memory")]
     OutOfMemory,
 }
 
-/// What one interpreter uses, and whether its script may go on.
+/// Tracks an interpreter's resource usage, and whether its script may continue.
 #[derive(Default)]
 pub(crate) struct Limits {
     should_stop: RefCell<Option<StopCheck>>,
     stopped: Cell<Option<Stopped>>,
-    /// The bytes that Lua has allocated.
+    /// The number of bytes that Lua has allocated.
     pub(crate) lua_bytes: Cell<usize>,
-    /// The bytes that all [`Meter`]s have reserved. Callbacks of `gsub` nest them.
+    /// The number of bytes reserved by all [`Meter`]s. Several meters can be active at the same
+    /// time, because `gsub` callbacks nest them.
     reserved_bytes: Cell<usize>,
-    /// How many calls of `gsub` are on the stack.
+    /// The number of `gsub` calls on the stack.
     pub(crate) gsub_depth: Cell<usize>,
-    /// Whether a stack has overflowed. That ends the script, and the interpreter is not used again.
+    /// Whether a stack has overflowed. An overflow stops the script, and the interpreter is not
+    /// reused.
     pub(crate) has_overflowed: Cell<bool>,
-    /// How many allocations succeed before one finds the memory full.
+    /// The number of allocations that will succeed before one fails as if memory were exhausted.
     #[cfg(test)]
     pub(crate) allocations_left: Cell<Option<usize>>,
 }
 
 impl Limits {
-    /// Calls `run`, whose result counts only if it was not stopped.
+    /// Calls `run` with `should_stop` installed. If the script was stopped, discards the result and
+    /// returns the reason.
     pub(crate) fn watch<T>(
         &self,
         should_stop: StopCheck,
@@ -61,12 +68,12 @@ impl Limits {
         self.stopped.get().map_or(Ok(result), Err)
     }
 
-    /// Forgets why the last script was stopped.
+    /// Clears the reason why the last script was stopped.
     pub(crate) fn reset(&self) {
         self.stopped.set(None);
     }
 
-    /// Asks the host, and fails if the script has to stop.
+    /// Runs the host's stop check, and fails if the script has to stop.
     pub(crate) fn check(&self) -> Result<()> {
         self.ensure_running()?;
         match &*self.should_stop.borrow() {
@@ -75,8 +82,8 @@ impl Limits {
         }
     }
 
-    /// Precedes the reading of a string of so many `bytes`. Lua's hook counts that as one
-    /// instruction, however long it takes.
+    /// Runs the stop check before a long string is read, where `bytes` is the string's length.
+    /// Lua's hook counts the read as a single instruction, however long it takes.
     #[inline]
     pub(crate) fn check_before_reading(&self, bytes: usize) -> Result<()> {
         if bytes < LONG_STRING_BYTES { Ok(()) } else { self.check() }
@@ -87,13 +94,14 @@ impl Limits {
         if self.stopped.get().is_some() { Err(Error::Stopped) } else { Ok(()) }
     }
 
-    /// Stops the script, and returns the error to raise. The first reason counts.
+    /// Stops the script and returns the error to raise. If the script is already stopped, the
+    /// earlier reason is kept.
     pub(crate) fn stop(&self, reason: Stopped) -> Error {
         self.stopped.set(self.stopped.get().or(Some(reason)));
         Error::Stopped
     }
 
-    /// Stops the script unless Lua has room for `bytes` more.
+    /// Stops the script if `bytes` more bytes would exceed the memory limit.
     pub(crate) fn ensure_room(&self, bytes: usize) -> Result<()> {
         if bytes.saturating_add(self.lua_bytes.get()) > MEMORY_BYTES_MAX {
             return Err(self.stop(Stopped::OutOfMemory));
@@ -101,7 +109,7 @@ impl Limits {
         Ok(())
     }
 
-    /// Like [`Limits::ensure_room`], for an allocation of Lua itself.
+    /// Works like [`Limits::ensure_room`], but for Lua's own allocations.
     pub(crate) fn admit(&self, bytes: usize) -> Result<()> {
         #[cfg(test)]
         if let Some(left) = self.allocations_left.get() {
@@ -114,8 +122,8 @@ impl Limits {
     }
 }
 
-/// Counts the time and memory that Rust uses for a script, which Lua's hook and allocator do not
-/// see.
+/// Meters the time and memory that Rust code uses on behalf of a script, which Lua's hook and
+/// allocator cannot see.
 pub(crate) struct Meter<'a> {
     limits: &'a Limits,
     steps: usize,
@@ -128,14 +136,14 @@ impl<'a> Meter<'a> {
         Meter { limits, steps: 0, used_bytes: 0, reserved_bytes: 0 }
     }
 
-    /// Counts `steps` of work that take constant time each.
+    /// Accounts for `steps` units of constant-time work.
     #[inline]
     pub(crate) fn work(&mut self, steps: usize) -> Result<()> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps < STEPS_PER_CHECK { Ok(()) } else { self.check() }
     }
 
-    /// Counts `bytes` that are about to be allocated and filled.
+    /// Accounts for `bytes` bytes that are about to be allocated and filled.
     #[inline]
     pub(crate) fn allocate(&mut self, bytes: usize) -> Result<()> {
         self.used_bytes = self.used_bytes.saturating_add(bytes);
@@ -162,7 +170,7 @@ impl Drop for Meter<'_> {
     }
 }
 
-/// A string that is built within the limits.
+/// A string buffer whose growth counts towards the limits.
 pub(crate) struct Buffer<'a> {
     pub(crate) meter: Meter<'a>,
     bytes: Vec<u8>,

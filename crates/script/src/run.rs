@@ -1,5 +1,5 @@
-//! Compiles and runs scripts. Each thread keeps an interpreter with what it has compiled, so
-//! callers bound memory by bounding threads.
+//! Compiles and runs scripts. Each thread caches one interpreter along with its compiled code, so
+//! callers can bound memory usage by limiting the number of threads.
 
 use std::cell::Cell;
 
@@ -13,14 +13,14 @@ use crate::program::{Digest, Function, Library, Script};
 use crate::shebang;
 
 thread_local! {
-    /// The interpreter that this thread has used last, unless it is in use.
+    /// The interpreter that this thread used last, or `None` while it is in use.
     static IDLE: Cell<Option<Interpreter>> = const { Cell::new(None) };
 }
 
 /// Compiles a script without running it.
 ///
 /// # Errors
-/// The error reply for an invalid shebang or invalid Lua.
+/// Returns an error reply if the shebang or the Lua code is invalid.
 pub fn compile_script(source: &[u8]) -> Result<Script, Value> {
     let flags = shebang::script_flags(source).map_err(Value::error)?;
     let script =
@@ -29,10 +29,11 @@ pub fn compile_script(source: &[u8]) -> Result<Script, Value> {
     Ok(script)
 }
 
-/// Compiles a library and lets it register its functions, for at most half a second.
+/// Compiles a library and runs it so that it can register its functions. The library may run for at
+/// most half a second.
 ///
 /// # Errors
-/// The error reply for an invalid shebang, invalid Lua, or a failed registration.
+/// Returns an error reply if the shebang or the Lua code is invalid, or if registration fails.
 pub fn compile_library(source: &[u8]) -> Result<Library, Value> {
     let name = shebang::library_name(source).map_err(Value::error)?;
     let digest = Digest::of(source);
@@ -41,10 +42,10 @@ pub fn compile_library(source: &[u8]) -> Result<Library, Value> {
     Ok(Library { source: Bytes::copy_from_slice(source), digest, name, functions })
 }
 
-/// Runs `script`, and returns its reply, which may be an error.
+/// Runs `script` and returns its reply, which may be an error reply.
 ///
 /// # Errors
-/// If it did not run to its end.
+/// Fails if the script was stopped before it finished.
 pub fn run_script(
     script: &Script,
     keys: &[Bytes],
@@ -54,10 +55,10 @@ pub fn run_script(
     with_interpreter(|interpreter| interpreter.run_script(script, keys, arguments, host))
 }
 
-/// Runs a `function` of `library`, and returns its reply, which may be an error.
+/// Runs a `function` from `library` and returns its reply, which may be an error reply.
 ///
 /// # Errors
-/// If it did not run to its end.
+/// Fails if the function was stopped before it finished.
 pub fn run_function(
     library: &Library,
     function: &Function,

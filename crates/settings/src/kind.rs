@@ -1,4 +1,4 @@
-//! The types of settings, with their allowed values.
+//! Setting types and their allowed values.
 
 use std::fmt;
 
@@ -10,58 +10,60 @@ use crate::Value;
 #[derive(Clone, Copy, Debug, derive_more::Display)]
 #[expect(missing_docs, reason = "`min` and `max` are the lowest and the highest allowed value")]
 pub enum Kind {
-    /// A text that is not empty.
+    /// A non-empty string.
     #[display("a text")]
     Text,
-    /// A text; empty if there is none.
+    /// A string, which is empty if the setting is unset.
     #[display("a text, or empty for none")]
     OptionalText,
-    /// A path that is not empty.
+    /// A non-empty path.
     #[display("a path")]
     Path,
-    /// A path; empty if there is none.
+    /// A path, which is empty if the setting is unset.
     #[display("a path, or empty for none")]
     OptionalPath,
     /// An IP address and port to listen on.
     #[display("an IP address and port")]
     Address,
-    /// A host and port to connect to; empty if there is none.
+    /// A host and port to connect to, which is empty if the setting is unset.
     #[display("a host and port (`host:port`), or empty for none")]
     OptionalHostPort,
     /// `true` or `false`.
     #[display("true or false")]
     Flag,
-    /// A number between two bounds, which are allowed themselves.
+    /// A number within inclusive bounds.
     #[display("a number from {min} to {max}")]
     Number { min: u64, max: u64 },
-    /// A number of bytes between two bounds.
+    /// A size in bytes, within inclusive bounds.
     #[display("a size from {} to {}", Size(*min), Size(*max))]
     Bytes { min: u64, max: u64 },
-    /// A number of bytes between two bounds; empty if the node derives it from other settings.
+    /// A size in bytes, within inclusive bounds. If it is empty, the node derives the size from
+    /// other settings.
     #[display("a size from {} to {}, or empty", Size(*min), Size(*max))]
     OptionalBytes { min: u64, max: u64 },
-    /// One of these words.
+    /// One of the given words.
     #[display("{}", _0.join(" or "))]
     OneOf(&'static [&'static str]),
-    /// A log level, or a list of levels by module.
+    /// A log level, or a list of per-module levels.
     #[display("one of {}, {LOG_OFF}, or a list like info,flin_node=debug", LOG_LEVELS.join(", "))]
     LogFilter,
-    /// A list of key families; empty if it is not given.
+    /// A list of key families, which is empty if the setting is unset.
     #[display("patterns like `bull:*:` separated by commas, or `none`, or empty")]
     OptionalKeyFamilies,
 }
 
-/// The log levels, from the fewest messages to the most.
+/// The log levels, from least to most verbose.
 pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
-/// Stands in the place of a log level and turns the log off.
+/// The word that disables logging when it is used in place of a log level.
 const LOG_OFF: &str = "off";
 
 /// The binary units. Kubernetes writes them without the `B`.
 const UNITS: [(&str, u64); 4] =
     [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 
-/// The decimal units. `gb` and `G` are none, because Redis and Java take them for binary ones.
+/// The decimal units. `gb` and `G` are deliberately not accepted, because Redis and Java interpret
+/// them as binary units.
 const DECIMAL_UNITS: [(&str, u64); 6] = [
     ("TB", 1_000_000_000_000),
     ("GB", 1_000_000_000),
@@ -75,10 +77,11 @@ const UNKNOWN_UNIT: &str = "must be a whole number of bytes, or have one of the 
     GiB, TiB (powers of 1024) or kB, MB, GB, TB (powers of 1000)";
 
 impl Kind {
-    /// Parses the text of a setting.
+    /// Parses a setting's value from text.
     ///
     /// # Errors
-    /// The allowed values, as in "must be a number from 1 to 10".
+    /// Returns a message that describes the allowed values, such as "must be a number from 1 to
+    /// 10".
     pub fn parse(self, text: &str) -> Result<Value, String> {
         let as_text = || Value::Text(text.to_owned());
         let value = match self {
@@ -105,7 +108,7 @@ impl Kind {
         value.ok_or_else(|| format!("must be {self}"))
     }
 
-    /// The lowest and the highest allowed value of a number or size.
+    /// Returns the minimum and maximum allowed values of a number or size.
     pub fn bounds(self) -> Option<(u64, u64)> {
         match self {
             Kind::Number { min, max }
@@ -115,18 +118,18 @@ impl Kind {
         }
     }
 
-    /// Whether the value is a number of bytes, which may be written with a unit.
+    /// Returns whether the value is a size in bytes, which may be written with a unit.
     pub fn is_size(self) -> bool {
         matches!(self, Kind::Bytes { .. } | Kind::OptionalBytes { .. })
     }
 }
 
-/// A number of bytes, written with the largest unit that divides it.
+/// A size in bytes. It is displayed with the largest unit that divides it evenly.
 pub struct Size(pub u64);
 
 impl Size {
-    /// Reads a size such as `1048576`, `1Mi`, `1MiB` or `1MB`; `None` for any other text, and for
-    /// more than 64 bits hold.
+    /// Parses a size such as `1048576`, `1Mi`, `1MiB` or `1MB`. Returns `None` if the text is not a
+    /// size or the size does not fit in 64 bits.
     pub fn parse(text: &str) -> Option<Size> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let count = number(digits.trim_end())?;
@@ -161,14 +164,16 @@ fn within(number: Option<u64>, min: u64, max: u64) -> Option<Value> {
     number.filter(|n| (min..=max).contains(n)).map(Value::Number)
 }
 
-/// The same check as in the cluster's metadata, which holds the addresses of its members.
+/// Checks a `host:port` address in the same way as the cluster metadata, which stores the members'
+/// addresses.
 fn is_host_port(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
     })
 }
 
-/// Checked here, because `EnvFilter` takes a misspelt level for the name of a module.
+/// Checks one log filter directive. `EnvFilter` cannot do this, because it would interpret a
+/// misspelt level as a module name.
 fn is_directive(text: &str) -> bool {
     let level = text.rsplit_once('=').map_or(text, |(_, level)| level);
     level == LOG_OFF || LOG_LEVELS.contains(&level)

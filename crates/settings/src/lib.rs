@@ -1,12 +1,12 @@
-//! The settings of a node. Each is declared once, in `table.rs`: name, type, default, allowed
-//! values and description.
+//! A node's settings. Each setting is declared once, in `table.rs`, with its name, type, default,
+//! allowed values and description.
 //!
-//! Three places use the table:
+//! The table is used in three places:
 //!
-//! - the node, for its flags, environment variables, configuration file and [`Settings`],
-//! - the FlinCluster, whose `spec.config` has a field for each setting that is marked with
-//!   `in_spec`,
-//! - the documentation: [`markdown`] returns `docs/reference/configuration.md`.
+//! - The node derives its flags, environment variables, configuration file and [`Settings`] from
+//!   it.
+//! - A FlinCluster's `spec.config` has a field for each setting that is marked `in_spec`.
+//! - [`markdown`] generates the documentation in `docs/reference/configuration.md` from it.
 
 mod kind;
 mod markdown;

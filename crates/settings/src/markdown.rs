@@ -1,4 +1,4 @@
-//! The documentation of the settings.
+//! Generates the reference documentation for the settings.
 
 use std::fmt::Write as _;
 
@@ -64,7 +64,7 @@ const EXIT_CODES: &str = "
 | 79 | The node was removed from the cluster, or another node took its name. | Start it again: it empties its data directory and joins as a new node, once no replica in it is needed any more. |
 ";
 
-/// The content of `docs/reference/configuration.md`.
+/// Returns the contents of `docs/reference/configuration.md`.
 pub fn markdown() -> String {
     let mut text = INTRODUCTION.to_owned();
     for setting in SETTINGS {
@@ -76,12 +76,14 @@ pub fn markdown() -> String {
         let kind = setting.kind.to_string();
         row(&mut text, [&format!("`{}`", setting.key), &default, &kind, setting.description()]);
     }
+
     text += IN_SPEC;
     for setting in in_spec() {
         let field = field_name(setting.key);
         let key = setting.key;
         row(&mut text, [&format!("`{field}`"), &format!("`{key}`"), &allowed_in_spec(setting)]);
     }
+
     text + EXIT_CODES
 }
 
@@ -110,7 +112,7 @@ mod tests {
 
     #[test]
     fn committed_documentation_is_current() {
-        // At run time: a build may be shared by several checkouts.
+        // Read the variable at run time, because several checkouts may share one build.
         let package = env::var("CARGO_MANIFEST_DIR").unwrap();
         let file = path::Path::new(&package).join("../../docs/reference/configuration.md");
         if env::var_os("UPDATE_DOCS").is_some() {

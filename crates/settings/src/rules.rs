@@ -1,18 +1,20 @@
-//! Rules between settings: values that are allowed one by one and not together.
+//! Rules that span several settings. They reject values that are valid individually but not in
+//! combination.
 
 use core::net::SocketAddr;
 
 use crate::Settings;
 
-/// How many segments the log's budget has room for at least: the log is truncated by whole
-/// segments.
+/// The minimum number of segments that must fit in the log budget. A minimum is needed because the
+/// log is truncated in whole segments.
 pub(crate) const LOG_SEGMENTS_MIN: u64 = 4;
 
 impl Settings {
-    /// Checks the rules between settings.
+    /// Checks the rules that span several settings.
     ///
     /// # Errors
-    /// The first rule that is broken, with the names and values of the settings.
+    /// Describes the first rule that is violated, including the names and values of the settings
+    /// involved.
     pub fn check(&self) -> Result<(), String> {
         let Settings { heartbeat_ticks, election_ticks, .. } = self;
         if heartbeat_ticks >= election_ticks {
@@ -21,6 +23,7 @@ impl Settings {
                  {election_ticks}: a follower would stand for election between two heartbeats"
             ));
         }
+
         let Settings { log_segment_bytes, log_budget_bytes, .. } = self;
         if *log_budget_bytes < LOG_SEGMENTS_MIN * log_segment_bytes {
             return Err(format!(
@@ -28,6 +31,7 @@ impl Settings {
                  log_segment_bytes = {log_segment_bytes}: the log is cut a segment at a time"
             ));
         }
+
         self.check_ports()
     }
 
@@ -39,6 +43,7 @@ impl Settings {
             ("peer_address", self.peer_address),
             ("cluster_resp_address", self.cluster_resp_address),
         ];
+
         for (i, (key, address)) in addresses.iter().enumerate() {
             if let Some((other, taken)) =
                 addresses[..i].iter().find(|(_, taken)| overlap(taken, address))
@@ -52,7 +57,8 @@ impl Settings {
     }
 }
 
-/// Whether only one of two sockets could listen. Port 0 is any free port.
+/// Returns whether listening on both addresses would conflict. Port 0 means any free port, so it
+/// never conflicts.
 fn overlap(a: &SocketAddr, b: &SocketAddr) -> bool {
     let same_ip = a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() != 0 && a.port() == b.port() && same_ip

@@ -1,14 +1,14 @@
-//! The settings that a FlinCluster passes on to its nodes with `spec.config`.
+//! The settings that a FlinCluster passes to its nodes through `spec.config`.
 
 use crate::rules::LOG_SEGMENTS_MIN;
 use crate::{SETTINGS, Setting, Settings, Value, find};
 
-/// The settings that `spec.config` has a field for.
+/// Returns the settings that have a field in `spec.config`.
 pub fn in_spec() -> impl Iterator<Item = &'static Setting> {
     SETTINGS.iter().filter(|setting| setting.in_spec)
 }
 
-/// The name of a setting in `spec.config`: `maxConnections`.
+/// Returns a setting's field name in `spec.config`, such as `maxConnections`.
 pub fn field_name(key: &str) -> String {
     let mut words = key.split('_');
     let first = words.next().unwrap_or_default().to_owned();
@@ -18,8 +18,8 @@ pub fn field_name(key: &str) -> String {
     })
 }
 
-/// The lowest allowed value of a number or size in `spec.config`, where settings without a field
-/// have their defaults.
+/// Returns the minimum value of a number or size in `spec.config`. This takes into account that
+/// settings without a field keep their defaults.
 pub fn least_in_spec(setting: &Setting) -> Option<u64> {
     let (min, _) = setting.kind.bounds()?;
     let least = match setting.key {
@@ -37,27 +37,28 @@ fn default_number(key: &str) -> u64 {
     }
 }
 
-/// A value in `spec.config` with which no node would start.
+/// An error for a `spec.config` value that would prevent the nodes from starting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Refused {
-    /// The value of the setting `key` is not allowed. `reason` has the allowed ones, in the words
-    /// of the node.
+    /// The value of the setting `key` is not allowed. `reason` describes the allowed values, using
+    /// the node's own wording.
     #[error("{} = {value}: {reason}", field_name(.key))]
     Value { key: &'static str, value: String, reason: String },
-    /// It breaks a rule between settings, in the words of the node.
+    /// The value violates a rule that spans several settings. The message uses the node's own
+    /// wording.
     #[error("{0}")]
     Rule(String),
 }
 
-/// Checks settings as a node does that has the default of every other one. `text_of` returns the
-/// text of a setting, and `None` if it is not given.
+/// Validates the given settings as a node would, using defaults for all other settings. `text_of`
+/// returns a setting's text, or `None` if the setting is not given.
 ///
 /// # Errors
-/// [`Refused`], for the first setting that the node would refuse.
+/// Returns [`Refused`] for the first setting that the node would reject.
 pub fn check_spec(text_of: impl Fn(&'static Setting) -> Option<String>) -> Result<(), Refused> {
     let settings = Settings::from_values(|setting| {
-        // Only the name has no default: every pod gets its own.
+        // The node name is the only setting without a default, because every pod gets its own name.
         let default = || setting.default.unwrap_or("node").to_owned();
         let value = text_of(setting).unwrap_or_else(default);
         let refused = |reason| Refused::Value { key: setting.key, value: value.clone(), reason };

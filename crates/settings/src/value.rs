@@ -1,33 +1,33 @@
-//! Parsed values, and how they become the fields of [`Settings`](crate::Settings).
+//! Parsed setting values, and their conversion to the fields of [`Settings`](crate::Settings).
 
 use core::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use flin_families::KeyFamilies;
 
-/// A value that was parsed by the [`Kind`](crate::Kind) of its setting.
+/// A value that was parsed according to its setting's [`Kind`](crate::Kind).
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Value {
-    /// A text, a word or a host with its port.
+    /// A string, a keyword, or a host and port.
     Text(String),
     /// A path.
     #[display("{}", _0.display())]
     Path(PathBuf),
     /// An address to listen on.
     Address(SocketAddr),
-    /// True or false.
+    /// A boolean.
     Flag(bool),
-    /// A number, of bytes for instance.
+    /// A number, such as a size in bytes.
     Number(u64),
 }
 
 /// The Rust type of a setting's field.
 pub(crate) trait FromValue: Sized {
-    /// Converts a value; `None` if the kind of the setting does not fit its field, which a test
-    /// rules out.
+    /// Converts a parsed value. Returns `None` if the setting's kind does not match its field type,
+    /// which a test rules out.
     fn from_value(value: &Value) -> Option<Self>;
 
-    /// The text that would be parsed to this value.
+    /// Returns text that would parse to this value.
     fn to_text(&self) -> String;
 }
 

@@ -1,38 +1,42 @@
-//! Each node's share of the replicas of all partitions, and how far it may be from that.
+//! Computes each node's share of the partition replicas, and how far a node may deviate from its
+//! share.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-/// The least share from which a node may hold one replica more or fewer than its share.
+/// The minimum share at which a node may hold one replica more or less than its share.
 const TOLERANT_FROM: usize = 8;
 
-/// The replicas of all partitions, divided among the nodes.
+/// A division of all partition replicas among the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shares {
-    /// What each node holds at least.
+    /// The minimum number of replicas on each node.
     pub each: Vec<usize>,
-    /// How many nodes hold one more.
+    /// The number of nodes that hold one extra replica.
     fuller: usize,
     partitions: usize,
 }
 
 impl Shares {
-    /// Equal shares. There is at least one node.
+    /// Returns equal shares. There must be at least one node.
     pub fn equal(nodes: usize, partitions: usize, replicas: usize) -> Shares {
         Shares::of(vec![partitions * replicas / nodes; nodes], partitions, replicas)
     }
 
-    /// The most equal shares with which no zone has more replicas of a partition than it must.
-    /// `zones` has the zone of each node, a number below that of the nodes.
+    /// Returns shares that are as equal as possible without giving any zone more replicas of a
+    /// partition than necessary. `zones` holds each node's zone as a number that is less than the
+    /// node count.
     ///
-    /// With two nodes in each of two zones and one in a third, each zone holds every partition
-    /// once: the first four nodes get half of the partitions each, and the fifth gets all.
+    /// For example, take two zones with two nodes each and a third zone with one node. Each zone
+    /// stores every partition once, so the first four nodes get half of the partitions each, and
+    /// the fifth node gets all of them.
     pub fn by_zones(zones: &[usize], partitions: usize, replicas: usize) -> Shares {
         Shares::on_top_of(&vec![0; zones.len()], zones, partitions, replicas)
     }
 
-    /// Like [`Shares::by_zones`], for nodes that each hold `others` replicas of other partitions
-    /// already. The shares leave those out, and make the totals as equal as possible.
+    /// Works like [`Shares::by_zones`], but for nodes that already hold `others` replicas of other
+    /// partitions. The shares exclude those replicas, and make the nodes' totals as equal as
+    /// possible.
     pub fn on_top_of(
         others: &[usize],
         zones: &[usize],
@@ -44,7 +48,7 @@ impl Shares {
             |most: &usize| sizes.iter().map(|size| size.min(most)).sum::<usize>() >= replicas;
         let zone_max = (1..replicas).find(is_enough).unwrap_or(replicas) * partitions;
 
-        // All nodes are filled to the same level, and a zone stops at its limit.
+        // Fill all nodes to the same level, but stop filling a zone once it reaches its limit.
         let share = |node: usize, level: usize| level.saturating_sub(others[node]).min(partitions);
         let by_zone = |level: usize| {
             let mut held = vec![0; zones.len()];
@@ -66,24 +70,25 @@ impl Shares {
         Shares { fuller: partitions * replicas - each.iter().sum::<usize>(), each, partitions }
     }
 
-    /// How much more than its share a node with this `load` holds.
+    /// Returns how far a node with the given `load` is above its share.
     pub fn excess(&self, node: usize, load: usize) -> isize {
         load.cast_signed() - self.each[node].cast_signed()
     }
 
-    /// The loads that are less than two replicas from the share. A single partition is not worth a
-    /// group of its own, unless the node holds only a few.
+    /// Returns the range of loads that are less than two replicas away from the node's share. The
+    /// tolerance exists because a single partition is not worth its own group, unless the node
+    /// holds only a few partitions.
     pub fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
         let each = self.each[node];
         let slack = usize::from(each >= TOLERANT_FROM);
         each - slack..=each + usize::from(self.fuller > 0) + slack
     }
 
-    /// The fewest pairs of a partition's replicas that share a zone while all nodes have their
-    /// share.
+    /// Returns the minimum number of same-zone pairs among each partition's replicas, given that
+    /// all nodes have their share.
     ///
-    /// At best a zone's replicas are spread evenly over the partitions, and each one then meets
-    /// those of earlier rounds.
+    /// In the best case, a zone's replicas are dealt out evenly over the partitions in rounds, and
+    /// each replica forms a pair with one replica from every earlier round.
     pub fn least_crowded(&self, zones: &[usize]) -> usize {
         let meets = |replica: usize| replica / self.partitions;
         let mut held = vec![0; zones.len()];
@@ -99,8 +104,8 @@ impl Shares {
         crowded + further.iter().take(self.fuller).sum::<usize>()
     }
 
-    /// The loads within the shares that need the fewest moves from `loads`, and that change the
-    /// fewest nodes.
+    /// Returns the loads that satisfy the shares while requiring the fewest moves from `loads` and
+    /// changing the fewest nodes.
     pub fn targets(&self, loads: &[usize]) -> Vec<usize> {
         let has_room = |node: &usize| self.each[*node] < self.partitions;
         let mut nodes: Vec<usize> = (0..loads.len()).filter(has_room).collect();
@@ -114,8 +119,8 @@ impl Shares {
     }
 }
 
-/// The zone of each node as a number below that of the nodes. A node without a zone counts as a
-/// zone of its own.
+/// Maps each node's zone to a number that is less than the node count. A node without a zone is
+/// treated as being in its own zone.
 pub fn zone_numbers(zones: &[&str]) -> Vec<usize> {
     let number = |(at, zone): (usize, &&str)| {
         let first = zones.iter().position(|other| other == zone);
@@ -124,7 +129,7 @@ pub fn zone_numbers(zones: &[&str]) -> Vec<usize> {
     zones.iter().enumerate().map(number).collect()
 }
 
-/// The number of nodes in each zone, by its number.
+/// Returns the number of nodes in each zone, indexed by zone number.
 pub fn zone_sizes(zones: &[usize]) -> Vec<usize> {
     let mut sizes = vec![0; zones.len()];
     zones.iter().for_each(|zone| sizes[*zone] += 1);

@@ -1,12 +1,14 @@
-//! How a task on an event loop waits for a disk, or computes for long.
+//! Lets a task on an event loop block on disk I/O or run a long computation.
 
-/// Calls its argument once, in a way that lets it block. On a multi-threaded tokio runtime that is
-/// `block_in_place`, which hands the loop to another thread first.
+/// A function that calls its argument once, in a context where blocking is allowed. On a
+/// multi-threaded tokio runtime this is `block_in_place`, which first hands the event loop to
+/// another thread.
 #[derive(Clone, Copy)]
 pub struct Blocking(pub fn(&mut dyn FnMut()));
 
 impl Blocking {
-    /// For a thread that has no other tasks, and for simulations.
+    /// A `Blocking` that calls the work directly, for threads that have no other tasks and for
+    /// simulations.
     pub const DIRECT: Self = Blocking(|work| work());
 
     /// Calls `work`, which may block, and returns its result.

@@ -1,70 +1,70 @@
-//! The file system operations that the log needs, as a trait, so that tests and simulations can
+//! Abstracts the file system operations that the log needs, so that tests and simulations can
 //! replace the disk.
 
 use std::fmt;
 use std::io;
 use std::path::Path;
 
-/// A file system. Clones are handles to the same one.
+/// A file system. Clones are handles to the same file system.
 ///
-/// Writes are not durable by themselves: the bytes of a file are after [`DiskFile::sync_data`], and
-/// its name is after [`Disk::sync_dir`] of its directory.
+/// Writes are not automatically durable. A file's contents become durable after
+/// [`DiskFile::sync_data`], and its name becomes durable after [`Disk::sync_dir`] on its directory.
 pub trait Disk: Clone + fmt::Debug + Send + Sync + 'static {
     /// An open file.
     type File: DiskFile;
 
-    /// Creates `dir` and its missing parents. It is no error if it exists.
+    /// Creates `dir` and any missing parents. Succeeds if the directory already exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// The names in `dir`, sorted.
+    /// Returns the names of the entries in `dir`, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Creates a file that must not exist yet, open for reading and writing.
+    /// Creates a new file and opens it for reading and writing. The file must not already exist.
     fn create(&self, path: &Path) -> io::Result<Self::File>;
 
-    /// Opens a file that exists, for reading and writing.
+    /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Self::File>;
 
-    /// Renames a file within its directory, replacing what had the new name.
+    /// Renames a file within its directory, replacing any file that already has the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Open handles can still read it.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in `dir` durable: the files that were created, renamed and removed there.
+    /// Makes the entries in `dir` durable, including any file creations, renames and removals.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 }
 
-/// An open file of a [`Disk`]. Every call has an offset; there is no cursor.
+/// An open file on a [`Disk`]. There is no cursor, so every read and write takes an offset.
 pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
-    /// Fills `bytes` from `offset` on.
+    /// Fills `bytes` with the data that starts at `offset`.
     ///
     /// # Errors
-    /// [`io::ErrorKind::UnexpectedEof`] if the file ends before.
+    /// Returns [`io::ErrorKind::UnexpectedEof`] if the file ends before the buffer is full.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Writes all of `bytes` at `offset`, with a single system call unless the kernel writes only a
-    /// part.
+    /// Writes all of `bytes` at `offset`. This takes a single system call unless the kernel does a
+    /// partial write.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Returns when all written bytes are on stable storage (`fdatasync`). After an error it is
-    /// unknown which of them are, even if a second call succeeds.
+    /// Blocks until all written bytes are on stable storage (`fdatasync`). After an error, it is
+    /// unknown which bytes are durable, even if a second call succeeds.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Allocates `len` bytes on the disk and makes the file that long. The new bytes are zeros.
+    /// Allocates `len` bytes on disk and extends the file to that length. The new bytes are zeroed.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Advises that many short writes will come between two syncs, none beyond the present length.
-    /// They may do without a system call.
+    /// Hints that there will be many short writes between syncs, none of them past the file's
+    /// current length. The implementation may then perform them without system calls.
     fn expect_unsynced_writes(&self) {}
 
-    /// Advises the kernel to drop the file from the page cache. Its content stays the same.
+    /// Advises the kernel to drop the file from the page cache. This does not change its contents.
     fn evict(&self);
 
-    /// The file's length.
+    /// Returns the file's length.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the file is empty.
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         self.len().map(|len| len == 0)
     }

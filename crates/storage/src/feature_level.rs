@@ -1,26 +1,27 @@
-//! Feature levels: what nodes may write to disk and say to each other.
+//! Defines feature levels, which control what nodes may write to disk and send to each other.
 //!
-//! During an upgrade nodes of two versions run side by side, and the older version may come back.
-//! So nothing that an older version cannot read is used before the cluster's feature level, which
-//! is a part of its state, has risen to that of the addition. It rises once every node runs a
-//! version that knows the level and has marked its data directory with it. From then on an older
-//! version refuses to start there.
+//! During an upgrade, nodes with two different versions run side by side, and the older version may
+//! come back. A format that the older version cannot read is therefore not used until the cluster's
+//! feature level, which is part of the cluster state, reaches the level that introduced the format.
+//! The level is raised once every node runs a version that supports it and has recorded it in its
+//! data directory. From then on, older versions will not start on that directory.
 //!
-//! [`LEVELS`] has a line for each level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its
-//! level before it serves, and every member must know [`FeatureLevel::OLDEST_PEER`] (ADR 58).
+//! [`LEVELS`] has one entry per level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its
+//! level before it serves clients, and every member must support [`FeatureLevel::OLDEST_PEER`]
+//! (docs/internals/formats.md).
 
 pub use crate::ids::FeatureLevel;
 
-/// What a feature level is about.
+/// A description of a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
-    /// The first version that knows it.
+    /// The first version that supports the level.
     pub version: &'static str,
-    /// What may be used from this level on.
+    /// The features that become available at this level.
     pub adds: &'static str,
 }
 
-/// All levels that this version knows, from level 1 on. A level never changes after it was
+/// All levels that this version supports, starting at level 1. A level never changes after it is
 /// released.
 pub const LEVELS: [Level; 5] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
@@ -46,35 +47,37 @@ pub const LEVELS: [Level; 5] = [
 ];
 
 impl FeatureLevel {
-    /// The level of every cluster at first, and of the first release.
+    /// The level of the first release, at which every cluster starts.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
-    /// The level of transactions over partitions, sorted sets and databases.
+    /// The level that added cross-partition transactions, sorted sets and databases.
     pub const SECOND: FeatureLevel = FeatureLevel(2);
-    /// The level of flushes as transactions, and of raft groups with many partitions.
+    /// The level that added transactional flushes, and Raft groups with multiple partitions.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
-    /// The level of replicas that discard their outdated state for a snapshot, of indexed timers,
-    /// and of FIFO groups.
+    /// The level that added indexed timers, FIFO groups, and replicas that discard their outdated
+    /// state to make way for a snapshot.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
-    /// The level of key families and ties. It adds nothing to log entries or rows.
+    /// The level that added key families and ties. It does not change log entries or rows.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
-    /// The oldest level at which this version serves clients. It still applies the log entries of
-    /// older ones.
+    /// The oldest level at which this version serves clients. This version can still apply log
+    /// entries from older levels.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
-    /// The level that every other node must know, whichever level the cluster has. A rolling
-    /// upgrade begins at the version that introduced it.
+    /// The level that every other node must support, regardless of the cluster's level. A rolling
+    /// upgrade must start from at least the version that introduced this level.
     pub const OLDEST_PEER: FeatureLevel = FeatureLevel::FOURTH;
-    /// The newest level that this version knows.
+    /// The newest level that this version supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
-    /// The newest level that has added something to log entries or rows.
+    /// The newest level that extended the format of log entries or rows.
     pub const NEWEST_OF_DATA: FeatureLevel = FeatureLevel::FOURTH;
 
-    /// The level of the log entries and rows of a cluster at this level, which is all that a reader
-    /// of its backups needs. A level that this version does not know stays as it is.
+    /// Returns the level of the log entries and rows in a cluster at this level. That is the only
+    /// level that a reader of the cluster's backups must support. A level that this version does
+    /// not know is returned unchanged.
     pub fn of_data(self) -> FeatureLevel {
         if self > FeatureLevel::NEWEST { self } else { self.min(FeatureLevel::NEWEST_OF_DATA) }
     }
 
-    /// The first version that knows this level; `None` if this version does not.
+    /// Returns the first version that supports this level, or `None` if the level is unknown to
+    /// this version.
     pub fn version(self) -> Option<&'static str> {
         let index = self.0.checked_sub(1).and_then(|index| usize::try_from(index).ok())?;
         LEVELS.get(index).map(|level| level.version)

@@ -1,8 +1,8 @@
-//! Ties a guard, such as a reservation of memory, to bytes that are handed on.
+//! Attaches a guard, such as a memory reservation, to bytes that are passed on to other code.
 
 use bytes::Bytes;
 
-/// Returns the same `bytes`, which keep `guard` until the last reference to them is dropped.
+/// Returns the same `bytes`, but keeps `guard` alive until the last reference to them is dropped.
 pub fn attach_guard(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
     Bytes::from_owner(GuardedBytes { bytes, _guard: guard })
 }

@@ -1,11 +1,11 @@
-//! The ids of Flin as newtypes, so that they cannot be confused.
+//! Defines Flin's ids as newtypes, so that they cannot be mixed up.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The most partitions that a cluster may have.
+/// The maximum number of partitions in a cluster.
 pub const PARTITIONS_MAX: u16 = 1_024;
 
 macro_rules! number {
@@ -19,46 +19,49 @@ macro_rules! number {
 }
 
 number! {
-    /// A node: one process with one data directory. The id is stored with the data and never
-    /// reused; a node with an empty disk gets a new one. Zero is not a valid id.
+    /// The id of a node, which is one process with one data directory. The id is stored with the
+    /// data and is never reused, so a node with an empty disk gets a new id. Zero is not a valid
+    /// id.
     NodeId(u64)
 }
 number! {
-    /// The replica of a raft group on a node. The meta group assigns a new id for each placement
-    /// and never reuses one, so that a message to a removed replica cannot reach its successor.
-    /// Zero is not a valid id.
+    /// The id of a Raft group's replica on a node. The meta group assigns a new id each time it
+    /// places a replica and never reuses ids, so a message for a removed replica cannot reach its
+    /// successor. Zero is not a valid id.
     ReplicaId(u64)
 }
 number! {
-    /// A range of hash slots, `0..partitions`. One raft group owns it at a time.
+    /// The id of a partition, in `0..partitions`. A partition is a range of hash slots, and is
+    /// owned by one Raft group at a time.
     PartitionId(u16)
 }
 number! {
-    /// A raft group: [`GroupId::META`], or one that owns partitions. Ids are never reused.
+    /// The id of a Raft group, which is either [`GroupId::META`] or a group that owns partitions.
+    /// Ids are never reused.
     GroupId(u16)
 }
 number! {
-    /// One attempt to hand partitions from one raft group to another. The meta group assigns
-    /// ascending ids, from 1 on.
+    /// The id of one attempt to hand over partitions from one Raft group to another. The meta group
+    /// assigns ids in ascending order, starting at 1.
     HandoverId(u64)
 }
 number! {
-    /// The position of an entry in a group's replicated log; the first real entry has index 6
-    /// (see [`crate::log::INITIAL_INDEX`]).
+    /// The position of an entry in a group's replicated log. The first real entry has index 6 (see
+    /// [`crate::log::INITIAL_INDEX`]).
     LogIndex(u64)
 }
 number! {
-    /// A raft term.
+    /// A Raft term.
     Term(u64)
 }
 number! {
-    /// A feature level (see [`crate::feature_level`]). It is also the format in the identity of a
-    /// data directory.
+    /// A feature level (see [`crate::feature_level`]). It also serves as the format version in a
+    /// data directory's identity.
     FeatureLevel(u32)
 }
 number! {
-    /// Milliseconds since the Unix epoch. Inside a state machine it always comes from a command,
-    /// never from a local clock.
+    /// A time in milliseconds since the Unix epoch. Inside a state machine, timestamps always come
+    /// from commands and never from the local clock.
     Timestamp(u64)
 }
 
@@ -66,37 +69,37 @@ impl GroupId {
     /// The group that stores the state of the cluster.
     pub const META: GroupId = GroupId(0);
 
-    /// The inverse of [`PartitionId::first_group`]; `None` for the meta group, and for groups that
-    /// were created later.
+    /// Returns the partition whose [`PartitionId::first_group`] is this group. Returns `None` for
+    /// the meta group, and for groups that were created later.
     pub fn first_partition(self) -> Option<PartitionId> {
         self.0.checked_sub(1).filter(|number| *number < PARTITIONS_MAX).map(PartitionId)
     }
 }
 
 impl PartitionId {
-    /// The raft group that owns this partition when a cluster begins, and for as long as its
-    /// feature level is below 3.
+    /// Returns the Raft group that owns this partition when a cluster is created, and for as long
+    /// as the cluster's feature level is below 3.
     pub fn first_group(self) -> GroupId {
         GroupId(self.0 + 1)
     }
 }
 
 impl LogIndex {
-    /// The index after this one.
+    /// Returns the next index.
     pub fn next(self) -> LogIndex {
         LogIndex(self.0 + 1)
     }
 }
 
 impl Timestamp {
-    /// This time plus `ms` milliseconds, at most the greatest timestamp.
+    /// Returns this time plus `ms` milliseconds, saturating at the maximum timestamp.
     pub fn plus_ms(self, ms: u64) -> Timestamp {
         Timestamp(self.0.saturating_add(ms))
     }
 }
 
-/// The id of a cluster: 128 random bits, written like a UUID. It is stored with the data, so that
-/// nodes of different clusters refuse each other.
+/// The id of a cluster, which is 128 random bits formatted like a UUID. It is stored with the data,
+/// so that nodes from different clusters reject each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ClusterId(pub u128);
@@ -114,7 +117,7 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// A text that is not a cluster id.
+/// The error for a string that is not a valid cluster id.
 #[derive(Debug, thiserror::Error)]
 #[error("`{0}` is not a cluster id: 32 hexadecimal digits, written like a UUID")]
 pub struct BadClusterId(String);

@@ -1,9 +1,10 @@
-//! What all layers of a node share: ids, and the traits of the two places where a node stores data.
+//! Defines the types that all layers of a node share: ids, and the traits for the node's two data
+//! stores.
 //!
-//! A [`log::Log`] holds the Raft entries of all groups, and an [`engine::Engine`] holds the state
-//! that results from them. `flin-engine` implements both. [`membership`] is the configuration of a
-//! group, which both of them store, and [`feature_level`] says which formats a node may write. A
-//! [`disk::Disk`] holds the files of the log.
+//! A [`log::Log`] stores the Raft entries of all groups, and an [`engine::Engine`] stores the state
+//! that results from applying them. `flin-engine` implements both. [`membership`] defines a group's
+//! configuration, which is kept in both stores, and [`feature_level`] determines which formats a
+//! node may write. A [`disk::Disk`] stores the log's files.
 
 pub mod blocking;
 pub mod disk;

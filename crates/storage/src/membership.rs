@@ -1,6 +1,6 @@
-//! The raft configuration of a group, the nodes of its replicas, and its changes.
+//! A Raft group's configuration, the nodes that host its replicas, and configuration changes.
 //!
-//! A group changes one step at a time, each step one entry of its log:
+//! A group changes its configuration one step at a time, and each step is one log entry:
 //!
 //! ```text
 //! {1 2 3}  --AddLearner 7-->  {1 2 3} + learner 7  --Exchange +7 -3-->  joint {1 2 7} and {1 2 3}
@@ -13,50 +13,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, ReplicaId};
 
-/// The raft configuration of a group (joint while `voters_outgoing` is not empty), with the node
-/// of every replica. It is part of the replicated state and the authority on a group's members.
+/// A group's Raft configuration, including the node that hosts each replica. The configuration is
+/// joint while `voters_outgoing` is not empty. It is part of the replicated state and is the source
+/// of truth for the group's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// The replicas that vote and count for commitment.
+    /// The replicas that vote and count toward the commit quorum.
     pub voters: BTreeSet<ReplicaId>,
-    /// The replicas that receive the log and do not vote.
+    /// The replicas that receive the log but do not vote.
     pub learners: BTreeSet<ReplicaId>,
-    /// While joint: the voters of the old configuration.
+    /// The voters of the old configuration. Only set while the configuration is joint.
     pub voters_outgoing: BTreeSet<ReplicaId>,
-    /// While joint: voters that become learners at its end.
+    /// The voters that become learners when the group leaves the joint configuration.
     pub learners_next: BTreeSet<ReplicaId>,
-    /// While joint: whether raft itself proposes to leave it.
+    /// Whether Raft automatically proposes leaving the joint configuration.
     pub auto_leave: bool,
-    /// The node of each replica in the sets above.
+    /// The node that hosts each replica in the sets above.
     pub nodes: BTreeMap<ReplicaId, NodeId>,
 }
 
-/// One step from a configuration to the next.
+/// A single step from one configuration to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum ConfigurationChange {
-    /// Adds a replica on `node` that receives the log and does not vote. Its id was never used
-    /// before.
+    /// Adds a replica on `node` that receives the log but does not vote. The replica id must never
+    /// have been used before.
     AddLearner { replica: ReplicaId, node: NodeId },
-    /// Removes a replica that does not vote.
+    /// Removes a non-voting replica.
     RemoveLearner { replica: ReplicaId },
-    /// Enters a joint configuration, in which the learners in `promote` become voters. The voters
-    /// in `remove` go at its end.
+    /// Enters a joint configuration in which the learners in `promote` become voters. The voters in
+    /// `remove` are removed when the group leaves the joint configuration.
     Exchange { promote: BTreeSet<ReplicaId>, remove: BTreeSet<ReplicaId> },
     /// Leaves the joint configuration.
     LeaveJoint,
 }
 
-/// Why a step is impossible in the current configuration.
+/// The reason why a change cannot be applied to the current configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImpossibleChange {
-    /// A joint configuration can only be left.
+    /// The configuration is joint, so the only valid change is to leave it.
     #[error("the configuration is joint and must be left first")]
     Joint,
     /// There is no joint configuration to leave.
     #[error("the configuration is not joint")]
     NotJoint,
-    /// The replica exists already, or its id is zero.
+    /// The replica already exists, or its id is zero.
     #[error("replica {0} cannot be added")]
     NotNew(ReplicaId),
     /// The replica to promote or remove is not a learner.
@@ -65,37 +66,38 @@ pub enum ImpossibleChange {
     /// The replica to remove is not a voter.
     #[error("replica {0} does not vote")]
     NoVoter(ReplicaId),
-    /// There would be no voter, or no change.
+    /// The exchange would leave no voters or would change nothing.
     #[error("an exchange must change something and leave a voter")]
     Empty,
 }
 
 impl Configuration {
-    /// A configuration of voters only.
+    /// Creates a configuration in which every replica is a voter.
     pub fn of_voters(replicas: impl IntoIterator<Item = (ReplicaId, NodeId)>) -> Self {
         let nodes: BTreeMap<_, _> = replicas.into_iter().collect();
         Configuration { voters: nodes.keys().copied().collect(), nodes, ..Default::default() }
     }
 
-    /// The replica that `node` hosts, if any.
+    /// Returns the replica that `node` hosts, if any.
     pub fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         self.nodes.iter().find(|(_, n)| **n == node).map(|(replica, _)| *replica)
     }
 
-    /// Whether the configuration is joint: a majority of the old and of the new voters is
-    /// necessary.
+    /// Returns whether the configuration is joint, in which case a quorum needs a majority of both
+    /// the old and the new voters.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
 
-    /// The configuration after `change`.
+    /// Returns the configuration that results from applying `change`.
     ///
     /// # Errors
-    /// [`ImpossibleChange`]. Such a change must not be proposed. If one is in the log nevertheless,
-    /// every replica ignores it.
+    /// Returns [`ImpossibleChange`] if the change is invalid. Such a change must not be proposed.
+    /// If it ends up in the log anyway, every replica ignores it.
     pub fn after(&self, change: &ConfigurationChange) -> Result<Configuration, ImpossibleChange> {
         let mut next = self.clone();
         let joint = self.is_joint();
+
         match change {
             ConfigurationChange::LeaveJoint if !joint => return Err(ImpossibleChange::NotJoint),
             ConfigurationChange::LeaveJoint => {
@@ -122,12 +124,13 @@ impl Configuration {
                 next.nodes.remove(replica);
             }
             ConfigurationChange::Exchange { promote, remove } => {
-                if let Some(stranger) = promote.iter().find(|id| !self.learners.contains(id)) {
-                    return Err(ImpossibleChange::NoLearner(*stranger));
+                if let Some(replica) = promote.iter().find(|id| !self.learners.contains(id)) {
+                    return Err(ImpossibleChange::NoLearner(*replica));
                 }
-                if let Some(stranger) = remove.iter().find(|id| !self.voters.contains(id)) {
-                    return Err(ImpossibleChange::NoVoter(*stranger));
+                if let Some(replica) = remove.iter().find(|id| !self.voters.contains(id)) {
+                    return Err(ImpossibleChange::NoVoter(*replica));
                 }
+
                 next.voters_outgoing.clone_from(&self.voters);
                 next.voters.extend(promote);
                 next.voters.retain(|voter| !remove.contains(voter));
@@ -137,6 +140,7 @@ impl Configuration {
                 }
             }
         }
+
         Ok(next)
     }
 }
@@ -167,9 +171,10 @@ mod tests {
         ConfigurationChange::Exchange { promote: replicas(promote), remove: replicas(remove) }
     }
 
-    /// The configuration after all of the changes, each of which is possible.
+    /// Returns the configuration that results from applying all `changes`, which must be valid.
     fn after(changes: &[ConfigurationChange]) -> Configuration {
-        let step = |now: Configuration, change| now.after(change).expect("a possible change");
+        let step =
+            |current: Configuration, change| current.after(change).expect("a possible change");
         changes.iter().fold(three(), step)
     }
 
@@ -181,11 +186,13 @@ mod tests {
             (&replicas(&[1, 2, 3]), &replicas(&[7]))
         );
         assert_eq!(learning.replica_on(NodeId(70)), Some(ReplicaId(7)));
+
         let joint = after(&[add(7), exchange(&[7], &[3])]);
         assert!(joint.is_joint() && joint.learners.is_empty());
         assert_eq!(joint.voters, replicas(&[1, 2, 7]));
         assert_eq!(joint.voters_outgoing, replicas(&[1, 2, 3]));
         assert_eq!(joint.nodes.keys().copied().collect::<BTreeSet<_>>(), replicas(&[1, 2, 3, 7]));
+
         let done = after(&[add(7), exchange(&[7], &[3]), ConfigurationChange::LeaveJoint]);
         let expected = [1, 2, 7].map(|id| (ReplicaId(id), NodeId(id * 10)));
         assert_eq!(done, Configuration::of_voters(expected));
@@ -228,18 +235,19 @@ mod tests {
         }
     }
 
-    /// Whether `set` holds a majority of `voters`.
+    /// Returns whether the bit set `set` contains a majority of `voters`.
     fn majority(set: usize, voters: &BTreeSet<ReplicaId>) -> bool {
         voters.iter().filter(|id| set >> id.0 & 1 == 1).count() * 2 > voters.len()
     }
 
-    /// Whether the replicas in `set` decide: a majority of the voters, and while joint of both
-    /// sets.
+    /// Returns whether the replicas in `set` form a quorum: a majority of the voters and, in a
+    /// joint configuration, also a majority of the outgoing voters.
     fn decides(set: usize, now: &Configuration) -> bool {
         majority(set, &now.voters) && (!now.is_joint() || majority(set, &now.voters_outgoing))
     }
 
-    /// Replicas that decide in the one while all others decide in the other.
+    /// Finds a set of replicas that is a quorum in `one` while its complement is a quorum in
+    /// `other`.
     fn disjoint_majorities(one: &Configuration, other: &Configuration) -> Option<usize> {
         (0..1_usize << 9).find(|set| decides(*set, one) && decides(!set, other))
     }
@@ -261,13 +269,15 @@ mod tests {
         fn two_steps_in_a_row_never_decide_apart(
             changes in prop::collection::vec(any_change(), 1..60),
         ) {
-            let mut now = three();
+            let mut current = three();
             for change in changes {
-                let Ok(next) = now.after(&change) else { continue };
-                prop_assert_ne!(&next, &now);
+                let Ok(next) = current.after(&change) else { continue };
+                prop_assert_ne!(&next, &current);
                 prop_assert!(!next.voters.is_empty());
-                let apart = disjoint_majorities(&now, &next);
-                prop_assert_eq!(apart, None, "{:?} then {:?}", now, next);
+
+                let disjoint = disjoint_majorities(&current, &next);
+                prop_assert_eq!(disjoint, None, "{:?} then {:?}", current, next);
+
                 let named: BTreeSet<_> =
                     [&next.voters, &next.learners, &next.voters_outgoing, &next.learners_next]
                         .into_iter()
@@ -278,7 +288,8 @@ mod tests {
                 prop_assert!(next.nodes.iter().all(|(id, node)| node.0 == id.0 * 10));
                 prop_assert!(next.voters.is_disjoint(&next.learners));
                 prop_assert!(!next.voters.contains(&ReplicaId(0)));
-                now = next;
+
+                current = next;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Scans that merge changes in memory with what an engine holds.
+//! Merges in-memory changes into a scan of an engine's stored rows.
 
 use std::ops::ControlFlow;
 
@@ -7,17 +7,17 @@ use crate::engine::{Reader, Result, Visit};
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// From the least key to the greatest.
+    /// From the smallest key to the largest.
     Ascending,
-    /// From the greatest key to the least.
+    /// From the largest key to the smallest.
     Descending,
 }
 
 impl Direction {
-    /// Visits the pairs of `reader` with `from <= key < to` in this direction.
+    /// Visits the key-value pairs in `reader` with `from <= key < to`, in this direction.
     ///
     /// # Errors
-    /// Those of the reader.
+    /// Returns any error from the reader.
     pub fn scan(self, reader: &dyn Reader, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         match self {
             Direction::Ascending => reader.scan(from, to, visit),
@@ -25,7 +25,7 @@ impl Direction {
         }
     }
 
-    /// The items of `ascending` in this direction.
+    /// Iterates over the items of `ascending` in this direction.
     pub fn order<I: DoubleEndedIterator>(self, mut ascending: I) -> impl Iterator<Item = I::Item> {
         std::iter::from_fn(move || match self {
             Direction::Ascending => ascending.next(),
@@ -41,11 +41,11 @@ impl Direction {
     }
 }
 
-/// Visits the pairs that `scan_stored` visits, as `changes` leave them. A change without a value is
-/// a tombstone. Both are sorted in `direction`.
+/// Visits the key-value pairs from `scan_stored` with `changes` applied on top. A change without a
+/// value is a tombstone. Both inputs must be sorted in `direction`.
 ///
 /// # Errors
-/// Those of `scan_stored`.
+/// Returns any error from `scan_stored`.
 pub fn merge<K: AsRef<[u8]>, V: AsRef<[u8]>>(
     direction: Direction,
     changes: impl Iterator<Item = (K, Option<V>)>,
@@ -54,6 +54,7 @@ pub fn merge<K: AsRef<[u8]>, V: AsRef<[u8]>>(
 ) -> Result<()> {
     let mut changes = changes.peekable();
     let mut flow = ControlFlow::Continue(());
+
     scan_stored(&mut |key, stored| {
         while let Some(change) = changes.next_if(|(own, _)| direction.precedes(own.as_ref(), key)) {
             flow = visit_change(change, visit);
@@ -65,6 +66,8 @@ pub fn merge<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         };
         flow
     })?;
+
+    // Visit the changes that sort after the last stored key.
     if flow.is_continue() {
         let _ = changes.try_for_each(|change| visit_change(change, visit));
     }

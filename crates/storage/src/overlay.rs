@@ -1,4 +1,4 @@
-//! Reads of changes in memory, on top of older rows.
+//! A reader that layers in-memory changes on top of older rows.
 
 use std::ops::{ControlFlow, Range};
 
@@ -7,12 +7,14 @@ use bytes::Bytes;
 use crate::engine::{Reader, Result, Visit};
 use crate::merge::{Direction, merge};
 
-/// Changes of rows. One without a value is a tombstone.
+/// A set of row changes. A change without a value is a tombstone.
 pub trait Changes {
-    /// The value of `key`, which is none in a deleted range; the outer `None` if it is unchanged.
+    /// Returns the changed value of `key`, or `None` if the key is unchanged. Returns `Some(None)`
+    /// if the key was deleted, either individually or as part of a range.
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>>;
 
-    /// The changes with `from <= key < to`, sorted in `direction`. `from` is less than `to`.
+    /// Returns the changes with `from <= key < to`, sorted in `direction`. `from` must be less than
+    /// `to`.
     fn range<'a>(
         &'a self,
         from: &'a [u8],
@@ -20,13 +22,14 @@ pub trait Changes {
         direction: Direction,
     ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)>;
 
-    /// The ranges in which all older rows are deleted. They do not hide changes.
+    /// Returns the ranges in which all older rows are deleted. These ranges do not hide the changes
+    /// themselves.
     fn deleted_ranges(&self) -> Vec<Range<Bytes>>;
 }
 
-/// What `below` holds, as `changes` leave it.
+/// A view of the rows in `below` with `changes` applied.
 pub struct Overlay<'a, C> {
-    /// They hide the older rows with the same keys.
+    /// The changes, which shadow older rows with the same keys.
     pub changes: C,
     /// The older rows.
     pub below: &'a dyn Reader,
@@ -62,8 +65,8 @@ impl<C: Changes> Reader for Overlay<'_, C> {
     }
 }
 
-/// Scans `reader` without the `deleted` ranges. Each may have millions of keys, so the scan does
-/// not enter them.
+/// Scans `reader`, skipping the `deleted` ranges. A deleted range may contain millions of keys, so
+/// the scan jumps over it instead of filtering its keys.
 fn scan_around<'a>(
     direction: Direction,
     reader: &dyn Reader,
@@ -74,6 +77,8 @@ fn scan_around<'a>(
     if deleted.is_empty() {
         return direction.scan(reader, from, to, visit);
     }
+
+    // Collect the gaps between the deleted ranges.
     deleted.sort_unstable_by(|one, other| one.start.cmp(&other.start));
     let mut parts = Vec::new();
     for range in &*deleted {

@@ -1,5 +1,6 @@
-//! Opens TLS connections to a RESP port at a fixed rate, each with a full handshake and one `PING`.
-//! Run beside `flin bench`, it shows what a wave of reconnecting clients costs the others.
+//! Opens TLS connections to a RESP port at a fixed rate. Each connection performs a full handshake
+//! and sends one `PING`. Run this alongside `flin bench` to see how a wave of reconnecting clients
+//! affects the other clients.
 //!
 //! `connects HOST:PORT CA_FILE PER_SECOND SECONDS`
 
@@ -21,15 +22,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let connector = Connector::from_ca_pem(&std::fs::read_to_string(ca_file)?)?;
     let rate: u32 = rate.parse()?;
     let seconds: u32 = seconds.parse()?;
-    let began = Instant::now();
+
+    let start = Instant::now();
     let mut connects = JoinSet::new();
     for number in 0..rate.saturating_mul(seconds) {
-        sleep_until(began + Duration::from_secs(number.into()) / rate).await;
+        sleep_until(start + Duration::from_secs(number.into()) / rate).await;
         connects.spawn(timeout(Acceptor::TIMEOUT, ping(connector.clone(), address.clone())));
     }
+
     let results = connects.join_all().await;
     let done = results.iter().filter(|result| matches!(result, Ok(Ok(_)))).count();
-    let per_second = done as f64 / began.elapsed().as_secs_f64();
+    let per_second = done as f64 / start.elapsed().as_secs_f64();
     println!("{per_second:.0} connections a second, {} failed", results.len() - done);
     Ok(())
 }

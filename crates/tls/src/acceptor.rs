@@ -1,4 +1,4 @@
-//! The server side of handshakes, limited in number and time.
+//! The server side of TLS handshakes, with limits on their concurrency and duration.
 
 use std::time::Duration;
 
@@ -11,20 +11,21 @@ use tokio_rustls::LazyConfigAcceptor;
 use crate::socket::Socket;
 use crate::{NodeTls, Protocol, Refusal, Stream};
 
-/// The handshakes of one port that may be in progress; more wait.
+/// The maximum number of concurrent handshakes on one port. Additional handshakes wait.
 const HANDSHAKES_MAX: usize = 1_024;
-/// How many of them compute keys and a signature before all other tasks have had a turn.
+/// The maximum number of handshakes that compute their keys and signature before all other tasks
+/// get a turn to run.
 const HANDSHAKES_PER_TURN: usize = 4;
-/// How long a refused client may take to read the alert.
+/// How long a rejected client is given to read the alert.
 const LINGER_TIME: Duration = Duration::from_millis(200);
 
-/// Whether the first bytes of a connection are a TLS handshake. No request of RESP or HTTP begins
-/// like one.
+/// Returns whether the first bytes of a connection start a TLS handshake. No RESP or HTTP request
+/// begins with the same byte.
 pub fn is_handshake(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0x16)
 }
 
-/// Does the handshakes of one port.
+/// Performs the TLS handshakes for one port.
 #[derive(Debug)]
 pub struct Acceptor {
     tls: NodeTls,
@@ -34,21 +35,22 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// How long a handshake may take, with the wait for its turn.
+    /// The time limit for a handshake, including the time that it waits for its turn.
     pub const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// The acceptor of a port that speaks `protocol`.
+    /// Creates an acceptor for a port that speaks `protocol`.
     pub fn new(tls: NodeTls, protocol: Protocol) -> Acceptor {
         let in_progress = Semaphore::new(HANDSHAKES_MAX);
         Acceptor { tls, protocol, in_progress, computing: Semaphore::new(HANDSHAKES_PER_TURN) }
     }
 
-    /// Does a handshake with the current certificates.
+    /// Performs a handshake using the current certificates.
     ///
     /// # Errors
-    /// Why either side refused.
+    /// Returns the reason why either side rejected the connection.
     pub async fn accept(&self, tcp: TcpStream) -> Result<Stream, Refusal> {
-        // Boxed, so that the task of a connection does not keep these kilobytes for its whole life.
+        // Box the handshake so that the connection's task does not hold kilobytes of handshake
+        // state for its entire lifetime.
         timeout(Self::TIMEOUT, Box::pin(self.handshake(tcp))).await.map_err(|_| Refusal::Timeout)?
     }
 
@@ -56,6 +58,9 @@ impl Acceptor {
         let _in_progress = self.in_progress.acquire().await;
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), Socket(tcp)).await;
         let hello = hello.map_err(|error| Refusal::of(&error))?;
+
+        // This step is CPU-intensive, so limit how many handshakes run it at a time, and let other
+        // tasks run first.
         let rest = {
             let _computing = self.computing.acquire().await;
             tokio::task::yield_now().await;
@@ -63,6 +68,7 @@ impl Acceptor {
             let certificates = current.certificates.as_ref().ok_or(Refusal::Off)?;
             hello.into_stream(certificates.server(self.protocol))
         };
+
         match rest.into_fallible().await {
             Ok(tls) => Ok(Stream::Tls(Box::new(tls.into()))),
             Err((error, Socket(tcp))) => {
@@ -72,8 +78,9 @@ impl Acceptor {
         }
     }
 
-    /// Sends `message` and closes. Input is discarded for a moment: closing with unread input
-    /// resets the connection, and the client might never see the message.
+    /// Sends `message` and closes the connection. Input is briefly read and discarded, because
+    /// closing a socket with unread input resets the connection, and the client might then never
+    /// see the message.
     pub async fn refuse(mut stream: Stream, message: &[u8]) {
         let close = async {
             stream.write_all(message).await?;

@@ -1,4 +1,4 @@
-//! The mode and the certificates of a node at one moment.
+//! A snapshot of a node's TLS mode and certificates.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::pem::roots;
 use crate::{CA_FILE, Error, Mode, Pem, inspect};
 
-/// The ALPN name of HTTP/2, which gRPC clients insist on.
+/// The ALPN protocol name for HTTP/2, which gRPC clients require.
 pub(crate) const HTTP2: &[u8] = b"h2";
 
-/// The mode and the certificates of a node at one moment.
+/// A snapshot of a node's TLS mode and certificates.
 #[derive(Default)]
 pub struct Configuration {
-    /// The mode.
+    /// The TLS mode.
     pub mode: Mode,
-    /// `None` if and only if TLS is off.
+    /// The certificates, which are `None` if and only if TLS is off.
     pub certificates: Option<Certificates>,
 }
 
-/// What a port speaks inside TLS.
+/// The application protocol that a port speaks over TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// RESP or HTTP/1.1, which need no ALPN.
@@ -35,16 +35,16 @@ pub enum Protocol {
     Peer,
 }
 
-/// Checked certificates, ready for handshakes.
+/// Validated certificates that are ready for use in handshakes.
 pub struct Certificates {
     /// See [`Pem::fingerprint`].
     pub fingerprint: String,
-    /// When the certificate of the node is valid.
+    /// The validity period of the node's certificate.
     pub valid: Range<SystemTime>,
-    /// When the last CA of the trust bundle expires.
+    /// The latest expiry time of any CA in the trust bundle.
     pub ca_expiry: SystemTime,
     pub(crate) pem: Pem,
-    /// For connections to other nodes.
+    /// The client configuration for connections to other nodes.
     pub(crate) client: ClientConfig,
     text: Arc<ServerConfig>,
     grpc: Arc<ServerConfig>,
@@ -55,20 +55,26 @@ impl Certificates {
     pub(crate) fn new(pem: Pem) -> Result<Certificates, Error> {
         pem.check()?;
         let identity = Arc::new(SingleCertAndKey::from(pem.certified_key()?));
+
         let text =
             ServerConfig::builder().with_no_client_auth().with_cert_resolver(identity.clone());
         let mut grpc = text.clone();
         grpc.alpn_protocols = vec![HTTP2.to_vec()];
+
         let mut peer = ServerConfig::builder()
             .with_client_cert_verifier(pem.peer_verifier()?)
             .with_cert_resolver(identity.clone());
         peer.alpn_protocols = vec![HTTP2.to_vec()];
+
         let mut client = ClientConfig::builder()
             .with_root_certificates(roots(CA_FILE, &pem.ca)?)
             .with_client_cert_resolver(identity);
-        // A resumed session would skip the check of a certificate that has expired since.
+
+        // Disable session resumption between nodes. A resumed session skips certificate
+        // verification, so it would accept a certificate that has since expired.
         peer.session_storage = Arc::new(NoServerSessionStorage {});
         client.resumption = Resumption::disabled();
+
         let ca_expiries = inspect(&pem.ca)?.into_iter().map(|ca| ca.valid.end);
         Ok(Certificates {
             fingerprint: pem.fingerprint(),
@@ -82,7 +88,7 @@ impl Certificates {
         })
     }
 
-    /// Whether the certificate of the node is valid now.
+    /// Returns whether the node's certificate is currently valid.
     pub fn is_valid(&self) -> bool {
         self.valid.contains(&SystemTime::now())
     }

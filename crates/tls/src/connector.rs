@@ -18,10 +18,10 @@ use crate::pem::roots;
 use crate::socket::Socket;
 use crate::{CA_FILE, Error, Identity, NodeTls, Stream, explain, install_provider, read_ca_file};
 
-/// Opens connections, with or without TLS. The caller limits how long that may take.
+/// Opens connections, with or without TLS. The caller is responsible for applying a timeout.
 #[derive(Clone, Debug, Default)]
 pub struct Connector {
-    /// `None`: no TLS.
+    /// The source of the trusted CAs, or `None` to connect without TLS.
     trust: Option<Trust>,
     identity: Option<Identity>,
     server_name: Option<String>,
@@ -37,31 +37,32 @@ enum Trust {
 }
 
 impl Connector {
-    /// Connects without TLS.
+    /// Creates a connector that does not use TLS.
     pub fn plain() -> Connector {
         Connector::default()
     }
 
-    /// Trusts the CAs in `pem`.
+    /// Creates a connector that trusts the CAs in `pem`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no valid certificate.
+    /// Returns [`Error::Invalid`] if `pem` contains no valid certificate.
     pub fn from_ca_pem(pem: &str) -> Result<Connector, Error> {
         Ok(Connector::trusting(Trust::Roots(roots(CA_FILE, pem)?)))
     }
 
-    /// Trusts the CAs that are in a file at the time of each handshake.
+    /// Creates a connector that trusts the CAs in a file. The file is read again for each
+    /// handshake.
     ///
     /// # Errors
-    /// The file cannot be used now.
+    /// Fails if the file is not currently usable.
     pub fn from_ca_file(path: &Path) -> Result<Connector, Error> {
         read_ca_file(path).map(|_| Connector::trusting(Trust::File(path.to_owned())))
     }
 
-    /// Trusts the CAs of the operating system.
+    /// Creates a connector that trusts the operating system's CAs.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it has none.
+    /// Returns [`Error::Invalid`] if the system has no CA certificates.
     pub fn from_system_roots() -> Result<Connector, Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -71,7 +72,8 @@ impl Connector {
         Ok(Connector::trusting(Trust::Roots(Arc::new(roots))))
     }
 
-    /// Connects to the peer port of other nodes with the current certificates of this one.
+    /// Creates a connector for other nodes' peer ports, which uses this node's current
+    /// certificates.
     pub fn from_node(tls: NodeTls) -> Connector {
         Connector::trusting(Trust::Node(tls))
     }
@@ -81,7 +83,7 @@ impl Connector {
         Connector { trust: Some(trust), ..Connector::default() }
     }
 
-    /// Expects `name` in the certificates of servers, instead of the host of their address.
+    /// Verifies server certificates against `name` instead of the host in the server's address.
     #[must_use]
     pub fn with_server_name(self, name: &str) -> Connector {
         Connector { server_name: Some(name.to_owned()), ..self }
@@ -93,26 +95,26 @@ impl Connector {
         Connector { identity: Some(identity), ..self }
     }
 
-    /// Connects again without TLS if a handshake fails. Only for the time in which a cluster
-    /// changes its mode.
+    /// Falls back to a plain connection if the handshake fails. This should only be used while a
+    /// cluster is changing its TLS mode.
     #[must_use]
     pub fn or_plain(self) -> Connector {
         Connector { falls_back: true, ..self }
     }
 
-    /// Connects to `address`, host and port.
+    /// Connects to `address`, which consists of a host and a port.
     ///
     /// # Errors
-    /// Those of the network, and those of TLS as [`explain`] returns them.
+    /// Returns network errors unchanged, and TLS errors as described by [`explain`].
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         self.connect_for(address, None).await
     }
 
-    /// Begins TLS, if this connector has it, on a connection to `address` that the caller has
-    /// opened.
+    /// Starts TLS on a connection to `address` that the caller has already opened. Does nothing if
+    /// this connector does not use TLS.
     ///
     /// # Errors
-    /// As [`Connector::connect`].
+    /// Returns the same errors as [`Connector::connect`].
     pub async fn upgrade(&self, tcp: TcpStream, address: &str) -> io::Result<Stream> {
         let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
         let stream =
@@ -123,21 +125,21 @@ impl Connector {
     /// Connects a gRPC channel to an endpoint from [`grpc_endpoint`](crate::grpc_endpoint).
     ///
     /// # Errors
-    /// The innermost source is that of [`Connector::connect`].
+    /// Fails if the connection fails. The innermost source is an error from [`Connector::connect`].
     pub async fn channel(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
         endpoint.connect_with_connector(self.clone().into_service()).await
     }
 
-    /// A gRPC channel that connects at its first call.
+    /// Creates a gRPC channel that connects on its first call.
     pub fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
         endpoint.connect_with_connector_lazy(self.clone().into_service())
     }
 
-    /// A TLS session with `address` for a caller that does its own input and output; `None` without
-    /// TLS.
+    /// Creates a TLS session with `address`, for a caller that performs its own I/O. Returns `None`
+    /// if this connector does not use TLS.
     ///
     /// # Errors
-    /// The CA file cannot be used, or the host is malformed.
+    /// Fails if the CA file is not usable, or if the host is malformed.
     pub fn session(&self, address: &str) -> io::Result<Option<ClientConnection>> {
         let Some(trust) = &self.trust else { return Ok(None) };
         let config = Arc::new(trust.config(self.identity.as_ref()).map_err(io::Error::other)?);
@@ -200,15 +202,16 @@ impl Trust {
         config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
         let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
         if let Trust::Node(_) = self {
-            // In TLS 1.3 a client finishes before the server has checked its certificate. The
-            // server then sends either an alert or its HTTP/2 settings.
+            // In TLS 1.3, the client finishes its handshake before the server has verified the
+            // client's certificate. Wait for the result, which is either an alert or the server's
+            // HTTP/2 settings.
             tls.fill_buf().await?;
         }
         Ok(Stream::Tls(Box::new(tls.into())))
     }
 }
 
-/// The host of `host:port`, without the brackets of an IPv6 address.
+/// Returns the host part of `host:port`, without the brackets around an IPv6 address.
 pub fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }

@@ -1,17 +1,17 @@
-//! Why certificates cannot be read, used or issued.
+//! Errors that occur when reading, using or issuing certificates.
 
 use std::io;
 use std::path::PathBuf;
 
-/// Why certificates cannot be read, used or issued. No message contains a key.
+/// An error in reading, using or issuing certificates. The messages never contain a private key.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Error {
-    /// The file at `path` cannot be read or written, and the system reported `cause`.
+    /// The file at `path` cannot be read or written. `cause` is the operating system's error.
     #[error("cannot use {path}: {cause}")]
     File { path: PathBuf, cause: io::Error },
-    /// Something, usually a file, has the wrong content or is missing. `problem` also says what to
-    /// do.
+    /// An input, usually a file, is missing or has invalid contents. `problem` also explains how to
+    /// fix it.
     #[error("{name} {problem}")]
     Invalid { name: String, problem: String },
     /// A certificate cannot be issued.

@@ -1,4 +1,5 @@
-//! The files of a TLS directory, named as in a Kubernetes Secret of the type `kubernetes.io/tls`.
+//! The files in a TLS directory. Their names match the keys of a Kubernetes Secret of type
+//! `kubernetes.io/tls`.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -7,19 +8,20 @@ use std::path::Path;
 
 use crate::Error;
 
-/// The certificate of a node, followed by intermediate ones.
+/// The file with the node's certificate, followed by any intermediate certificates.
 pub const CERTIFICATE_FILE: &str = "tls.crt";
-/// Its private key.
+/// The file with the certificate's private key.
 pub const KEY_FILE: &str = "tls.key";
-/// The trust bundle: the certificates of one or more CAs.
+/// The file with the trust bundle, which contains the certificates of one or more CAs.
 pub const CA_FILE: &str = "ca.crt";
-/// `off`, `optional` or `required`.
+/// The file with the TLS mode: `off`, `optional` or `required`.
 pub const MODE_FILE: &str = "mode";
 
-/// The limit of a Secret, and several times the bundle of all public CAs.
+/// The maximum file size. It equals the size limit of a Kubernetes Secret, and is several times the
+/// size of a bundle of all public CAs.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The text of a file without a byte order mark; `None` if it does not exist.
+/// Reads a text file and strips any byte order mark. Returns `None` if the file does not exist.
 pub(crate) fn read(path: &Path) -> Result<Option<String>, Error> {
     let mut bytes = Vec::new();
     let file = fs::File::open(path);
@@ -32,13 +34,14 @@ pub(crate) fn read(path: &Path) -> Result<Option<String>, Error> {
         }
         Ok(_) => {}
     }
+
     let text = String::from_utf8(bytes).map_err(|_| {
         Error::invalid(path.display(), "is not UTF-8 text; convert DER to PEM, and UTF-16 to UTF-8")
     })?;
     Ok(Some(text.replace('\u{feff}', "")))
 }
 
-/// Replaces a file atomically with one that only its owner can read.
+/// Atomically replaces a file. Only the owner can read the new file.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), Error> {
     let draft = path.with_extension("new");
     let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft);

@@ -1,4 +1,4 @@
-//! The settings that every gRPC connection has.
+//! Settings that are shared by all gRPC connections.
 
 use std::time::Duration;
 
@@ -6,18 +6,20 @@ use tonic::transport::Endpoint;
 
 use crate::Error;
 
-/// The largest HTTP/2 frame that nodes and their clients accept. With the default of 16 KiB a large
-/// message takes a system call for each.
+/// The largest HTTP/2 frame that nodes and their clients accept. With the default of 16 KiB, a
+/// large message would need a system call for every 16 KiB.
 pub const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-/// The gRPC endpoint at `address`, host and port. `connect_timeout` includes the TLS handshake.
+/// Creates a gRPC endpoint for `address`, which consists of a host and a port. `connect_timeout`
+/// includes the TLS handshake.
 ///
-/// The caller adds its own timeouts and windows, and connects with
+/// The caller adds its own timeouts and window sizes, and then connects with
 /// [`channel`](crate::Connector::channel) or [`lazy_channel`](crate::Connector::lazy_channel). The
-/// connector sets `TCP_NODELAY` and decides about TLS, so the URI always begins with `http://`.
+/// connector sets `TCP_NODELAY` and decides whether to use TLS, so the URI always begins with
+/// `http://`.
 ///
 /// # Errors
-/// [`Error::Invalid`] if `address` is malformed.
+/// Returns [`Error::Invalid`] if `address` is malformed.
 pub fn grpc_endpoint(address: &str, connect_timeout: Duration) -> Result<Endpoint, Error> {
     let invalid = || Error::invalid(address, "is not HOST:PORT");
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;

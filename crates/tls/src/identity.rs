@@ -1,4 +1,4 @@
-//! The certificate that a client presents to servers that ask for one.
+//! Client certificates, which a client presents to servers that ask for one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::{Error, files};
 pub struct Identity(pub(crate) Arc<dyn ResolvesClientCert>);
 
 impl Identity {
-    /// Reads both from PEM files, which may be the same file.
+    /// Reads the certificate and the key from PEM files. Both paths may refer to the same file.
     ///
     /// # Errors
-    /// A file cannot be used, or the key belongs to another certificate.
+    /// Fails if a file is not usable, or if the key belongs to a different certificate.
     pub fn from_files(certificate: &Path, key: &Path) -> Result<Identity, Error> {
         let certificate_name = format!("the certificate file {}", certificate.display());
         let key_name = format!("the key file {}", key.display());
@@ -31,8 +31,8 @@ impl Identity {
             .map_err(|error| Error::invalid(&key_name, format!("cannot be used: {error}")))?;
 
         let certified = CertifiedKey::new(chain, key);
-        // Other errors are left to the server: OpenSSL accepts certificates that rustls cannot
-        // parse.
+        // Leave other errors for the server to detect, because OpenSSL accepts certificates that
+        // rustls cannot parse.
         if certified.keys_match() == Err(KeyMismatch.into()) {
             return Err(Error::invalid(key_name, format!("does not belong to {certificate_name}")));
         }

@@ -1,10 +1,11 @@
-//! TLS for nodes, clients and the operator, on rustls with ring. `docs/operate/tls.md` is the
-//! manual.
+//! TLS for nodes, clients and the operator, built on rustls with ring. See `docs/operate/tls.md`
+//! for the user documentation.
 //!
-//! A node has a [`NodeTls`], which follows the files of a directory, and an [`Acceptor`] for each
-//! port. Clients and nodes connect with a [`Connector`]. Both take the current certificates at each
-//! handshake, so a renewal needs no restart. An [`Authority`] issues certificates. Every gRPC
-//! connection, with or without TLS, starts from [`grpc_endpoint`].
+//! A node has a [`NodeTls`], which tracks the files in a directory, and an [`Acceptor`] for each
+//! port. Clients and nodes connect with a [`Connector`]. Acceptors and connectors pick up the
+//! current certificates on every handshake, so renewing a certificate does not require a restart.
+//! An [`Authority`] issues certificates. Every gRPC connection, with or without TLS, is created
+//! from [`grpc_endpoint`].
 
 mod acceptor;
 mod authority;

@@ -1,4 +1,4 @@
-//! Whether a node speaks TLS.
+//! The TLS mode, which determines whether a node uses TLS.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -7,16 +7,16 @@ use strum::{Display, IntoStaticStr};
 
 use crate::{Error, MODE_FILE, files};
 
-/// Whether a node speaks TLS. Nodes with neighbouring modes work together.
+/// Whether a node uses TLS. Nodes in adjacent modes can communicate with each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Mode {
-    /// Plain connections only.
+    /// Only plain connections are accepted.
     #[default]
     Off,
-    /// Both kinds are accepted, and nodes prefer TLS.
+    /// Both plain and TLS connections are accepted, and nodes prefer TLS.
     Optional,
-    /// TLS only, except for health checks over HTTP.
+    /// Only TLS connections are accepted, except for health checks over HTTP.
     Required,
 }
 
@@ -24,15 +24,16 @@ impl Mode {
     /// All modes, in order.
     pub const ALL: [Mode; 3] = [Mode::Off, Mode::Optional, Mode::Required];
 
-    /// Reads the file [`MODE_FILE`] of a directory; `None` if there is none.
+    /// Reads the mode from the [`MODE_FILE`] in `directory`. Returns `None` if the file does not
+    /// exist.
     ///
     /// # Errors
-    /// The file cannot be read, or names no mode.
+    /// Fails if the file cannot be read or does not contain a valid mode.
     pub fn read(directory: &Path) -> Result<Option<Mode>, Error> {
         files::read(&directory.join(MODE_FILE))?.map(|text| text.parse()).transpose()
     }
 
-    /// The name in lower case.
+    /// Returns the mode's name in lower case.
     pub fn name(self) -> &'static str {
         self.into()
     }

@@ -1,4 +1,4 @@
-//! The TLS configuration of a node, which follows the files of a directory.
+//! A node's TLS configuration, which tracks the files in a directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use tokio::sync::watch;
 
 use crate::{CERTIFICATE_FILE, Certificates, Configuration, Error, KEY_FILE, MODE_FILE, Mode, Pem};
 
-/// The TLS configuration of a node. Clones share it. The default is off for ever.
+/// A node's TLS configuration, which is shared between clones. In the default value, TLS is
+/// permanently off.
 #[derive(Clone, derive_more::Debug, Default)]
 #[debug("NodeTls({})", self.mode())]
 pub struct NodeTls(Arc<Shared>);
@@ -21,21 +22,21 @@ struct Shared {
 }
 
 impl NodeTls {
-    /// Reads a directory. Without the file [`MODE_FILE`], TLS is required.
+    /// Loads the configuration from a directory. If there is no [`MODE_FILE`], TLS is required.
     ///
     /// # Errors
-    /// A file is missing or cannot be used.
+    /// Fails if a file is missing or not usable.
     pub fn load(directory: &Path) -> Result<NodeTls, Error> {
         let tls = NodeTls::off(directory);
         tls.update(directory, Mode::read(directory)?.unwrap_or(Mode::Required))?;
         Ok(tls)
     }
 
-    /// As [`NodeTls::load`], but TLS is off until files appear if the directory is empty or
-    /// missing.
+    /// Works like [`NodeTls::load`], except that if the directory is empty or missing, TLS stays
+    /// off until the files appear.
     ///
     /// # Errors
-    /// Some files are there, and one is missing or cannot be used.
+    /// Fails if some of the files exist but one is missing or not usable.
     pub fn load_if_present(directory: &Path) -> Result<NodeTls, Error> {
         if is_empty(directory) { Ok(NodeTls::off(directory)) } else { NodeTls::load(directory) }
     }
@@ -44,12 +45,12 @@ impl NodeTls {
         NodeTls(Arc::new(Shared { directory: Some(directory.to_owned()), ..Shared::default() }))
     }
 
-    /// Reads the directory again, and returns whether something changed. Only the file
-    /// [`MODE_FILE`] changes the mode: files that vanish must not open a node, and files that
-    /// appear one by one must not close it.
+    /// Reads the directory again and returns whether anything changed. Only the [`MODE_FILE`] can
+    /// change the mode. Otherwise, files that disappear could open a node to plain connections, and
+    /// files that appear one at a time could lock clients out.
     ///
     /// # Errors
-    /// A file is missing or cannot be used; the configuration stays as it is.
+    /// Fails if a file is missing or not usable. The configuration is left unchanged in that case.
     pub fn reload(&self) -> Result<bool, Error> {
         let Some(directory) = &self.0.directory else { return Ok(false) };
         match (Mode::read(directory)?, self.mode()) {
@@ -69,34 +70,38 @@ impl NodeTls {
         if mode == current.mode && pem.as_ref() == before.map(|before| &before.pem) {
             return Ok(false);
         }
+
+        // Never replace a valid certificate with one that is not currently valid.
         let certificates = pem.map(Certificates::new).transpose()?;
         let replaced = before.zip(certificates.as_ref());
         if replaced.is_some_and(|(old, new)| old.is_valid() && !new.is_valid()) {
             let problem = "has expired or is not valid yet; renew it, or correct the clock";
             return Err(Error::invalid(CERTIFICATE_FILE, problem));
         }
+
         self.0.current.store(Arc::new(Configuration { mode, certificates }));
         self.0.modes.send_replace(mode);
         Ok(true)
     }
 
-    /// The configuration in effect.
+    /// Returns the current configuration.
     pub fn current(&self) -> Arc<Configuration> {
         self.0.current.load_full()
     }
 
-    /// The mode in effect. It takes no lock.
+    /// Returns the current mode, without taking a lock.
     pub fn mode(&self) -> Mode {
         self.0.current.load().mode
     }
 
-    /// The mode in effect, again after each change of the configuration.
+    /// Returns a receiver for the current mode, which is notified on every configuration change.
     pub fn modes(&self) -> watch::Receiver<Mode> {
         self.0.modes.subscribe()
     }
 }
 
-/// A directory that cannot be read does not count as empty.
+/// Returns whether the directory has no certificate, key or mode file. An unreadable directory does
+/// not count as empty.
 fn is_empty(directory: &Path) -> bool {
     let is_missing = |name| matches!(directory.join(name).try_exists(), Ok(false));
     [CERTIFICATE_FILE, KEY_FILE, MODE_FILE].into_iter().all(is_missing)

@@ -18,30 +18,31 @@ use x509_parser::extensions::GeneralName;
 
 use crate::{CA_FILE, CERTIFICATE_FILE, Error, KEY_FILE, MODE_FILE, Mode, files};
 
-/// The certificate of a node, its key, and the CAs that it trusts.
+/// A node's certificate, its private key and the CAs that it trusts.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[debug("Pem({})", self.fingerprint())]
 pub struct Pem {
-    /// The certificate, followed by intermediate ones.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: String,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: String,
     /// The certificates of one or more CAs.
     pub ca: String,
 }
 
 impl Pem {
-    /// Identifies the certificate and the trust bundle: SHA-256 of their text in hexadecimal.
+    /// Returns a fingerprint of the certificate and the trust bundle, which is the SHA-256 of their
+    /// text in hexadecimal.
     pub fn fingerprint(&self) -> String {
         let text = format!("{}{}", self.certificate, self.ca).replace('\u{feff}', "");
         hex::encode(digest(&SHA256, text.as_bytes()))
     }
 
-    /// Checks that the key belongs to the certificate, and that nodes with these CAs accept the
-    /// certificate while it is valid.
+    /// Checks that the key belongs to the certificate, and that nodes that trust these CAs would
+    /// accept the certificate during its validity period.
     ///
     /// # Errors
-    /// [`Error::Invalid`], which names the file.
+    /// Returns an [`Error::Invalid`] that names the offending file.
     pub fn check(&self) -> Result<(), Error> {
         let chain = self.certified_key()?.cert;
         let Range { start, end } = inspect(&self.certificate)?.swap_remove(0).valid;
@@ -57,10 +58,10 @@ impl Pem {
         })
     }
 
-    /// Writes the TLS directory of a node.
+    /// Writes a node's TLS directory.
     ///
     /// # Errors
-    /// [`Error::File`].
+    /// Returns [`Error::File`] if a file cannot be written.
     pub fn write(&self, directory: &Path, mode: Mode) -> Result<(), Error> {
         fs::create_dir_all(directory)
             .map_err(|cause| Error::File { path: directory.to_owned(), cause })?;
@@ -101,19 +102,19 @@ impl Pem {
     }
 }
 
-/// What a certificate says.
+/// Information extracted from a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// When it is valid.
+    /// The certificate's validity period.
     pub valid: Range<SystemTime>,
-    /// Its host names and IP addresses.
+    /// The host names and IP addresses that the certificate covers.
     pub names: Vec<String>,
 }
 
-/// Describes the certificates in `pem`; there is at least one.
+/// Describes the certificates in `pem`. The result is never empty.
 ///
 /// # Errors
-/// [`Error::Invalid`] if there is none, or a malformed one.
+/// Returns [`Error::Invalid`] if there are no certificates or one is malformed.
 pub fn inspect(pem: &str) -> Result<Vec<CertificateInfo>, Error> {
     let describe = |der: &CertificateDer<'_>| {
         let (_, certificate) = x509_parser::parse_x509_certificate(der)
@@ -133,26 +134,26 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateInfo>, Error> {
 /// Reads a file with the certificates of one or more CAs.
 ///
 /// # Errors
-/// The file cannot be read, or has no valid certificate.
+/// Fails if the file cannot be read or contains no valid certificate.
 pub fn read_ca_file(path: &Path) -> Result<String, Error> {
     let name = format!("the CA file {}", path.display());
     let pem = files::read(path)?.ok_or_else(|| Error::invalid(&name, "does not exist"))?;
     roots(&name, &pem).map(|_| pem)
 }
 
-/// Makes ring the cryptography of rustls in this process, unless the program has chosen another
-/// one.
+/// Installs ring as the process-wide crypto provider for rustls, unless the application has already
+/// chosen a different provider.
 pub fn install_provider() {
     let mut provider = rustls::crypto::ring::default_provider();
-    // Go and browsers prefer it too: it has fewer rounds than AES-256, and is as strong as the key
-    // exchange.
+    // Prefer AES-128, as Go and browsers do. It has fewer rounds than AES-256 and is as strong as
+    // the key exchange.
     provider
         .cipher_suites
         .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     let _ = provider.install_default();
 }
 
-/// The trust bundle in `pem`, which errors call `name`.
+/// Parses the trust bundle in `pem`. `name` identifies the bundle in error messages.
 pub(crate) fn roots(name: &str, pem: &str) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
     let malformed = |error| Error::invalid(name, format!("has a malformed certificate: {error}"));

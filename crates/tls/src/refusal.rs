@@ -1,40 +1,40 @@
-//! Why a connection was refused, and what to do about it.
+//! Reasons for rejecting a connection, with advice on how to fix each one.
 
 use std::io::{self, ErrorKind};
 
 use rustls::{AlertDescription as Alert, CertificateError as Certificate, Error};
 use strum::IntoStaticStr;
 
-/// Why a connection was refused, by either side. The message says what to do.
+/// The reason why either side rejected a connection. The error message explains what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum Refusal {
-    /// A plain connection where TLS is required.
+    /// The client connected without TLS, but TLS is required.
     #[error(
         "this node requires TLS: connect with a rediss:// or https:// URL, `redis-cli --tls \
          --cacert ca.crt` or `flin --ca-file ca.crt`"
     )]
     Plain,
-    /// A TLS connection where TLS is off.
+    /// The client connected with TLS, but TLS is off.
     #[error(
         "TLS seems to be off on the server: connect without it, or set the TLS mode to optional"
     )]
     #[strum(serialize = "tls_off")]
     Off,
-    /// No certificate on the port for nodes.
+    /// The client did not present a certificate on the peer port.
     #[error(
         "this port is for nodes, which present a certificate: clients use the RESP or gRPC port"
     )]
     NoCertificate,
-    /// One side does not trust the CA of the other.
+    /// One side does not trust the other side's CA.
     #[error(
         "the CA of the certificate is not trusted: use the cluster's current ca.crt as CA file"
     )]
     UnknownCa,
-    /// A certificate is not valid now.
+    /// A certificate has expired or is not valid yet.
     #[error("the certificate has expired or is not valid yet: renew it, or correct the clock")]
     Expired,
-    /// A certificate is refused for another reason, usually its names.
+    /// A certificate was rejected for another reason, usually a name mismatch.
     #[error(
         "the certificate is not accepted: connect by a name that it lists, with the cluster's \
          ca.crt"
@@ -43,18 +43,18 @@ pub enum Refusal {
     /// The handshake took too long.
     #[error("the TLS handshake did not finish in time: check the network, and reuse connections")]
     Timeout,
-    /// There is no memory for another TLS connection.
+    /// There is not enough memory for another TLS connection.
     #[error(
         "TLS connections use half of the memory for clients: close some, or raise memory_bytes"
     )]
     Memory,
-    /// Anything else, also a client that left without saying why.
+    /// Any other failure, including a client that disconnected without giving a reason.
     #[error("the TLS handshake failed: the client needs TLS 1.2 or 1.3, and the cluster's ca.crt")]
     Handshake,
 }
 
 impl Refusal {
-    /// The reason of a failed handshake.
+    /// Classifies the error from a failed handshake.
     pub fn of(error: &io::Error) -> Refusal {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(Error::NoCertificatesPresented) => Refusal::NoCertificate,
@@ -77,14 +77,14 @@ impl Refusal {
         }
     }
 
-    /// The reason as the label of a metric.
+    /// Returns the reason as a metric label.
     pub fn label(self) -> &'static str {
         self.into()
     }
 }
 
-/// Says what a client can do about an error of TLS, with the kind [`ErrorKind::InvalidData`];
-/// `None` for an error of the network.
+/// Converts a TLS error into an error of kind [`ErrorKind::InvalidData`] that tells the client what
+/// to do. Returns `None` for network errors.
 pub fn explain(error: &io::Error) -> Option<io::Error> {
     let refusal = match error.get_ref()?.downcast_ref()? {
         Error::InvalidMessage(_) => Refusal::Off,

@@ -1,4 +1,4 @@
-//! The socket below TLS.
+//! The socket underneath a TLS connection.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -7,8 +7,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// The socket below TLS. rustls always calls `writev`, which passes the checks for files and takes
-/// longer than `send`. Most replies are one record, and need no vector.
+/// A socket wrapper that avoids vectored writes where possible. rustls always calls `writev`, which
+/// goes through the kernel's file checks and is slower than `send`. Most replies fit in a single
+/// TLS record and do not need a vectored write.
 #[derive(Debug)]
 pub struct Socket(pub(crate) TcpStream);
 

@@ -10,24 +10,24 @@ use tokio_rustls::TlsStream;
 
 use crate::socket::Socket;
 
-/// A connection with or without TLS. Flush it after writing: TLS keeps what the socket does not
-/// take at once.
+/// A connection with or without TLS. Callers must flush after writing, because TLS buffers any data
+/// that the socket does not accept immediately.
 #[derive(Debug)]
 pub enum Stream {
-    /// Without TLS.
+    /// A plain TCP connection.
     Plain(TcpStream),
-    /// With TLS, after the handshake.
+    /// A TLS connection that has completed its handshake.
     Tls(Box<TlsStream<Socket>>),
 }
 
 impl Stream {
-    /// Whether it has no TLS.
+    /// Returns whether this is a plain connection without TLS.
     #[inline]
     pub fn is_plain(&self) -> bool {
         matches!(self, Stream::Plain(_))
     }
 
-    /// The socket, for its options and addresses.
+    /// Returns the underlying socket, for access to its options and addresses.
     #[inline]
     pub fn tcp(&self) -> &TcpStream {
         match self {
@@ -36,16 +36,16 @@ impl Stream {
         }
     }
 
-    /// Whether written bytes wait for a flush.
+    /// Returns whether any written bytes are waiting to be flushed.
     #[inline]
     pub fn has_unsent(&self) -> bool {
         matches!(self, Stream::Tls(tls) if tls.get_ref().1.wants_write())
     }
 
-    /// Writes as much as it can without waiting.
+    /// Writes as many bytes as possible without blocking.
     ///
     /// # Errors
-    /// Those of the socket, and [`ErrorKind::WouldBlock`].
+    /// Returns the socket's error, or [`ErrorKind::WouldBlock`] if nothing can be written.
     #[inline]
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Stream::Plain(tcp) = self {
@@ -75,8 +75,8 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match delegate!(self.poll_read(cx, buffer)) {
-            // Many clients close without `close_notify`. Our protocols notice a truncated message
-            // by themselves.
+            // Many clients close the connection without sending `close_notify`. This is safe to
+            // ignore, because our protocols detect truncated messages on their own.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
             }

@@ -1,5 +1,5 @@
-//! Backups: the resources FlinBackup and FlinBackupSchedule, and a FlinCluster that is restored or
-//! a standby.
+//! The backup types: the FlinBackup and FlinBackupSchedule resources, and the FlinCluster fields
+//! for restores and standbys.
 
 mod restore;
 mod schedule;

@@ -1,4 +1,4 @@
-//! The resource FlinBackupSchedule.
+//! The `FlinBackupSchedule` resource.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
@@ -9,7 +9,7 @@ use super::store::{BackupStore, Retention};
 use crate::defaults::number;
 use crate::spec::PodTemplate;
 
-/// Regular backups of a cluster.
+/// A schedule of regular backups for a cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "flin.io",
@@ -32,39 +32,42 @@ pub struct FlinBackupScheduleSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: make another FlinBackupSchedule for another cluster"))]
     pub cluster: String,
 
-    /// When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
-    /// first one starts at once, and so does one after a change of the store or its Secrets. A
-    /// backup that is due waits for the previous one.
+    /// When to start full backups, as a cron expression in UTC, for example `0 3 * * *` or
+    /// `@daily`. The first backup starts immediately, and so does a backup after the store or its
+    /// Secrets change. If a backup becomes due while the previous one is running, it waits for that
+    /// one to finish.
     #[schemars(length(min = 1, max = 256))]
     pub schedule: String,
 
     /// Where the backups are stored.
     pub store: BackupStore,
 
-    /// Which backups of the cluster stay in the store. By default all stay.
+    /// Which of the cluster's backups to keep in the store. By default, all backups are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 
-    /// Start no backups, and stop the log archive. A running backup is finished.
+    /// Stops starting new backups and stops archiving the log. A backup that is already running is
+    /// allowed to finish.
     #[serde(default)]
     pub suspend: bool,
 
-    /// Also archive the log, so that any point in time can be restored.
+    /// Archives the log in addition to taking full backups, which enables point-in-time recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_archive: Option<LogArchive>,
 
-    /// A backup fails if it is not complete after this number of seconds. The default is a day.
+    /// The number of seconds after which an unfinished backup fails. The default is one day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub deadline_seconds: Option<i32>,
 
-    /// A strategic merge patch of the pods of backups and archive: resources, variables, volumes,
-    /// labels, annotations and so on. The container is named `flin`.
+    /// A strategic merge patch for the backup and log archive pods, for setting resources,
+    /// environment variables, volumes, labels, annotations and so on. The container is named
+    /// `flin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 }
 
-/// The archive of the log.
+/// The settings for log archiving.
 #[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogArchive {
@@ -78,7 +81,7 @@ pub struct LogArchive {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FlinBackupScheduleStatus {
-    /// The generation of the spec that the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
@@ -94,21 +97,22 @@ pub struct FlinBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<BackupSummary>,
 
-    /// Whether the last successful backup has since vanished from the store.
+    /// Whether the last successful backup has since disappeared from the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_backup_missing: bool,
 
-    /// Identifies the cluster, the store and the Secrets of the last successful backup. It is
-    /// removed when one of them changes. It is a keyed hash, which does not help to guess a secret.
+    /// Identifies the cluster, the store and the Secrets that the last successful backup used. The
+    /// fingerprint is removed when any of them changes. It is a keyed hash, so it cannot be used to
+    /// guess a secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
 
-    /// The log is archived at least up to this time.
+    /// The log has been archived at least up to this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_until: Option<Time>,
 
-    /// The condition Ready: whether the last backup succeeded with the present settings, and the
-    /// log archive keeps up.
+    /// The Ready condition, which is true if the last backup succeeded with the current settings
+    /// and log archiving is keeping up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

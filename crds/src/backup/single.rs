@@ -1,4 +1,4 @@
-//! The resource FlinBackup.
+//! The `FlinBackup` resource.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{CustomResource, KubeSchema};
@@ -8,7 +8,7 @@ use super::status::{TransferPhase, TransferStatus};
 use super::store::{BackupStore, Retention};
 use crate::spec::PodTemplate;
 
-/// A full backup that is made once. It cannot be changed.
+/// A one-time full backup. The spec cannot be changed.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "flin.io",
@@ -34,29 +34,31 @@ pub struct FlinBackupSpec {
     /// Where the backup is stored.
     pub store: BackupStore,
 
-    /// Which backups of the cluster stay in the store after this one. By default all stay. It is
-    /// not applied if the cluster has had a FlinBackup with this name before.
+    /// Which of the cluster's backups to keep in the store after this backup. By default, all
+    /// backups are kept. Retention is not applied if the cluster has had a FlinBackup with the same
+    /// name before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 
-    /// The backup fails if it is not complete after this number of seconds. The default is a day.
+    /// The number of seconds after which the backup fails if it has not finished. The default is
+    /// one day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub deadline_seconds: Option<i32>,
 
-    /// A strategic merge patch of the pod: resources, variables, volumes, labels,
-    /// annotations and so on. The container is named `flin`.
+    /// A strategic merge patch for the backup pod, for setting resources, environment variables,
+    /// volumes, labels, annotations and so on. The container is named `flin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 }
 
 impl FlinBackup {
-    /// Its phase.
+    /// Returns the backup's current phase.
     pub fn phase(&self) -> TransferPhase {
         self.status.as_ref().map(|status| status.transfer.phase).unwrap_or_default()
     }
 
-    /// Whether it has succeeded, has failed or was skipped, which is final.
+    /// Returns whether the backup has reached a final phase: succeeded, failed or skipped.
     pub fn is_finished(&self) -> bool {
         !matches!(self.phase(), TransferPhase::Pending | TransferPhase::Running)
     }
@@ -66,15 +68,15 @@ impl FlinBackup {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FlinBackupStatus {
-    /// The generation of the spec that the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Phase, progress and result.
+    /// The backup's phase, progress and result.
     #[serde(flatten)]
     pub transfer: TransferStatus,
 
-    /// The condition Ready: whether the backup is complete.
+    /// The Ready condition, which is true once the backup is complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

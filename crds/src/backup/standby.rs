@@ -1,4 +1,5 @@
-//! A FlinCluster that follows the archive of another one.
+//! The spec and status of a standby, which is a FlinCluster that follows another cluster's log
+//! archive.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -13,26 +14,30 @@ use crate::spec::PodTemplate;
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbySpec {
-    /// The `store` of the source's FlinBackupSchedule, which needs `logArchive`. It is only read.
+    /// The `store` of the source cluster's FlinBackupSchedule, which must have `logArchive`
+    /// enabled. The standby only reads from the store.
     pub store: BackupStore,
 
-    /// The id of the source, if the store has backups of several other clusters.
+    /// The id of the source cluster. Required if the store contains backups of several other
+    /// clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128), regex(pattern = r"^[-.\w]+$"))]
     pub cluster_id: Option<String>,
 
-    /// Opens the standby for clients. `Planned` waits until the source is `demoted`, and loses no
-    /// write. `Forced` takes what the archive has, or what the standby has if the store is away.
+    /// Promotes the standby so that it serves clients. `Planned` waits until the source is
+    /// `demoted` and loses no writes. `Forced` uses the data that is in the archive, or the data
+    /// that the standby already has if the store is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promote: Option<Promotion>,
 
-    /// How much of the machine's disk is reserved and may be used for the log of one round. By
-    /// default 1Gi is reserved and 20Gi may be used.
+    /// The disk space on the Kubernetes node for the log that is downloaded in one round. The size
+    /// is both reserved and used as the limit. By default, 1Gi is reserved and the limit is 20Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scratch_size: Option<Quantity>,
 
-    /// A strategic merge patch of the pod that follows the archive: resources, variables, volumes,
-    /// labels, annotations and so on. The container is named `flin`.
+    /// A strategic merge patch for the pod that follows the archive, for setting resources,
+    /// environment variables, volumes, labels, annotations and so on. The container is named
+    /// `flin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 }
@@ -40,9 +45,9 @@ pub struct StandbySpec {
 /// How a standby is promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Promotion {
-    /// Once it has all writes of its demoted source.
+    /// Promotes the standby once it has received every write from its demoted source.
     Planned,
-    /// At once.
+    /// Promotes the standby immediately.
     Forced,
 }
 
@@ -54,11 +59,12 @@ pub struct StandbyStatus {
     #[serde(default)]
     pub phase: StandbyPhase,
 
-    /// What it does or waits for.
+    /// What the standby is doing or waiting for.
     #[serde(default)]
     pub message: String,
 
-    /// Why it does not go on, such as a gap in the archive. The message repeats it.
+    /// Why the standby is not making progress, for example a gap in the archive. The message
+    /// includes this text too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 
@@ -66,15 +72,16 @@ pub struct StandbyStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
 
-    /// The moment of the source that a promotion would give now. Its age is the lag.
+    /// The point in the source's history that the standby would serve if it were promoted now. The
+    /// age of this timestamp is the standby's lag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub followed_until: Option<Time>,
 
-    /// The moment of the source that the promotion has given.
+    /// The point in the source's history at which the standby was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_as_of: Option<Time>,
 
-    /// Why it has last discarded its data, and begun again with a full backup.
+    /// Why the standby last discarded its data and started over from a full backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reloaded_because: Option<String>,
 }
@@ -82,24 +89,24 @@ pub struct StandbyStatus {
 /// The phases of a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum StandbyPhase {
-    /// The cluster existed before, and still has its own data.
+    /// The cluster existed before it became a standby and still has its own data.
     #[default]
     Pending,
-    /// It has no complete moment of the source, and cannot be promoted.
+    /// The standby does not have a consistent copy of the source yet, so it cannot be promoted.
     Loading,
-    /// It can be promoted.
+    /// The standby is following the archive and can be promoted.
     Following,
-    /// It is being promoted, or waits for the demotion of the source.
+    /// The standby is being promoted, or is waiting for the source to be demoted.
     Promoting,
-    /// It serves clients.
+    /// The standby has been promoted and serves clients.
     Promoted,
 }
 
 /// How far `spec.demoted` has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Demotion {
-    /// Some partitions may refuse clients.
+    /// Some partitions may already reject client requests.
     Partial,
-    /// All do.
+    /// All partitions reject client requests.
     Complete,
 }

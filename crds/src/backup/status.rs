@@ -12,25 +12,26 @@ pub struct TransferStatus {
     #[serde(default)]
     pub phase: TransferPhase,
 
-    /// What it waits for, how far it is, or why it failed.
+    /// What the backup or restore is waiting for, how far it has progressed, or why it failed.
     #[serde(default)]
     pub message: String,
 
-    /// What went wrong last, such as a quota that refuses the pod. The message repeats it.
+    /// The most recent problem, for example a quota that rejects the pod. The message includes this
+    /// text too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 
-    /// The progress while it runs.
+    /// The progress of the backup or restore while it is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<TransferProgress>,
 
-    /// The backup that was made or restored.
+    /// The backup that was created or restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSummary>,
 }
 
 impl TransferStatus {
-    /// A status without progress and result.
+    /// Creates a status that has no progress or result.
     pub fn new(phase: TransferPhase, message: impl Into<String>) -> Self {
         Self { phase, message: message.into(), problem: None, progress: None, backup: None }
     }
@@ -39,17 +40,17 @@ impl TransferStatus {
 /// The phases of a backup or restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TransferPhase {
-    /// It has not started; the message says why.
+    /// The backup or restore has not started. The message explains why.
     #[default]
     Pending,
-    /// Its Job runs.
+    /// The Job is running.
     Running,
-    /// It is complete.
+    /// The backup or restore is complete.
     Succeeded,
-    /// Its Job has given up.
+    /// The Job has failed and will not be retried.
     Failed,
-    /// Nothing was done: the cluster of a restore existed before, or a FlinBackup is a copy of one
-    /// that a schedule made.
+    /// Nothing was done, either because the cluster to restore into already existed or because the
+    /// FlinBackup is a copy of one that a schedule created.
     Skipped,
 }
 
@@ -57,14 +58,14 @@ pub enum TransferPhase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TransferProgress {
-    /// The number of complete partitions.
+    /// The number of partitions that have been copied completely.
     #[serde(alias = "partitions_done")]
     pub partitions_done: i32,
 
-    /// The number of partitions of the backup.
+    /// The total number of partitions in the backup.
     pub partitions: i32,
 
-    /// The bytes that were copied.
+    /// The number of bytes copied so far.
     pub bytes: i64,
 }
 
@@ -72,20 +73,20 @@ pub struct TransferProgress {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSummary {
-    /// Its name in the store, for `restoreFrom.backupName`.
+    /// The backup's name in the store. Use it as `restoreFrom.backupName`.
     pub name: String,
 
-    /// The id of the cluster that it was made of.
+    /// The id of the cluster that was backed up.
     #[serde(alias = "cluster_id")]
     pub cluster_id: String,
 
-    /// The time of its data.
+    /// The point in time that the backup's data reflects.
     pub time: Time,
 
-    /// The number of keys.
+    /// The number of keys in the backup.
     pub keys: i64,
 
-    /// Its size in the store in bytes.
+    /// The backup's size in the store, in bytes.
     #[serde(default, alias = "stored_bytes", skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<i64>,
 }

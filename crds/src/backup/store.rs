@@ -1,4 +1,4 @@
-//! Where backups are stored, and for how long.
+//! The settings for backup storage and retention.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -8,32 +8,33 @@ use serde::{Deserialize, Serialize};
 #[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message("a store needs either s3 or volume"))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
-    /// A bucket of S3 or of a compatible service.
+    /// A bucket in S3 or an S3-compatible service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Store>,
 
-    /// A volume.
+    /// A persistent volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeStore>,
 
-    /// The folder in the bucket or on the volume, for example `flin/daily`.
+    /// The directory in the bucket or on the volume, for example `flin/daily`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^\w[-.\w]*(/\w[-.\w]*)*/?$"))]
     pub path: Option<String>,
 
-    /// The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
-    /// restored without it, so keep a copy outside of Kubernetes.
+    /// The name of a Secret whose `passphrase` key is used to encrypt the backups. The backups
+    /// cannot be restored without the passphrase, so keep a copy of it outside Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub encryption_secret_name: Option<String>,
 
-    /// The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+    /// The maximum transfer rate in bytes per second, for example `50Mi`. There is no limit by
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 12), regex(pattern = r"^[1-9][0-9]*(Mi|Gi)$"))]
     pub bytes_per_second: Option<String>,
 }
 
-/// A bucket of S3 or of a compatible service.
+/// A bucket in S3 or an S3-compatible service.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("has(self.credentialsSecretName) != has(self.serviceAccountName)")
@@ -67,7 +68,7 @@ pub struct S3Store {
     pub service_account_name: Option<String>,
 }
 
-/// A volume.
+/// A persistent volume that stores backups.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeStore {
@@ -76,17 +77,18 @@ pub struct VolumeStore {
     pub claim_name: String,
 }
 
-/// Which backups stay after a successful backup. It applies to all backups of the cluster in the
-/// same store and path, whoever made them. The newest one always stays.
+/// Which backups to keep after a successful backup. The policy applies to all of the cluster's
+/// backups in the same store and path, regardless of how they were created. The newest backup is
+/// always kept.
 #[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// Keep this number of the newest backups.
+    /// The number of most recent backups to keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub count: Option<i32>,
 
-    /// Keep what is needed to go back this number of days, also beyond `count`.
+    /// Keeps the backups that are needed to go back this many days, even if that exceeds `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 36500))]
     pub days: Option<i32>,

@@ -6,7 +6,7 @@ use kube::CustomResourceExt;
 use serde::de::DeserializeOwned;
 
 fn committed(path: &str) -> String {
-    // At run time: a build may be shared by several checkouts.
+    // Read the variable at run time, because several checkouts may share one build.
     let package = env::var("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
     let path = Path::new(&package).join("..").join(path);
     fs::read_to_string(path).expect("the file is committed")
@@ -53,7 +53,7 @@ fn conditions_are_a_map_by_type() {
 }
 
 fn columns(kind: &str) -> String {
-    let definition = definitions().into_iter().find(|it| it.spec.names.kind == kind).expect(kind);
+    let definition = definitions().into_iter().find(|crd| crd.spec.names.kind == kind).expect(kind);
     let columns = definition.spec.versions[0].additional_printer_columns.iter().flatten();
     columns.map(|column| &*column.name).collect::<Vec<_>>().join(" ")
 }
@@ -97,11 +97,11 @@ fn every_format_is_known_to_kubernetes() {
     }
 }
 
-/// Helm and Flux take a resource without a status for ready.
+/// Helm and Flux treat a resource that has no status as ready.
 #[test]
 fn every_resource_has_a_first_status_that_can_be_read() {
     fn read<Status: DeserializeOwned>(kind: &str) {
-        let definition = definitions().into_iter().find(|it| it.spec.names.kind == kind);
+        let definition = definitions().into_iter().find(|crd| crd.spec.names.kind == kind);
         let definition = serde_json::to_value(definition).expect("it is JSON");
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let status = &schema["properties"]["status"];

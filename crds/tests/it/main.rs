@@ -1,4 +1,5 @@
-//! The schema holds its rules, and the committed files are what the types say.
+//! Tests that the schema enforces its validation rules and that the committed manifests match the
+//! Rust types.
 
 mod backups;
 mod collections;

@@ -1,7 +1,7 @@
 use flin_crds::{FlinCluster, ServiceType};
 use serde_json::{Value, json};
 
-/// A FlinCluster as the API server would store it, from a spec as a person writes it.
+/// Builds a FlinCluster as the API server would store it from a spec as a user would write it.
 fn cluster_named(name: &str, spec: Value) -> FlinCluster {
     let json = json!({
         "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",
@@ -18,7 +18,8 @@ fn smallest() -> FlinCluster {
     cluster(json!({"storage": {"size": "2Gi"}}))
 }
 
-/// The refusal of a new cluster, or of a change when there is an old one.
+/// Returns the validation error, if any, for creating `new`, or for updating `old` to `new` if
+/// `old` is given.
 fn refusal(new: &FlinCluster, old: Option<&FlinCluster>) -> Option<String> {
     match old {
         None => new.validate_cel(),

@@ -27,7 +27,7 @@ func (o options) number(name string) int64 { number, _ := o[name].(int64); retur
 
 func (o options) has(name string) bool { return o[name] != nil }
 
-// Methods that take their arguments otherwise than the command does.
+// The methods whose arguments differ from the command's arguments.
 var methods = map[string]func(redis.Cmdable, arguments, options) redis.Cmder{
 	"SET": func(c redis.Cmdable, a arguments, o options) redis.Cmder {
 		how := redis.SetArgs{Get: o.has("GET"), KeepTTL: o.has("KEEPTTL"), TTL: lifetime(o)}
@@ -101,18 +101,19 @@ var methods = map[string]func(redis.Cmdable, arguments, options) redis.Cmder{
 	},
 }
 
-// Methods with another name when they are told how many.
+// The methods that have a different name when they are given a count.
 var counted = map[string]string{
 	"LPOP": "LPopCount", "RPOP": "RPopCount", "SPOP": "SPopN", "SRANDMEMBER": "SRandMemberN",
 }
 
-// Clients and pipelines.
+// The interface that clients and pipelines share.
 type caller interface {
 	redis.Cmdable
 	Do(context.Context, ...any) *redis.Cmd
 }
 
-// Calls the method of a command: one of those above, or the one of its name, with arguments as its parameters want them.
+// Calls the go-redis method for a command: either an override from above, or the method with the
+// command's name, with the arguments converted to its parameter types.
 func call(client caller, command command) redis.Cmder {
 	name := command[0].(string)
 	arguments, options := parted(command[1:])
@@ -123,7 +124,7 @@ func call(client caller, command command) redis.Cmder {
 	if counted[name] != "" && len(arguments) == 2 {
 		called = counted[name]
 	}
-	// ExpireNX, HRandFieldWithValues, XGroupCreateMkStream.
+	// Options are part of the name, as in ExpireNX, HRandFieldWithValues and XGroupCreateMkStream.
 	for option := range options {
 		called += option
 	}
@@ -171,7 +172,7 @@ func lifetime(o options) time.Duration {
 	return time.Duration(o.number("EX"))*time.Second + time.Duration(o.number("PX"))*time.Millisecond
 }
 
-// go-redis waits for ever when told 0, and not at all when told less.
+// go-redis blocks forever if the duration is 0, and does not block if it is negative.
 func block(o options) time.Duration {
 	if o.has("BLOCK") {
 		return milliseconds(o["BLOCK"])

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Each character of a scenario's texts is one byte.
+// Each character in a scenario's strings represents one byte.
 func bytes(text string) string {
 	var bytes []byte
 	for _, character := range text {
@@ -74,7 +74,7 @@ func words(command command) (words []any) {
 	return words
 }
 
-// What go-redis made of a reply, in the form of a scenario.
+// Converts a reply parsed by go-redis to the scenario format.
 func neutral(reply redis.Cmder) (any, error) {
 	if errors.Is(reply.Err(), redis.Nil) {
 		return nil, nil
@@ -194,7 +194,7 @@ func entries(messages []redis.XMessage) any {
 	return entries
 }
 
-// Durations in the unit of the command; -1 and -2 are no durations.
+// Converts a duration to the command's unit. -1 and -2 are special values, not durations.
 func units(reply *redis.DurationCmd) int64 {
 	switch {
 	case reply.Val() < 0:

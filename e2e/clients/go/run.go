@@ -1,4 +1,5 @@
-// Plays a scenario through go-redis and prints the answer to each step as a line of JSON. ../README.md has the format.
+// Runs a scenario with go-redis and prints the reply to each step as a line of JSON. ../README.md
+// describes the format.
 //
 //	run HOST:PORT plain|cluster 2|3 SCENARIO
 package main
@@ -56,7 +57,7 @@ func main() {
 			}
 			kept[name] = bytes(fmt.Sprint(part))
 		}
-		// Its iterators hand on fields and values as they come, too.
+		// go-redis's iterators also return fields and values unchanged.
 		answers.Encode(map[string]any{"reply": reply, "raw": step.Raw != nil || step.Iterate != nil})
 	}
 }

@@ -13,18 +13,20 @@ import redis.clients.jedis.CommandArguments;
 import redis.clients.jedis.UnifiedJedis;
 import redis.clients.jedis.exceptions.JedisException;
 
-/** Finds the method of Jedis that a command of a scenario means, for clients, pipelines and transactions alike. */
+/**
+ * Finds the Jedis method for a scenario's command, on clients, pipelines and transactions alike.
+ */
 final class Call {
   private final Map<String, String> kept;
 
-  /** Whether the last reply is what the server said, and no structure that Jedis made of it. */
+  /** Whether the last reply is the server's raw reply, rather than a structure built by Jedis. */
   boolean raw;
 
   Call() {
     kept = new HashMap<>();
   }
 
-  /** For another thread. */
+  /** Creates a copy for use on another thread. */
   Call(Call call) {
     kept = call.kept;
   }
@@ -54,7 +56,7 @@ final class Call {
       return text ? Streams.call((UnifiedJedis) client, name, arguments, options) : raw((UnifiedJedis) client, command);
     }
     if (name.equals("BLPOP") || name.equals("BRPOP")) arguments.add(0, arguments.remove(arguments.size() - 1));
-    // setGet, hrandfieldWithValues.
+    // Options are part of the name, as in setGet and hrandfieldWithValues.
     for (var option : List.of("GET", "WITHVALUES")) if (options.remove(option) != null) name += option;
     var called = name.replace(" ", "");
     return Arrays.stream(client.getClass().getMethods())
@@ -102,12 +104,12 @@ final class Call {
     }
   }
 
-  /** Each character of a scenario's texts is one byte. */
+  /** Each character in a scenario's strings represents one byte. */
   static byte[] bytes(String text) {
     return text.getBytes(StandardCharsets.ISO_8859_1);
   }
 
-  /** Jedis has each method twice, for texts and for bytes. */
+  /** Jedis has two overloads of each method, one for strings and one for bytes. */
   private static boolean isText(Object argument) {
     return !(argument instanceof String text) || text.chars().allMatch(character -> character < 128);
   }

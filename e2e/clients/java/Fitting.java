@@ -6,7 +6,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** The arguments and options of a command as the parameters of one of Jedis' methods, if they are such. */
+/** Maps a command's arguments and options to the parameters of a Jedis method, if they fit. */
 final class Fitting {
   final Method method;
   final Object[] values;
@@ -69,7 +69,7 @@ final class Fitting {
     return 0;
   }
 
-  /** A side of a list, or the condition of an expiry. */
+  /** Converts an argument to an enum constant: the end of a list, or an expiry condition. */
   private Object constant(Class<?> parameter) {
     var name = options.isEmpty() ? arguments.peek() : options.keySet().iterator().next();
     for (var constant : parameter.getEnumConstants()) {

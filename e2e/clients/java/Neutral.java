@@ -9,7 +9,7 @@ import redis.clients.jedis.StreamEntryID;
 import redis.clients.jedis.exceptions.JedisDataException;
 import redis.clients.jedis.resps.StreamEntry;
 
-/** What Jedis made of a reply, in the form of a scenario. */
+/** Converts a reply parsed by Jedis to the scenario format. */
 final class Neutral {
   static final Object NOTHING = new Object();
 

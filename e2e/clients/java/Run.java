@@ -21,7 +21,8 @@ import redis.clients.jedis.params.ScanParams;
 import redis.clients.jedis.resps.ScanResult;
 
 /**
- * Plays a scenario through Jedis and prints the answer to each step as a line of JSON. ../README.md has the format.
+ * Runs a scenario with Jedis and prints the reply to each step as a line of JSON. ../README.md
+ * describes the format.
  *
  * <pre>java Run HOST:PORT plain|cluster 2|3 SCENARIO</pre>
  */
@@ -63,7 +64,7 @@ final class Run {
     } catch (JedisDataException error) {
       answer.put("error", error.getMessage());
     } catch (Exception error) {
-      // Whatever else the library makes of a reply is an answer too.
+      // Any other exception that the library throws for a reply also counts as a result.
       answer.put("error", error.toString());
     }
     return answer;
@@ -139,7 +140,7 @@ final class Run {
     }
   }
 
-  /** One step of a scenario, as JSON has it. */
+  /** One step of a scenario, as parsed from JSON. */
   record Step(Map<?, ?> fields) {
     boolean has(String name) {
       return fields.containsKey(name);

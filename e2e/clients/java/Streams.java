@@ -15,7 +15,7 @@ import redis.clients.jedis.params.XTrimParams;
 import redis.clients.jedis.resps.StreamConsumerInfo;
 import redis.clients.jedis.resps.StreamGroupInfo;
 
-/** The methods for streams, which have types of their own for everything. */
+/** The stream methods, for which Jedis has dedicated argument and result types. */
 final class Streams {
   private final List<Object> arguments;
   private final Map<String, Object> options;
@@ -93,7 +93,7 @@ final class Streams {
         .toList();
   }
 
-  /** Jedis leaves out the third part of the reply, the ids that are deleted. */
+  /** Jedis omits the third part of the reply, which lists the deleted ids. */
   private Object claimed(UnifiedJedis client, String key) {
     var how = new XAutoClaimParams().count(option("COUNT"));
     var claimed = client.xautoclaim(key, text(1), text(2), number(3), id(4), how);

@@ -1,4 +1,5 @@
-// Plays a scenario through ioredis and prints the answer to each step as a line of JSON. ../README.md has the format.
+// Runs a scenario with ioredis and prints the reply to each step as a line of JSON. ../README.md
+// describes the format.
 //
 //     node run.js HOST:PORT plain|cluster 2|3 SCENARIO
 const fs = require("node:fs");
@@ -17,7 +18,7 @@ function connect() {
     : new Redis({ host, port: Number(port), ...options });
 }
 
-// Each character of a scenario's texts is one byte.
+// Each character in a scenario's strings represents one byte.
 const bytes = (text) => Buffer.from(text, "latin1");
 
 function argument(value) {
@@ -25,7 +26,7 @@ function argument(value) {
   return value.length > 1 && value.startsWith("$") ? kept[value.slice(1)] : bytes(value);
 }
 
-// Options are words behind the arguments here, as ioredis wants them.
+// ioredis expects options as plain words after the arguments.
 function words(command) {
   return command.flatMap((part) =>
     typeof part !== "object"
@@ -34,7 +35,7 @@ function words(command) {
   );
 }
 
-// Calls the command's own method; its variant for buffers keeps every byte.
+// Calls the command's dedicated method, using the Buffer variant to preserve every byte.
 function call(client, [names, ...rest]) {
   const [name, ...subcommand] = names.split(" ");
   const method = client[name.toLowerCase() + "Buffer"] ?? client.callBuffer.bind(client, name);
@@ -90,7 +91,7 @@ const other = connect();
       for (const [name, path] of Object.entries(step.keep ?? {})) {
         kept[name] = path.reduce((part, index) => part[index], reply);
       }
-      // ioredis hands on what the server said: it makes no structures of its own.
+      // ioredis returns the server's reply unchanged, without building its own structures.
       answer = { reply, raw: true };
     } catch (error) {
       answer = { error: error.message };

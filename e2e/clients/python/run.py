@@ -1,4 +1,6 @@
-"""Plays a scenario through redis-py and prints the answer to each step as a line of JSON. ../README.md has the format.
+"""Runs a scenario with redis-py and prints the reply to each step as a line of JSON.
+
+../README.md describes the format.
 
     python3 run.py HOST:PORT plain|cluster 2|3 SCENARIO
 """
@@ -14,19 +16,20 @@ import redis
 def connect():
     host, port = address.split(":")
     kind = redis.RedisCluster if mode == "cluster" else redis.Redis
-    # What redis-py advises for new programs: the same structures whatever the protocol.
+    # redis-py recommends this mode for new applications. It returns the same structures for both
+    # protocols.
     return kind(host=host, port=int(port), protocol=int(protocol), legacy_responses=False)
 
 
 def argument(value):
-    """Each character of a scenario's texts is one byte."""
+    """Each character in a scenario's strings represents one byte."""
     if not isinstance(value, str):
         return value
     return kept[value[1:]] if value.startswith("$") and len(value) > 1 else value.encode("latin-1")
 
 
 def parted(command):
-    """The arguments of a command, and its options as redis-py names them."""
+    """Returns a command's arguments, and its options under the names that redis-py uses."""
     options = {}
     for part in command:
         if isinstance(part, dict):
@@ -39,12 +42,12 @@ def pairs(parts):
 
 
 def streams(words):
-    """Names and ids behind the word STREAMS."""
+    """Parses the stream names and ids that follow the STREAMS keyword."""
     words = words[words.index(b"STREAMS") + 1 :]
     return dict(zip(words[: len(words) // 2], words[len(words) // 2 :]))
 
 
-# Methods that take their arguments otherwise than the command does.
+# The methods whose arguments differ from the command's arguments.
 METHODS = {
     "PING": lambda c, a, o: "PONG" if c.ping() else None,
     "DEL": lambda c, a, o: c.delete(*a),
@@ -141,7 +144,7 @@ def answer(step):
         reply = neutral(play(step))
     except redis.ResponseError as error:
         return {"error": str(error)}
-    except Exception as error:  # Whatever else the library makes of a reply is an answer too.
+    except Exception as error:  # Any other exception from the library also counts as a result.
         return {"error": f"{type(error).__name__}: {error}"}
     for name, path in step.get("keep", {}).items():
         kept[name] = reply

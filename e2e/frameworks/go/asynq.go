@@ -1,5 +1,5 @@
-// Asynq: tasks with results, delays, retries, priorities, a scheduler and uniqueness.
-// ../README.md describes how the program is run.
+// Tests Asynq: tasks with results, delays, retries, priorities, a scheduler and uniqueness.
+// ../README.md describes how to run the program.
 package main
 
 import (
@@ -40,7 +40,7 @@ func serve(queues map[string]int, handler asynq.HandlerFunc) {
 	expect(asynq.NewServer(server, config).Start(handler), nil)
 }
 
-// echo stores the payload as the result. A flaky task fails twice before that.
+// echo stores the payload as the task's result. A flaky task fails twice first.
 func echo(ctx context.Context, task *asynq.Task) error {
 	if retried, _ := asynq.GetRetryCount(ctx); task.Type() == "flaky" && retried < 2 {
 		return errors.New("not yet")

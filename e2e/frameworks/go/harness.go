@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Asynq takes up to two minutes to recover a task whose lease nobody extends.
+	// Asynq takes up to two minutes to recover a task whose lease is not extended.
 	timeout        = 150 * time.Second
 	pause          = 100 * time.Millisecond
 	stepsAfterStop = 5
@@ -27,7 +27,8 @@ func until(what string, condition func() bool) {
 	}
 }
 
-// keepWorking calls the idempotent step with 0, 1, 2... until it is told to stop, and returns the number of steps.
+// keepWorking calls the idempotent step with 0, 1, 2... until the test signals it to stop, and
+// returns the number of steps.
 func keepWorking(step func(int) error) int {
 	done := 0
 	for left := stepsAfterStop; left > 0; time.Sleep(pause) {

@@ -7,7 +7,7 @@ import java.util.function.BooleanSupplier;
 import java.util.function.IntConsumer;
 import java.util.regex.Pattern;
 
-/** What all programs for Java share. ../README.md describes how they are run. */
+/** Shared code for the Java test programs. ../README.md describes how to run them. */
 final class Harness {
   static final int PORT = Integer.parseInt(System.getenv("REDIS_PORT"));
   static final Duration TIMEOUT = Duration.ofSeconds(90);
@@ -17,7 +17,7 @@ final class Harness {
   private static final Pattern FAILOVER_ERRORS = Pattern.compile("UNKNOWNOUTCOME|TRYAGAIN");
 
   static {
-    // The threads of a client would keep the process alive after a failure.
+    // The client's threads would otherwise keep the process alive after a failure.
     Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
       error.printStackTrace();
       System.exit(1);
@@ -44,7 +44,10 @@ final class Harness {
     }
   }
 
-  /** Calls the idempotent step with 0, 1, 2... until it is told to stop. Returns the number of steps. */
+  /**
+   * Calls the idempotent step with 0, 1, 2... until the test signals it to stop. Returns the number
+   * of steps.
+   */
   static int keepWorking(IntConsumer step) throws InterruptedException {
     int done = 0;
     for (int left = STEPS_AFTER_STOP; left > 0; Thread.sleep(PAUSE_MS)) {

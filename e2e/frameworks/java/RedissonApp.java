@@ -10,7 +10,10 @@ import org.redisson.api.RedissonClient;
 import org.redisson.api.TransactionOptions;
 import org.redisson.config.Config;
 
-/** Redisson: maps with expiry, locks, delayed queues, sorted sets, topics, rate limits and transactions. */
+/**
+ * Tests Redisson: maps with expiry, locks, delayed queues, sorted sets, topics, rate limits and
+ * transactions.
+ */
 public final class RedissonApp {
   private static final long TIMEOUT_MS = Harness.TIMEOUT.toMillis();
   private static RedissonClient redisson;

@@ -14,7 +14,7 @@ import org.springframework.data.redis.core.script.RedisScript;
 import org.springframework.data.redis.repository.support.RedisRepositoryFactory;
 import org.springframework.data.repository.CrudRepository;
 
-/** Spring Data Redis on Lettuce: caches, repositories with indexes, transactions and scripts. */
+/** Tests Spring Data Redis on Lettuce: caches, indexed repositories, transactions and scripts. */
 public final class SpringDataApp {
   private static final LettuceConnectionFactory CONNECTIONS = new LettuceConnectionFactory("127.0.0.1", Harness.PORT);
   private static final StringRedisTemplate REDIS = new StringRedisTemplate(CONNECTIONS);

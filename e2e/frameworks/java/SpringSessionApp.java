@@ -18,7 +18,7 @@ import org.springframework.session.data.redis.RedisSessionRepository;
 import org.springframework.session.data.redis.config.ConfigureNotifyKeyspaceEventsAction;
 import org.springframework.session.events.AbstractSessionEvent;
 
-/** Spring Session with both of its repositories: changes of the id, the index of users, and events. */
+/** Tests both of Spring Session's repositories: session id changes, the user index and events. */
 public final class SpringSessionApp {
   private static final String USER = FindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME;
   private static final LettuceConnectionFactory CONNECTIONS = new LettuceConnectionFactory("127.0.0.1", Harness.PORT);

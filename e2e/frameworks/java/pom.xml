@@ -3,7 +3,7 @@
   <groupId>io.flin</groupId>
   <artifactId>frameworks</artifactId>
   <version>0</version>
-  <!-- Maven has no lock file: a released version names all that it needs exactly. -->
+  <!-- Maven needs no lock file here, because a release pins all of its dependencies exactly. -->
   <dependencies>
     <dependency>
       <groupId>org.redisson</groupId>

@@ -1,4 +1,4 @@
-// Bull: jobs with results, delays, retries, priorities and repetition.
+// Tests Bull: jobs with results, delays, retries, priorities and repetition.
 
 const assert = require("node:assert/strict");
 const Queue = require("bull");

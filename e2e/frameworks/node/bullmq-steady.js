@@ -1,9 +1,10 @@
-// Adds 50 BullMQ jobs per second until its input ends, and checks that each is completed once, without stalling.
+// Adds 50 BullMQ jobs per second until stdin is closed, and checks that each job completes exactly
+// once, without stalling.
 //
 //     node bullmq-steady.js PORT
 //
-// It prints `working` after the first job, and at the end the number of jobs and the longest time that one took.
-// The variable CREDENTIALS holds the keys of a FlinUser's Secret as JSON.
+// It prints `working` after the first job. At the end, it prints the number of jobs and the longest
+// time that a job took. The CREDENTIALS variable holds a FlinUser's Secret as JSON.
 
 const assert = require("node:assert/strict");
 const { setTimeout: sleep } = require("node:timers/promises");

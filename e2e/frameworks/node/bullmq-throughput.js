@@ -2,11 +2,13 @@
 //
 //     node bullmq-throughput.js [--json] PORT [SECONDS] [CONCURRENCY] [PREFIX] [UNFINISHED]
 //
-// One worker runs CONCURRENCY jobs of 100 bytes at a time. For each completed job another one is added, so UNFINISHED exist.
-// Unless these are more than CONCURRENCY, the worker asks for its jobs one after the other.
-// A PREFIX with a hash tag, such as {bull}, puts all keys into one partition.
-// --json also prints how many jobs were completed in all. The variable CREDENTIALS may hold the keys of a FlinUser's Secret as JSON.
-// With BACKEND=postgres the port is that of a PostgreSQL which trusts the user postgres, and PREFIX has no effect.
+// One worker runs CONCURRENCY jobs of 100 bytes at a time. Each completed job is replaced by a new
+// one, so there are always UNFINISHED jobs. Unless UNFINISHED exceeds CONCURRENCY, the worker
+// fetches its jobs one at a time. A PREFIX with a hash tag, such as {bull}, puts all keys in one
+// partition. --json also prints the total number of completed jobs.
+//
+// The CREDENTIALS variable may hold a FlinUser's Secret as JSON. With BACKEND=postgres, PORT must
+// belong to a PostgreSQL server that trusts the user postgres, and PREFIX has no effect.
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Queue, Worker, createPostgresBackend, setDefaultBackendFactory } = require("bullmq");

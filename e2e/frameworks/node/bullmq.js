@@ -1,4 +1,4 @@
-// BullMQ: jobs with results, delays, retries, priorities, schedulers and flows.
+// Tests BullMQ: jobs with results, delays, retries, priorities, schedulers and flows.
 
 const assert = require("node:assert/strict");
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");

@@ -1,4 +1,4 @@
-// connect-redis: the sessions of an Express application.
+// Tests connect-redis as the session store of an Express application.
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");

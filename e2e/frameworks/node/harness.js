@@ -1,4 +1,4 @@
-// What all programs for Node.js share. ../README.md describes how they are run.
+// Shared code for the Node.js test programs. ../README.md describes how to run them.
 
 const fs = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
@@ -19,12 +19,12 @@ async function until(what, condition) {
   }
 }
 
-/** Whether the error is one of those that the loss of a node causes. */
+/** Returns whether the error is of a kind that a node failure causes. */
 function isFailover(error) {
   return Boolean(process.env.FAILOVER) && /UNKNOWNOUTCOME|TRYAGAIN/.test(error.message);
 }
 
-/** Calls the idempotent `step` with 0, 1, 2... until it is told to stop. Returns these numbers. */
+/** Calls the idempotent `step` with 0, 1, 2... until told to stop, and returns the numbers. */
 async function keepWorking(step) {
   const done = [];
   for (let left = STEPS_AFTER_STOP; left > 0; await sleep(PAUSE_MS)) {
@@ -41,7 +41,7 @@ async function keepWorking(step) {
   return done;
 }
 
-/** Runs the checks in order and ends the process. */
+/** Runs the checks in order, then exits the process. */
 async function run(...checks) {
   // Frameworks send some requests in the background without handling their errors.
   process.on("unhandledRejection", (error) => {

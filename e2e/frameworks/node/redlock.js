@@ -1,4 +1,4 @@
-// Redlock: locks on one and on several resources.
+// Tests Redlock: locks on one resource and on several resources.
 
 const assert = require("node:assert/strict");
 const { Redis } = require("ioredis");
@@ -13,7 +13,7 @@ const trying = new Redlock([new Redis(server)], { retryCount: 0 });
 const assertLocked = (resource) => assert.rejects(trying.lock(resource, HOUR_MS), Redlock.LockError);
 
 async function steadyWork() {
-  // Redlock itself releases a lock whose outcome is unknown, and tries again.
+  // If the outcome of acquiring a lock is unknown, Redlock releases the lock and retries.
   const locks = [];
   await keepWorking(async (n) => locks.push(await waiting.lock(`redlock:steady:${n}`, HOUR_MS)));
   for (const lock of locks) {

@@ -1,4 +1,4 @@
-// The Redis adapter of Socket.IO: two servers, each on its own node, with a client each.
+// Tests Socket.IO's Redis adapter with two servers, each with its own Flin node and one client.
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
@@ -12,14 +12,14 @@ const { server, otherServer, until, keepWorking, run } = require("./harness");
 const TIMEOUT_MS = 60_000;
 let ada, bob;
 
-/** Starts a server and connects a client, which joins the room of its name. */
+/** Starts a server and connects a client, which joins the room called `name`. */
 async function start(name, address) {
   const [publisher, subscriber] = [new Redis(address), new Redis(address)];
   const web = http.createServer().listen(0, "127.0.0.1");
   await once(web, "listening");
   const io = new Server(web, { adapter: createAdapter(publisher, subscriber, { requestsTimeout: TIMEOUT_MS }) });
   io.on("connection", (socket) => socket.join(name));
-  // The reply follows those to the adapter's subscriptions.
+  // The PING reply arrives after the adapter's subscriptions have been confirmed.
   await subscriber.ping();
   const client = connect(`http://127.0.0.1:${web.address().port}`, { transports: ["websocket"] });
   const inbox = [];

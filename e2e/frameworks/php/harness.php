@@ -1,5 +1,5 @@
 <?php
-// What a program for PHP needs to be run as ../README.md describes.
+// The harness for PHP test programs. ../README.md describes how to run them.
 
 const TIMEOUT_SECONDS = 90;
 const PAUSE_MICROSECONDS = 100_000;
@@ -28,7 +28,7 @@ function until(string $what, callable $condition): void
     }
 }
 
-/** Calls the idempotent step with 0, 1, 2... until it is told to stop. Returns these numbers. */
+/** Calls the idempotent step with 0, 1, 2... until told to stop, and returns the numbers. */
 function keepWorking(callable $step): array
 {
     $done = 0;

@@ -1,5 +1,6 @@
 <?php
-// Laravel on phpredis: queues with delays, retries, priorities and chains; cache, tags, locks and rate limits.
+// Tests Laravel on phpredis: queues (with delays, retries, priorities and chains), the cache, tags,
+// locks and rate limits.
 
 require __DIR__ . '/harness.php';
 require __DIR__ . '/bootstrap.php';
@@ -10,7 +11,7 @@ use Illuminate\Foundation\Bus\Dispatchable;
 use Illuminate\Queue\{InteractsWithQueue, WorkerOptions};
 use Illuminate\Support\Facades\{Bus, Cache, Queue, Redis};
 
-/** Records its value, after it has failed a number of times. */
+/** A job that fails a given number of times, then records its value. */
 class Record implements ShouldQueue
 {
     use Dispatchable, InteractsWithQueue, Queueable;
@@ -40,7 +41,7 @@ function work(): void
     app('queue.worker')->runNextJob('redis', 'high,default', new WorkerOptions(sleep: 0));
 }
 
-/** Works until no job is left. Returns what jobs have recorded since the last call. */
+/** Runs jobs until none is left. Returns the values that jobs recorded since the last call. */
 function drain(): array
 {
     until('the queues are empty', function () {

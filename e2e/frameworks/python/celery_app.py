@@ -1,4 +1,7 @@
-"""Celery, as broker and result backend: delays, retries, priorities, beat, canvas and remote control."""
+"""Tests Celery with Flin as the broker and result backend.
+
+The checks cover delays, retries, priorities, beat, canvas and remote control.
+"""
 
 import time
 

@@ -1,4 +1,4 @@
-"""django-redis: cache, counters, locks and sessions, in a database of their own."""
+"""Tests django-redis: the cache, counters, locks and sessions, in a separate database."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -7,7 +7,7 @@ from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache
 from harness import TIMEOUT_SECONDS, URL, expect, keep_working, records, run, until
 
-# Laravel's program runs at the same time and empties database 1.
+# The Laravel test runs concurrently and flushes database 1.
 CACHE = {
     "BACKEND": "django_redis.cache.RedisCache",
     "LOCATION": f"{URL}/2",

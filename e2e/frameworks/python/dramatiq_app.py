@@ -1,4 +1,4 @@
-"""Dramatiq: actors with results, delays, retries, pipelines, groups and rate limits."""
+"""Tests Dramatiq: actors with results, delays, retries, pipelines, groups and rate limits."""
 
 import time
 
@@ -11,7 +11,7 @@ from dramatiq.results.backends import RedisBackend as ResultBackend
 from harness import TIMEOUT_SECONDS, URL, expect, keep_enqueuing, records, run, until, worker
 
 TIMEOUT_MS = TIMEOUT_SECONDS * 1000
-# Longer than the wait for a result.
+# The socket timeout must be longer than the wait for a result.
 BLOCKING_URL = f"{URL}?socket_timeout={2 * TIMEOUT_SECONDS}"
 
 broker = RedisBroker(url=BLOCKING_URL)

@@ -1,4 +1,4 @@
-"""What all programs for Python share. ../README.md describes how they are run."""
+"""Shared code for the Python test programs. ../README.md describes how to run them."""
 
 import contextlib
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import redis
 
-# A worker of RQ may take a minute to exit.
+# An RQ worker may take a minute to exit.
 TIMEOUT_SECONDS = 150
 PAUSE_SECONDS = 0.1
 STEPS_AFTER_STOP = 5
@@ -22,7 +22,7 @@ FAILOVER = "FAILOVER" in os.environ
 URL = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"
 OTHER_URL = f"redis://127.0.0.1:{os.environ['REDIS_OTHER_PORT']}"
 
-# Where jobs record that they have run.
+# The connection that jobs use to record that they have run.
 records = redis.Redis.from_url(URL, decode_responses=True, socket_timeout=TIMEOUT_SECONDS)
 
 
@@ -45,14 +45,15 @@ def expect_records(key: str, expected: list[str]) -> None:
 
 
 def keep_working(step: Callable[[int], object]) -> range:
-    """Calls the idempotent `step` with 0, 1, 2... until it is told to stop. Returns these numbers."""
+    """Calls the idempotent `step` with 0, 1, 2... until told to stop, and returns the numbers."""
     done, left = 0, STEPS_AFTER_STOP
     while left:
         time.sleep(PAUSE_SECONDS)
         try:
             step(done)
         except Exception as error:
-            # The repr of an error of redis-py lacks its message, and the message of TryAgainError lacks the code.
+            # The repr of a redis-py error omits its message, and TryAgainError's message omits the
+            # error code.
             words = f"{error!r}: {error}"
             if not FAILOVER or not re.search("UNKNOWNOUTCOME|TRYAGAIN|TryAgain", words):
                 raise
@@ -66,7 +67,7 @@ def keep_working(step: Callable[[int], object]) -> range:
 
 
 def keep_enqueuing(key: str, enqueue: Callable[[str, str], object]) -> None:
-    """Keeps a single worker busy with jobs that append a value to the list `key`, and expects all of them to run."""
+    """Keeps one worker busy with jobs that append to the list `key`, and checks that all run."""
     enqueue(key, "first")
     expect_records(key, ["first"])
     values = [str(n) for n in keep_working(lambda n: enqueue(key, str(n)))]
@@ -75,7 +76,7 @@ def keep_enqueuing(key: str, enqueue: Callable[[str, str], object]) -> None:
         return set(values) - set(records.lrange(key, 0, -1))
 
     if FAILOVER:
-        # A worker drops the job that it has popped if the outcome of a request is unknown.
+        # A worker loses the job that it popped if the outcome of a request is unknown.
         until("the last job has run", lambda: values[-1] not in missing())
         lost = missing()
         assert len(lost) <= LOST_JOBS_MAX, f"lost jobs: {lost}"
@@ -87,7 +88,10 @@ def keep_enqueuing(key: str, enqueue: Callable[[str, str], object]) -> None:
 
 @contextlib.contextmanager
 def worker(arguments: str) -> Iterator[None]:
-    """Runs `python -m ARGUMENTS`. If a node is to be killed, restarts it when it exits, as a supervisor would."""
+    """Runs `python -m ARGUMENTS`.
+
+    In a failover test, the worker is restarted whenever it exits, as a supervisor would do.
+    """
     command = [sys.executable, "-m", *arguments.split()]
     if FAILOVER:
         command = ["sh", "-c", 'while :; do "$@"; echo "repeating: the worker has exited"; done', "sh", *command]

@@ -1,4 +1,4 @@
-"""Huey: tasks with results, delays, retries, priorities, pipelines and locks."""
+"""Tests Huey: tasks with results, delays, retries, priorities, pipelines and locks."""
 
 import time
 
@@ -77,7 +77,7 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    # Tasks are named after their module, which the worker knows by this name.
+    # Task names include their module's name, and the worker imports this module as huey_app.
     import huey_app
 
     huey_app.main()

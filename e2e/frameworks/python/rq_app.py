@@ -1,4 +1,4 @@
-"""RQ: jobs with results, delays, retries, priorities, repetition and dependencies."""
+"""Tests RQ: jobs with results, delays, retries, priorities, repetition and dependencies."""
 
 import time
 from datetime import timedelta
@@ -29,7 +29,7 @@ def result(job: Job) -> object:
 
 
 def steady_work() -> None:
-    # Without a process for each job, so that the worker keeps up on a busy machine.
+    # SimpleWorker does not fork a process per job, so it keeps up on a busy host.
     with worker(f"rq.cli worker --url {URL} --quiet --worker-class rq.SimpleWorker steady"):
         steady = Queue("steady", connection=connection)
         keep_enqueuing("rq:steady", lambda key, value: steady.enqueue("rq_app.record", key, value))
@@ -38,7 +38,7 @@ def steady_work() -> None:
 def delays() -> None:
     start = time.time()
     tomorrow = queue.enqueue_in(timedelta(days=1), time.time)
-    # RQ rounds down to seconds.
+    # RQ rounds down to whole seconds.
     assert result(queue.enqueue_in(timedelta(seconds=2), time.time)) >= start + 1
     expect(queue.scheduled_job_registry.get_job_ids(), [tomorrow.id])
 

@@ -1,9 +1,9 @@
-"""Prints how many jobs of Celery or RQ are added and completed per second, as JSON.
+"""Prints how many Celery or RQ jobs are added and completed per second, as JSON.
 
     throughput.py celery|rq|rq-steady SECONDS
 
-One worker runs the jobs, and another job is added for each one that ends. With `rq-steady`, up to 50 jobs are added
-per second instead, one at a time, and the figure is the inverse of the median time until a job has run.
+One worker runs the jobs, and each completed job is replaced by a new one. `rq-steady` instead adds
+up to 50 jobs per second, one at a time, and reports the inverse of the median job latency.
 """
 
 import json
@@ -53,7 +53,7 @@ def steady(add: Callable[[], object], seconds: float) -> tuple[float, int]:
 
 
 def main(framework: str, seconds: float) -> None:
-    # Each framework takes long to import.
+    # Only import the framework that is needed, because each one is slow to import.
     if framework == "celery":
         from celery_app import record
 

@@ -1,4 +1,4 @@
-# What a program for Ruby needs to be run as ../README.md describes.
+# The harness for Ruby test programs. ../README.md describes how to run them.
 
 TIMEOUT_SECONDS = 90
 PAUSE_SECONDS = 0.1
@@ -24,7 +24,7 @@ def wait_until(what)
   end
 end
 
-# Calls the idempotent block with 0, 1, 2... until it is told to stop. Returns these numbers.
+# Calls the idempotent block with 0, 1, 2... until told to stop, and returns the numbers.
 def keep_working
   left = STEPS_AFTER_STOP
   0.step do |n|

@@ -1,4 +1,4 @@
-# The jobs and the configuration that the program and its Sidekiq process share.
+# The jobs and configuration that the test program shares with its Sidekiq process.
 
 require "sidekiq"
 

@@ -1,4 +1,4 @@
-# Sidekiq: jobs with delays, retries and priorities, and the API behind its web page.
+# Tests Sidekiq: jobs with delays, retries and priorities, and the API behind its web UI.
 
 require_relative "harness"
 require_relative "jobs"
@@ -40,7 +40,7 @@ check "steady work" do
 end
 
 check "delays" do
-  # A scheduled job is one member of a sorted set, however large it is.
+  # A scheduled job is stored as a single sorted set member, regardless of its size.
   large = "x" * 200_000
   tomorrow = RecordJob.perform_in(86_400, "delayed", "tomorrow")
   RecordJob.perform_in(1, "delayed", large)

@@ -15,16 +15,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// How many keys entries have: those of one key stay in order.
+// The number of distinct entry keys. Entries with the same key stay in order.
 const keys = 1000
 
-// How many payloads each publisher has, so that what is compressed together is not all the same.
+// The number of distinct payloads per publisher, so that a compressed batch does not just repeat
+// one payload.
 const payloadsMax = 1000
 
-// Has publishers add entries to a topic, so many at a time, each acknowledged by all replicas that are in step, while a group of
-// consumers reads all of them. Those that go out together are compressed together.
+// Runs publishers that add entries to a topic, a configured number at a time, while a consumer
+// group reads all entries. All in-sync replicas acknowledge each entry. Entries that are sent
+// together are compressed together.
 func topic(o options) (figures, error) {
-	// Nobody waits for the consumers of an earlier load, who went without a word.
+	// Use a new name, to avoid waiting for an earlier run's consumers, which exited without leaving
+	// their group.
 	name := fmt.Sprintf("topic-%d", os.Getpid())
 	if err := create(o, name); err != nil {
 		return figures{}, err
@@ -95,7 +98,7 @@ func create(o options, name string) error {
 		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			return nil
 		}
-		// Brokers that have just started do not know each other yet.
+		// Brokers that have just started have not discovered each other yet.
 		if time.Now().After(deadline) {
 			return err
 		}

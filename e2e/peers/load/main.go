@@ -1,5 +1,5 @@
-// Command load puts RabbitMQ or Kafka under the load that `flin-e2e load` gives to Flin and NATS, with the client library that
-// each recommends for Go, and prints the same figures as JSON.
+// Command load puts RabbitMQ or Kafka under the same load that `flin-e2e load` generates for Flin
+// and NATS, and prints the same figures as JSON. It uses each system's recommended Go client.
 package main
 
 import (
@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// An options value says what is done; the flags are those of `flin-e2e load work` and `flin-e2e load topic`.
+// An options value describes the load. The flags match `flin-e2e load work` and
+// `flin-e2e load topic`.
 type options struct {
 	members     []string
 	connections int
@@ -68,7 +69,8 @@ func run(arguments []string) error {
 
 func (o options) member(number int) string { return o.members[number%len(o.members)] }
 
-// Returns random bytes, so that no server gains by compressing them, or a text of few words.
+// Returns either random bytes, so that no server benefits from compression, or text from a small
+// vocabulary.
 func (o options) payload() []byte {
 	if o.text {
 		var text []byte
@@ -84,7 +86,7 @@ func (o options) payload() []byte {
 	return payload
 }
 
-// As many as in the texts of `flin-e2e load`, and as long.
+// The vocabulary. The number and length of the words match the texts of `flin-e2e load`.
 var words = func() [256][]byte {
 	var all [256][]byte
 	for at := range all {

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// How long the load runs before it is measured.
+	// How long the load runs before the measurement starts.
 	warmUp = 2 * time.Second
 	// How long to wait after a failure.
 	pause = 20 * time.Millisecond
 )
 
-// A figures value is what `flin bench -o json` answers, as far as benchmarks read it.
+// A figures value holds the fields of `flin bench -o json` that the benchmarks read.
 type figures struct {
 	All                 latencies `json:"all"`
 	AnsweredBefore      int       `json:"answeredBefore"`
@@ -37,14 +37,14 @@ type failed struct {
 	First string `json:"first"`
 }
 
-// A tally counts what one worker did.
+// A tally counts one worker's operations.
 type tally struct {
 	took           []time.Duration
 	inTime, before int
 	failed         failed
 }
 
-// Has each worker do one thing after the other, and counts once they are warm.
+// Runs each worker's operation in a loop, and counts the operations after the warm-up.
 func measure(workers []func() error, length time.Duration) figures {
 	start := time.Now().Add(warmUp)
 	end := start.Add(length)
@@ -95,7 +95,8 @@ func (t *tally) work(act func() error, start, end time.Time) {
 		now := time.Now()
 		switch {
 		case err != nil && now.After(end):
-			// Whoever has stopped may still have been given a message that this one waited for.
+			// A worker that has already stopped may have received the message that this worker was
+			// waiting for.
 			return
 		case err != nil:
 			if t.failed.Count == 0 {
@@ -114,7 +115,7 @@ func (t *tally) work(act func() error, start, end time.Time) {
 	}
 }
 
-// Returns what this process has used of all processors.
+// Returns the total CPU time that this process has used.
 func processorTime() time.Duration {
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {

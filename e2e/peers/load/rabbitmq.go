@@ -11,8 +11,8 @@ import (
 // How long a worker waits for a message.
 const waitTimeout = 5 * time.Second
 
-// Has workers push a message, take one and acknowledge it, each at one of some quorum queues. The server confirms what is
-// pushed; there is no answer to an acknowledgement.
+// Runs workers that each push a message, take one and acknowledge it, on one of several quorum
+// queues. The server confirms each push, but does not reply to acknowledgements.
 func work(o options) (figures, error) {
 	var workers []func() error
 	for number := range o.connections {

@@ -1,5 +1,5 @@
-//! BullMQ jobs per second. In kind the worker runs on the host, because no image has Node.js, and
-//! reaches the demo cluster through its mapped port.
+//! Measures BullMQ jobs per second. With kind, the worker runs on the host because no image
+//! contains Node.js, and it reaches the demo cluster through a mapped port.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -18,43 +18,43 @@ use super::{Options, output};
 use crate::client::Credentials;
 use crate::harness::{DEMO_RESP, Kubernetes, connect_demo, demo_credentials};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --kind: bullmq");
-/// How many jobs the worker runs at a time.
+/// The number of jobs that the worker runs concurrently.
 const CONCURRENCY: u32 = 64;
-/// Without a backlog, and with one.
+/// The numbers of unfinished jobs to measure with: one without a backlog and one with a backlog.
 const UNFINISHED: [u32; 2] = [CONCURRENCY, 1_000];
 
-/// The program that adds and completes jobs.
+/// The script that adds and completes jobs.
 #[derive(Debug, Args)]
 pub(super) struct BullMq {
-    /// The BullMQ benchmark, whose packages must be in `NODE_PATH`.
+    /// The BullMQ benchmark script. Its packages must be in `NODE_PATH`.
     #[arg(long, default_value = "e2e/frameworks/node/bullmq-throughput.js")]
     bullmq: PathBuf,
 }
 
-/// What keeps the jobs.
+/// The store that holds the jobs.
 #[derive(Clone, Copy)]
 pub(super) enum Backend<'a> {
-    /// Redis or Flin, with the credentials that it asks for.
+    /// Redis or Flin, with the credentials that it requires.
     Redis(Option<&'a Credentials>),
     Postgres,
 }
 
-/// What the program prints.
+/// The results that the script prints.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Jobs {
     pub(super) per_second: f64,
-    /// All jobs, also those of the warm-up.
+    /// The number of completed jobs, including the warm-up.
     pub(super) completed: u64,
 }
 
 impl BullMq {
-    /// Runs it against a port of loopback.
+    /// Runs the script against a loopback port.
     ///
     /// # Errors
-    /// When it fails.
+    /// Fails if the script fails.
     pub(super) fn run(
         &self,
         port: u16,
@@ -76,7 +76,7 @@ impl BullMq {
     }
 }
 
-/// Everything that was found: the JSON of `bullmq.json`.
+/// The complete results, as written to `bullmq.json`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(rename = "facts")]
@@ -88,15 +88,16 @@ pub(super) struct Report {
     per_second: [Vec<f64>; 2],
 }
 
-/// Measures on the demo cluster.
+/// Runs the benchmark against the demo cluster.
 ///
 /// # Errors
-/// When BullMQ gets an error.
+/// Fails if BullMQ receives an error.
 pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Result<Report> {
     let Options { seconds, rounds, .. } = *options;
     let credentials = demo_credentials(kubernetes).await?;
     let port = DEMO_RESP.parse::<SocketAddr>()?.port();
     let backend = Backend::Redis(Some(&credentials));
+
     let mut per_second = [Vec::new(), Vec::new()];
     for round in 1..=rounds {
         for (unfinished, rates) in UNFINISHED.into_iter().zip(&mut per_second) {
@@ -105,22 +106,24 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
             rates.push(jobs.per_second);
         }
     }
+
     remove_queues(kubernetes).await.context("remove the queues from the demo cluster")?;
     let environment = environment::read(kubernetes, None).await?;
     Ok(Report { environment, has_tls: credentials.ca.is_some(), seconds, rounds, per_second })
 }
 
-/// The program ends with unfinished jobs, and the demo cluster stays.
+/// Deletes the benchmark's queues. The script leaves unfinished jobs behind, and the demo cluster
+/// outlives the benchmark.
 async fn remove_queues(kubernetes: &Kubernetes) -> Result<()> {
     let mut connection = connect_demo(kubernetes).await?;
     let keys: Vec<String> = connection.keys("bull:throughput-*").await?;
-    for some in keys.chunks(100) {
-        let () = connection.del(some).await?;
+    for chunk in keys.chunks(100) {
+        let () = connection.del(chunk).await?;
     }
     Ok(())
 }
 
-/// The figures as Markdown.
+/// Formats the results as Markdown.
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, has_tls, seconds, rounds, per_second } = report;
     let mut text = format!(

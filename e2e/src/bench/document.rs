@@ -1,4 +1,5 @@
-//! The figures as Markdown, between two markers of `docs/reference/benchmarks.md`.
+//! Formats results as Markdown and inserts them between two markers in
+//! `docs/reference/benchmarks.md`.
 
 use std::fmt::Write as _;
 
@@ -7,17 +8,17 @@ use anyhow::{Context, Result};
 use super::report::{Medians, Report};
 use crate::load::report::{Outage, Run, System, Workload};
 
-/// A part of the page, as its markers name it.
+/// A section of the page, identified by the name in its markers.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Part(pub(super) &'static str);
 
-/// Requests, outages and memory.
+/// The section for requests, outages and memory usage.
 pub(super) const REQUESTS: Part = Part("cargo xtask bench --kind");
 
-/// Puts figures into their part of the page.
+/// Returns `page` with the contents of the section `part` replaced by `figures`.
 ///
 /// # Errors
-/// When the page lacks the markers.
+/// Fails if the page does not contain the markers.
 pub(super) fn insert(page: &str, part: Part, figures: &str) -> Result<String> {
     let begin = format!("<!-- begin: {} -->", part.0);
     let end = format!("<!-- end: {} -->", part.0);
@@ -27,7 +28,7 @@ pub(super) fn insert(page: &str, part: Part, figures: &str) -> Result<String> {
     Ok(format!("{before}{begin}\n\n{figures}\n{end}{after}"))
 }
 
-/// One run in one line, for the console.
+/// Formats a run as one line for the console.
 pub(super) fn run_line(run: &Run) -> String {
     format!(
         "round {} {:<5} {:<13} {:>9.0}/s  p50 {:>7}  p99 {:>7}  p999 {:>7}{}",
@@ -42,7 +43,7 @@ pub(super) fn run_line(run: &Run) -> String {
     )
 }
 
-/// One outage in one line.
+/// Formats an outage as one line.
 pub(super) fn outage_line(outage: &Outage) -> String {
     format!(
         "{}: after SIGKILL of a leader the longest wait of {} writers was {} ms (median {} ms, {} \
@@ -58,7 +59,7 @@ pub(super) fn outage_line(outage: &Outage) -> String {
     )
 }
 
-/// All figures.
+/// Formats all results as Markdown.
 pub(super) fn table(report: &Report) -> String {
     let mut text = format!("{}.\n\n", report.environment.summary());
     let settings = &report.settings;
@@ -75,6 +76,7 @@ pub(super) fn table(report: &Report) -> String {
         settings.seconds,
     )
     .expect(STRINGS);
+
     text += "| workload | store | requests/s | range | p50 | p99 | p999 | to etcd |\n";
     text += "|---|---|---:|---:|---:|---:|---:|---:|\n";
     let medians = report.medians();
@@ -83,6 +85,7 @@ pub(super) fn table(report: &Report) -> String {
         text += &row(*workload, *system, median, etcd);
     }
     text.push('\n');
+
     for settled in &report.settled {
         writeln!(
             text,
@@ -120,7 +123,7 @@ fn row(workload: Workload, system: System, median: &Medians, etcd: Option<&Media
     )
 }
 
-/// A latency in two to four digits.
+/// Formats a latency with two to four digits.
 #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^52 µs")]
 pub(super) fn latency(us: u64) -> String {
     match us {
@@ -194,8 +197,8 @@ pub(super) mod tests {
         }
     }
 
-    /// Checks that the committed page shows the figures of a committed file, and none without the
-    /// file. With `UPDATE_DOCS` set, writes them first.
+    /// Checks that the committed page shows the results in the committed `file`, or no results if
+    /// the file does not exist. If `UPDATE_DOCS` is set, updates the page instead.
     pub(in crate::bench) fn page_shows<R: DeserializeOwned>(
         file: &str,
         part: Part,
@@ -203,16 +206,19 @@ pub(super) mod tests {
     ) {
         static PAGE: Mutex<()> = Mutex::new(());
         let _page = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
-        // At run time: a build may be shared by several checkouts.
+
+        // Read the variable at run time, because several checkouts may share one build.
         let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs tests");
         let docs = Path::new(&package).join("../docs/reference");
         let json = std::fs::read(docs.join("benchmarks").join(file)).ok();
         let report =
             json.map(|json| serde_json::from_slice(&json).expect("figures of this format"));
+
         let path = docs.join("benchmarks.md");
         let page = std::fs::read_to_string(&path).expect("the page");
         let current = insert(&page, part, &report.as_ref().map(figures).unwrap_or_default())
             .expect("markers");
+
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(&path, current).expect("write the page");
         } else {

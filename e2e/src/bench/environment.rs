@@ -1,4 +1,4 @@
-//! The machine and the versions that figures depend on.
+//! The host and the software versions that benchmark results depend on.
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::Node;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::harness::Kubernetes;
 
-/// What a figure depends on: the machine.
+/// The host that a benchmark ran on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Host {
-    /// The day, in UTC.
+    /// The date of the run, in UTC.
     pub(crate) date: String,
     pub(crate) cores: usize,
     pub(crate) cpu: String,
@@ -19,24 +19,24 @@ pub(crate) struct Host {
     pub(crate) kernel: String,
 }
 
-/// What a figure from the kind cluster depends on.
+/// The environment of a benchmark in the kind cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Environment {
     #[serde(flatten)]
     pub(crate) host: Host,
     pub(crate) kubernetes: String,
-    /// The machines of the Kubernetes cluster, all of them containers on this one.
+    /// The number of Kubernetes nodes. All of them are containers on this host.
     pub(crate) machines: usize,
     pub(crate) flin: String,
-    /// The peer's image, when there is one.
+    /// The peer's image, if a peer was measured.
     #[serde(alias = "etcd")]
     pub(crate) peer: Option<String>,
 }
 
-/// Reads them.
+/// Reads the environment from the host and the Kubernetes API.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Fails if either cannot be read.
 pub(super) async fn read(kubernetes: &Kubernetes, peer: Option<String>) -> Result<Environment> {
     let machines: Api<Node> = Api::all(kubernetes.client.clone());
     let machines = machines.list(&ListParams::default()).await?.items.len();
@@ -51,7 +51,7 @@ pub(super) async fn read(kubernetes: &Kubernetes, peer: Option<String>) -> Resul
 }
 
 impl Environment {
-    /// A summary in one sentence.
+    /// Summarizes the environment in one sentence.
     pub(super) fn summary(&self) -> String {
         let peer = self.peer.as_ref().map(|image| format!(", {image}")).unwrap_or_default();
         format!(
@@ -65,10 +65,10 @@ impl Environment {
 }
 
 impl Host {
-    /// Reads them from the kernel.
+    /// Reads the host's properties from the kernel.
     ///
     /// # Errors
-    /// When a file cannot be read.
+    /// Fails if a file cannot be read.
     pub(super) fn read() -> Result<Host> {
         Ok(Host {
             date: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
@@ -79,7 +79,7 @@ impl Host {
         })
     }
 
-    /// All of it as the beginning of a sentence.
+    /// Summarizes the host in a phrase that can start a sentence.
     pub(super) fn summary(&self) -> String {
         let Host { date, cores, cpu, memory_gib, kernel } = self;
         format!("{date}: {cores} cores of {cpu}, {memory_gib} GiB of memory, Linux {kernel}")
@@ -106,7 +106,7 @@ fn memory_gib(meminfo: &str) -> u64 {
 pub(super) mod tests {
     use super::*;
 
-    /// Any machine.
+    /// Returns an arbitrary host.
     pub(in crate::bench) fn host() -> Host {
         Host {
             date: "2026-01-01".into(),

@@ -1,4 +1,5 @@
-//! The memory of the operator and of idle nodes, as the kubelets count it against a limit.
+//! Measures the memory usage of the operator and of idle nodes, as the kubelets count it against a
+//! limit.
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::Node;
@@ -9,7 +10,7 @@ use serde_json::Value;
 
 use crate::harness::{DEMO, DEMO_NAMESPACE, Kubernetes, OPERATOR_NAMESPACE};
 
-/// Resident memory, MiB, of each pod.
+/// The resident memory of each pod, in MiB.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Memory {
     /// The operator's pods.
@@ -18,10 +19,10 @@ pub(crate) struct Memory {
     pub(crate) idle_node_mib: Vec<f64>,
 }
 
-/// Reads the memory of the operator and of the idle demo cluster.
+/// Reads the memory usage of the operator and of the idle demo cluster.
 ///
 /// # Errors
-/// When a kubelet does not answer.
+/// Fails if a kubelet does not respond.
 pub(super) async fn read_idle(kubernetes: &Kubernetes) -> Result<Memory> {
     let machines: Api<Node> = Api::all(kubernetes.client.clone());
     let mut memory = Memory::default();
@@ -44,7 +45,7 @@ pub(super) async fn read_idle(kubernetes: &Kubernetes) -> Result<Memory> {
 }
 
 impl Memory {
-    /// The largest of each kind in one line.
+    /// Formats the highest usage among operator pods and among nodes as one line.
     pub(super) fn summary(&self) -> String {
         let largest = |all: &[f64]| {
             all.iter()
@@ -60,7 +61,7 @@ impl Memory {
     }
 }
 
-/// The resident memory of a pod's containers.
+/// Returns the total resident memory of a pod's containers.
 fn resident_mib(pod: &Value) -> Option<f64> {
     let containers = pod["containers"].as_array()?;
     let bytes: u64 = containers.iter().filter_map(|c| c["memory"]["rssBytes"].as_u64()).sum();

@@ -1,4 +1,4 @@
-//! Queues and topics under load from Jobs, beside NATS in the same cluster.
+//! Benchmarks queues and topics under load from Jobs, compared with NATS in the same cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,19 +15,20 @@ use crate::harness::{FlinCluster, JobOptions, Kubernetes, TestNamespace, with_na
 use crate::load::report::{Failed, Latencies, Load};
 use crate::traffic::OutputLine;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --kind: messages");
-/// What a Job may take besides the measured time: to start, to connect, and to read the rest.
+/// The time that a Job may need on top of the measured time, to start, connect and read the
+/// remaining messages.
 const OVERHEAD: Duration = Duration::from_secs(90);
 
-/// A workload, and the arguments of `flin-e2e load` for it.
+/// The workloads, each with its `flin-e2e load` arguments.
 const WORKLOADS: [(&str, &[&str]); 3] = [
     ("Q1, one queue", &["work"]),
     ("Q1, 64 queues", &["work", "--queues", "64"]),
     ("T1, 8 shards", &["topic"]),
 ];
 
-/// Everything that was found: the JSON of `messages.json`.
+/// The complete results, as written to `messages.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(rename = "facts")]
@@ -37,32 +38,33 @@ pub(super) struct Report {
     runs: Vec<Run>,
 }
 
-/// One workload on one store in one round.
+/// The result of one workload on one store in one round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Run {
     workload: String,
     store: String,
-    /// Counted from 1.
+    /// The round, starting at 1.
     round: u32,
     load: Load,
 }
 
-/// The address of a store, as an option of `flin-e2e load`.
+/// A store's name and addresses, as passed to `flin-e2e load`.
 struct Store {
     name: &'static str,
     members: Vec<String>,
 }
 
-/// Measures.
+/// Runs the benchmark.
 ///
 /// # Errors
-/// When a Job does not come to its end, or Flin refused a message or lost one.
+/// Fails if a Job does not finish, or if Flin rejects or loses a message.
 pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Result<Report> {
     let with_nats = options.peers.contains(&Peer::Nats);
     let environment =
         environment::read(kubernetes, with_nats.then(|| Peer::Nats.image()).transpose()?).await?;
     let seconds = options.seconds;
     let rounds = options.rounds;
+
     with_namespace(kubernetes, "e2e-bench-messages", async |namespace| {
         let spec = json!({"replicas": 3, "partitions": PARTITIONS, "storage": {"size": "5Gi"}});
         let cluster = FlinCluster::create_available(namespace, "bench", spec).await?;
@@ -72,10 +74,11 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
             let members = hosts.into_iter().map(|host| format!("{host}:4222")).collect();
             stores.push(Store { name: "nats", members });
         }
+
         let mut runs = Vec::new();
         for round in 1..=rounds {
             for (number, (workload, verb)) in WORKLOADS.iter().enumerate() {
-                // Another one is first each time.
+                // Start with a different store each time.
                 stores.rotate_left(1);
                 for Store { name, members } in &stores {
                     let mut args = vec!["load".to_owned()];
@@ -83,11 +86,13 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
                     args.extend(["--seconds".to_owned(), seconds.to_string()]);
                     args.extend(["--store".to_owned(), (*name).to_owned()]);
                     args.extend(members.iter().cloned());
+
                     let job = cluster.job(&format!("{name}-{number}-{round}"), args);
                     let load =
                         load(namespace, job, Duration::from_secs(seconds) + OVERHEAD).await?;
                     let is_clean = load.errors.is_empty() && load.misses == 0;
                     ensure!(is_clean || *name != "flin", "{workload} went wrong: {load:?}");
+
                     println!(
                         "round {round}  {workload}  {name:<4}  {:>6.0}/s",
                         load.all.per_second
@@ -103,8 +108,8 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
     .await
 }
 
-/// Runs a Job until it has printed its figures. Its pod stays for a while after that, and does
-/// nothing.
+/// Runs a Job until it has printed its results. The Job's pod stays around, idle, for a while
+/// afterwards.
 async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> Result<Load> {
     let name = job.name.clone();
     let mut job = namespace.start_job(job, timeout).await?;
@@ -120,7 +125,7 @@ async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> 
     bail!("{name} ended without figures; its last line is {last:?}")
 }
 
-/// The figures as Markdown.
+/// Formats the results as Markdown.
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, seconds, rounds, runs } = report;
     let mut text = format!(
@@ -131,6 +136,7 @@ pub(super) fn figures(report: &Report) -> String {
     );
     text += "| workload | store | messages/s | range | p50 | p99 | to NATS |\n";
     text += "|---|---|---:|---:|---:|---:|---:|\n";
+
     let mut rounds = BTreeMap::<_, Vec<&Latencies>>::new();
     for Run { workload, store, load, .. } in runs {
         rounds.entry((&**workload, &**store)).or_default().push(&load.all);
@@ -141,11 +147,13 @@ pub(super) fn figures(report: &Report) -> String {
         values
     };
     let median = |rounds: &[&Latencies], of| sorted(rounds, of)[rounds.len() / 2];
+
     for ((workload, store), all) in &rounds {
         let rates = sorted(all, |round| round.per_second);
         let rate = rates[rates.len() / 2];
         let nats = rounds.get(&(*workload, "nats")).filter(|_| *store != "nats");
-        let ratio = nats.map(|nats| format!("{:.1}x", rate / median(nats, |it| it.per_second)));
+        let ratio =
+            nats.map(|nats| format!("{:.1}x", rate / median(nats, |round| round.per_second)));
         writeln!(
             text,
             "| {workload} | {} | {rate:.0} | {:.0} to {:.0} | {} | {} | {} |",
@@ -158,6 +166,7 @@ pub(super) fn figures(report: &Report) -> String {
         )
         .expect(STRINGS);
     }
+
     text.push('\n');
     for Run { workload, store, round, load } in runs {
         for Failed { count, first } in &load.errors {

@@ -1,6 +1,7 @@
-//! The benchmarks. In the kind cluster: Flin under load from a Job beside it, with peers run the
-//! same way in the same run; then a change of scale under load. Without Kubernetes: [`local`]. The
-//! results go to JSON files and into the page `docs/reference/benchmarks.md`.
+//! The benchmarks. In the kind cluster, a Job puts Flin under load, and the peers are measured the
+//! same way in the same run. The cluster is then scaled under load. For the benchmarks without
+//! Kubernetes, see [`local`]. The results are written to JSON files and to
+//! `docs/reference/benchmarks.md`.
 
 mod bullmq;
 mod document;
@@ -30,11 +31,11 @@ use crate::harness::{FlinCluster, Kubernetes, Output, TestNamespace, with_namesp
 use crate::load::report::{Outage, Workload};
 use crate::traffic::{Note, OutputLine};
 
-/// How many partitions the measured cluster has: the default.
+/// The number of partitions in the measured cluster. This is Flin's default.
 const PARTITIONS: u32 = 64;
-/// How long writes run while a leader is killed.
+/// How long the writers run in the benchmark that kills a leader.
 const OUTAGE_SECONDS: u64 = 20;
-/// What a run costs beside its measured time: warm-up, connecting, slack.
+/// The time that a run needs on top of its measured time, for warming up, connecting and slack.
 const OVERHEAD_SECONDS: u64 = 8;
 
 /// Options of `bench`.
@@ -43,44 +44,45 @@ pub(crate) struct Options {
     /// Measure in the kind cluster.
     #[arg(long, required = true)]
     kind: bool,
-    /// Only this part.
+    /// Run only this part of the benchmark.
     #[arg(long, value_enum)]
     only: Option<Subject>,
-    /// Other stores, measured the same way in the same run.
+    /// Other stores to measure, in the same way and in the same run.
     #[arg(long, value_enum, value_delimiter = ',')]
     peers: Vec<Peer>,
-    /// How long each run is measured.
+    /// The measured duration of each run.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// How often everything is measured, in alternation.
+    /// The number of rounds. Each round measures every store in turn.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Connections, each with one request in flight.
+    /// The number of connections. Each has one request in flight.
     #[arg(long, default_value_t = 64)]
     connections: u32,
-    /// How many keys.
+    /// The number of keys.
     #[arg(long, default_value_t = 10_000)]
     keys: u32,
-    /// How many keys there are while the number of nodes changes.
+    /// The number of keys in the scaling benchmark.
     #[arg(long, default_value_t = 100_000)]
     scale_keys: u32,
     #[command(flatten)]
     bullmq: BullMq,
-    /// Where the figures about requests go, as JSON; the others go to `messages.json`,
-    /// `bullmq.json` and `scale.json` beside.
+    /// The JSON file for the request results. The other results are written to `messages.json`,
+    /// `bullmq.json` and `scale.json` in the same directory.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The page whose marked part shows the figures; left alone when it is not there.
+    /// The Markdown page whose marked sections show the results. Skipped if the file does not
+    /// exist.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
     page: PathBuf,
 }
 
-/// What is measured.
+/// A part of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Subject {
-    /// Requests, the loss of a leader, and memory at rest.
+    /// Requests, the loss of a leader, and idle memory usage.
     Requests,
-    /// More nodes and fewer under load.
+    /// Scaling up and down under load.
     Scale,
     /// Queues and topics.
     Messages,
@@ -88,22 +90,23 @@ enum Subject {
     Bullmq,
 }
 
-/// A store beside Flin.
+/// A store that Flin is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Peer {
-    /// Three members of etcd, for requests.
+    /// Three etcd members, for requests.
     Etcd,
-    /// Three servers of NATS, for queues and topics.
+    /// Three NATS servers, for queues and topics.
     Nats,
 }
 
-/// Measures, prints the tables and writes the files.
+/// Runs the benchmarks, prints the tables and writes the result files.
 ///
 /// # Errors
-/// When something could not be measured, or an acknowledged write was lost.
+/// Fails if a measurement fails or an acknowledged write was lost.
 pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     let is_wanted = |subject| options.only.is_none_or(|only| only == subject);
     let beside = |name| options.out.as_ref().map(|out| out.with_file_name(name));
+
     if is_wanted(Subject::Requests) {
         requests(kubernetes, options).await?;
     }
@@ -134,14 +137,17 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     let environment =
         environment::read(kubernetes, with_etcd.then(|| Peer::Etcd.image()).transpose()?).await?;
     println!("{}", environment.summary());
+
     let memory = memory::read_idle(kubernetes).await.context("measure memory at rest")?;
     println!("{}", memory.summary());
+
     let report = with_namespace(kubernetes, "e2e-bench", async |namespace| {
         let spec = json!({"replicas": 3, "partitions": PARTITIONS, "storage": {"size": "5Gi"}});
         let cluster = FlinCluster::create(namespace, "bench", spec).await?;
         let etcd = if with_etcd { Peer::Etcd.start(namespace).await? } else { Vec::new() };
         let etcd: Vec<_> = etcd.iter().map(|host| format!("http://{host}:2379")).collect();
         cluster.await_available().await?;
+
         let mut report = Report {
             environment,
             settings: Settings {
@@ -158,6 +164,7 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
             outages: Vec::new(),
             memory,
         };
+
         measure(&cluster, &etcd, options, &mut report).await.context("measure")?;
         report.outages.push(flin_outage(&cluster).await.context("kill a leading node of Flin")?);
         if with_etcd {
@@ -167,6 +174,7 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
         Ok(report)
     })
     .await?;
+
     let page = (&*options.page, document::REQUESTS);
     let figures = document::table(&report);
     write(&report, options.out.as_deref(), page, &figures)?;
@@ -182,6 +190,7 @@ async fn measure(
     let systems = if etcd.is_empty() { 2 } else { 3 };
     let runs = u64::from(options.rounds) * systems * Workload::ALL.len() as u64;
     let timeout = Duration::from_secs(runs * (options.seconds + OVERHEAD_SECONDS) + 240);
+
     let mut args = vec!["load".to_owned(), "measure".to_owned()];
     args.extend(stores(cluster, etcd));
     for (name, value) in [
@@ -192,6 +201,7 @@ async fn measure(
     ] {
         args.extend([name.to_owned(), value.to_string()]);
     }
+
     let mut job = cluster.namespace.start_job(cluster.job("measure", args), timeout).await?;
     while let Some(line) = job.next().await? {
         match line {
@@ -230,7 +240,8 @@ async fn etcd_outage(cluster: &FlinCluster, etcd: &[String]) -> Result<Outage> {
     .await
 }
 
-/// Writes to every partition, kills once that is steady, and returns what the writers saw.
+/// Writes to every partition, calls `kill` once the load is steady, and returns what the writers
+/// observed.
 async fn outage(
     cluster: &FlinCluster,
     store: &str,
@@ -246,18 +257,22 @@ async fn outage(
     ] {
         args.extend([name.to_owned(), value]);
     }
+
     let options = cluster.job(&format!("outage-{store}"), args);
     let timeout = Duration::from_secs(OUTAGE_SECONDS + 120);
     let mut job = cluster.namespace.start_job(options, timeout).await?;
+
     let mut output = Output::default();
     let steady = job.until(&mut output, |note| matches!(note, Note::Steady { .. })).await?;
     let leader = match steady {
         Note::Steady { leader } => leader,
         _ => None,
     };
+
     let (killed, output) =
         futures::join!(kill(&cluster.namespace, leader), job.finish_into(output));
     killed?;
+
     let found = output?.notes.into_iter().find_map(|note| match note {
         Note::Outage(outage) => Some(outage),
         _ => None,
@@ -275,16 +290,16 @@ fn stores(cluster: &FlinCluster, etcd: &[String]) -> Vec<String> {
     args
 }
 
-/// Runs a program to its end, and returns what it has printed.
+/// Runs a command to completion and returns its standard output.
 fn output(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.output().with_context(|| format!("start {program}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program} ended with {}: {}", output.status, said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} ended with {}: {}", output.status, stderr.trim());
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Shows the figures, and puts them into a file and into their part of the page.
+/// Prints the results, and writes them to the JSON file and to their section of the page.
 fn write(
     report: &impl Serialize,
     out: Option<&Path>,
@@ -292,6 +307,7 @@ fn write(
     figures: &str,
 ) -> Result<()> {
     println!("\n{figures}");
+
     if let Some(out) = out {
         if let Some(folder) = out.parent() {
             std::fs::create_dir_all(folder)
@@ -301,6 +317,7 @@ fn write(
         std::fs::write(out, json).with_context(|| format!("write {}", out.display()))?;
         println!("figures: {}", out.display());
     }
+
     if page.exists() {
         let text = std::fs::read_to_string(page);
         let text = text.with_context(|| format!("read {}", page.display()))?;

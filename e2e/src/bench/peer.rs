@@ -1,4 +1,4 @@
-//! The peers: three members of etcd or of NATS in the namespace of the benchmark.
+//! The peers that Flin is compared with: three etcd or NATS members in the benchmark's namespace.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use serde_yaml::{Deserializer, Value};
 use super::Peer;
 use crate::harness::{Poll, TestNamespace, await_condition};
 
-/// How many members each peer has.
+/// The number of members of each peer.
 const MEMBERS: i32 = 3;
-/// How long the members may take to agree.
+/// How long the members may take to form a cluster.
 const START: Duration = Duration::from_secs(120);
 
 impl Peer {
-    /// The name of its StatefulSet and of its Service.
+    /// Returns the name of the peer's StatefulSet and Service.
     const fn name(self) -> &'static str {
         match self {
             Peer::Etcd => "etcd",
@@ -30,7 +30,8 @@ impl Peer {
         }
     }
 
-    /// What the comparison rests on.
+    /// Returns the manifest that deploys the peer, which defines the configuration that Flin is
+    /// compared with.
     const fn manifest(self) -> &'static str {
         match self {
             Peer::Etcd => include_str!("../../peers/etcd.yaml"),
@@ -38,10 +39,10 @@ impl Peer {
         }
     }
 
-    /// The image that the manifest runs.
+    /// Returns the image that the manifest runs.
     ///
     /// # Errors
-    /// When the manifest is not what this program expects.
+    /// Fails if the manifest does not have the expected structure.
     pub(super) fn image(self) -> Result<String> {
         let image = self.objects()?.into_iter().find_map(|object| {
             let containers = &object["spec"]["template"]["spec"]["containers"];
@@ -53,7 +54,7 @@ impl Peer {
     /// Starts the members and returns their host names.
     ///
     /// # Errors
-    /// When they do not become ready.
+    /// Fails if the members do not become ready.
     pub(super) async fn start(self, namespace: &TestNamespace) -> Result<Vec<String>> {
         let name = self.name();
         for object in self.objects()? {
@@ -64,6 +65,7 @@ impl Peer {
                 kind => bail!("the manifest of {name} has an object of kind {kind:?}"),
             }
         }
+
         let sets = namespace.api::<StatefulSet>();
         await_condition(&format!("the members of {name} are ready"), START, async || {
             let status = sets.get(name).await?.status.unwrap_or_default();

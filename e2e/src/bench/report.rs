@@ -1,4 +1,4 @@
-//! Everything one benchmark found: the JSON of `--out`.
+//! The complete results of the request benchmark, as written to the `--out` JSON file.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::environment::Environment;
 use super::memory::Memory;
 use crate::load::report::{DurabilityResult, Outage, Run, System, Workload};
 
-/// A benchmark.
+/// The results of one benchmark.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
     #[serde(rename = "facts")]
@@ -21,7 +21,7 @@ pub(crate) struct Report {
     pub(crate) memory: Memory,
 }
 
-/// What was asked for.
+/// The settings that the benchmark ran with.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) seconds: u64,
@@ -37,7 +37,7 @@ pub(crate) struct Settings {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Medians {
     pub(super) per_second: f64,
-    /// The lowest and the highest round.
+    /// The rates of the slowest and the fastest round.
     pub(super) range: (f64, f64),
     pub(super) p50_us: u64,
     pub(super) p99_us: u64,
@@ -46,7 +46,7 @@ pub(super) struct Medians {
 }
 
 impl Report {
-    /// The medians by workload and system.
+    /// Returns the medians by workload and system.
     pub(super) fn medians(&self) -> BTreeMap<(Workload, System), Medians> {
         let mut rounds = BTreeMap::<_, Vec<&Run>>::new();
         for run in &self.runs {
@@ -55,10 +55,10 @@ impl Report {
         rounds.into_iter().map(|(of, runs)| (of, Medians::of(&runs))).collect()
     }
 
-    /// Whether every acknowledged write was there at the end.
+    /// Checks that every acknowledged write was still present at the end.
     ///
     /// # Errors
-    /// When one was not.
+    /// Fails if an acknowledged write was lost.
     pub(super) fn ensure_nothing_lost(&self) -> Result<()> {
         for settled in &self.settled {
             ensure!(settled.lost == 0, "{}: {}", settled.store, settled.verdict);
@@ -71,7 +71,7 @@ impl Report {
 }
 
 impl Medians {
-    /// The medians of at least one run.
+    /// Computes the medians of `runs`, which must not be empty.
     fn of(runs: &[&Run]) -> Self {
         let mut per_second: Vec<f64> = runs.iter().map(|run| run.per_second).collect();
         per_second.sort_by(f64::total_cmp);

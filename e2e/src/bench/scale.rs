@@ -1,4 +1,5 @@
-//! A change of scale under load: how long it takes, how much is moved, and what clients notice.
+//! Benchmarks scaling under load: how long it takes, how much data moves, and how clients are
+//! affected.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -13,16 +14,16 @@ use crate::harness::{FlinCluster, Kubernetes, with_namespace};
 use crate::load::report::DurabilityResult;
 use crate::under_load::{LoadOptions, ScaleResult, mib, summarize, with_load};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --kind: scale");
-/// How many partitions the measured cluster has: the default.
+/// The number of partitions in the measured cluster. This is Flin's default.
 const PARTITIONS: u32 = 64;
-/// The numbers of nodes, one after the other; the first is what the cluster is made with.
+/// The successive node counts. The cluster is created with the first count.
 const NODES: [u32; 5] = [3, 5, 3, 4, 3];
-/// How long one change may take.
+/// How long one scaling step may take.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Everything that was found: the JSON of `scale.json`.
+/// The complete results, as written to `scale.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(rename = "facts")]
@@ -36,16 +37,17 @@ pub(super) struct Report {
     settled: DurabilityResult,
 }
 
-/// Measures.
+/// Runs the benchmark.
 ///
 /// # Errors
-/// When a change does not end, or an acknowledged write was lost or altered.
+/// Fails if a scaling step does not finish, or if an acknowledged write was lost or altered.
 pub(super) async fn measure(kubernetes: &Kubernetes, keys: u32) -> Result<Report> {
     let environment = environment::read(kubernetes, None).await?;
     with_namespace(kubernetes, "e2e-bench-scale", async |namespace| {
         let storage = json!({"size": "5Gi", "onScaleDown": "Delete"});
         let spec = json!({"replicas": NODES[0], "partitions": PARTITIONS, "storage": storage});
         let cluster = FlinCluster::create_available(namespace, "grown", spec).await?;
+
         let options =
             LoadOptions { connections: 32, think_ms: 10, ..LoadOptions::modest(keys, PARTITIONS) };
         let (phases, settled) = with_load(&cluster, &options, async |loaded| {
@@ -57,6 +59,7 @@ pub(super) async fn measure(kubernetes: &Kubernetes, keys: u32) -> Result<Report
             Ok(phases)
         })
         .await?;
+
         let LoadOptions { value_bytes, connections, think_ms, partitions, .. } = options;
         Ok(Report {
             environment,
@@ -72,7 +75,7 @@ pub(super) async fn measure(kubernetes: &Kubernetes, keys: u32) -> Result<Report
     .await
 }
 
-/// The figures as Markdown.
+/// Formats the results as Markdown.
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, keys, value_bytes, connections, think_ms, partitions, .. } = report;
     let mut text = format!(
@@ -83,6 +86,7 @@ pub(super) fn figures(report: &Report) -> String {
     text += "| nodes | time | replicas moved (least) | bytes sent | to the least | longest stall, \
              routed | proxied | writes/s before | meanwhile | worst second |\n";
     text += "|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n";
+
     for phase in &report.phases {
         let ScaleResult {
             from,

@@ -1,6 +1,6 @@
-//! A figure over several rounds.
+//! Summarizes a measurement over several rounds.
 
-/// The median of a figure over the rounds, the lowest and the highest.
+/// The median, lowest and highest value of a measurement across rounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Spread {
     pub(super) median: f64,
@@ -9,7 +9,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Of at least one figure.
+    /// Returns the spread of `figures`, or `None` if there are none.
     pub(super) fn of(figures: impl IntoIterator<Item = f64>) -> Option<Spread> {
         let mut figures: Vec<f64> = figures.into_iter().collect();
         figures.sort_by(f64::total_cmp);

@@ -1,5 +1,5 @@
-//! What became of a request, by the first word of an error (`docs/reference/commands.md`,
-//! "Errors").
+//! Classifies a request's outcome by the first word of its error (see "Errors" in
+//! `docs/reference/commands.md`).
 
 use redis::Value;
 
@@ -8,27 +8,28 @@ use super::reply::Reply as _;
 /// What a client knows after one attempt.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Answer {
-    /// Done.
+    /// The request was executed.
     Done(Value),
-    /// Surely not done; trying again may help.
+    /// The request was definitely not executed, and a retry may succeed.
     NotDone(String),
     /// A write may or may not take effect.
     Unknown(String),
-    /// Surely not done, and trying again changes nothing.
+    /// The request was definitely not executed, and a retry would not help.
     Refused(String),
 }
 
-/// An error reply that a router acts upon before anybody else sees it.
+/// A `MOVED` redirection, which the router handles before the caller sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Moved {
-    /// The slot that has another owner.
+    /// The slot that has a different owner.
     pub(crate) slot: u16,
-    /// Where it is, `host:port`.
+    /// The owner's address, as `host:port`.
     pub(crate) address: String,
 }
 
 impl Answer {
-    /// Judges a reply. An undocumented error counts as unknown, because it proves nothing.
+    /// Classifies a reply. An undocumented error counts as an unknown outcome, because it proves
+    /// nothing.
     pub(crate) fn of(reply: Value) -> Self {
         let Some(text) = reply.error() else { return Self::Done(reply) };
         match text.split(' ').next().unwrap_or_default() {
@@ -42,7 +43,7 @@ impl Answer {
 }
 
 impl Moved {
-    /// Reads `MOVED 3999 host:port`.
+    /// Parses an error such as `MOVED 3999 host:port`.
     pub(crate) fn parse(error: &str) -> Option<Self> {
         let mut words = error.split(' ');
         let kind = words.next()?;

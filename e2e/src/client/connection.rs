@@ -1,4 +1,4 @@
-//! One connection to a RESP server, one request at a time.
+//! A connection to a RESP server that sends one request at a time.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,46 +16,47 @@ use super::credentials::Credentials;
 use super::reply::Reply as _;
 use super::stream::{Stream, secure};
 
-/// Limits the handshakes at the same time: of thousands, none would end before its timeout.
+/// Limits concurrent handshakes. If thousands ran concurrently, none would finish before its
+/// timeout.
 static CONNECTING: Semaphore = Semaphore::const_new(256);
 /// How long the TLS handshake and the login may take.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long making a TCP connection may take, name lookup included.
+/// How long opening a TCP connection may take, including the name lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// What is read at a time.
+/// The size of the read buffer.
 const READ_BYTES: usize = 16 * 1024;
 
-/// A connection with at most one request in flight. After a [`Fault`] it must be dropped: an answer
-/// to an earlier request could still arrive.
+/// A connection with at most one request in flight. It must be dropped after a [`Fault`], because
+/// the reply to an earlier request could still arrive.
 pub(crate) struct Connection {
     requests: WriteHalf<Box<dyn Stream>>,
     replies: BoxStream<'static, RedisResult<Value>>,
     pub(super) opened: Instant,
-    /// The other end; none for a port-forward.
+    /// The remote address, or `None` for a port-forward.
     pub(super) peer: Option<SocketAddr>,
 }
 
-/// A request without an answer.
+/// The reason why a request got no reply.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// Nothing was sent.
     #[error("{0}")]
     Unsent(String),
-    /// The request was sent, wholly or in part: it may have been done.
+    /// The request was sent in whole or in part, so it may have been executed.
     #[error("{0}")]
     Unanswered(String),
 }
 
 impl Connection {
-    /// Connects to `address` (`host:port`) and names the password, if there is one.
+    /// Connects to `address` (`host:port`), and authenticates if there is a password.
     ///
     /// # Errors
-    /// [`Fault::Unsent`], whatever went wrong.
+    /// Returns [`Fault::Unsent`] for any failure.
     pub(crate) async fn open(address: &str, credentials: &Credentials) -> Result<Self, Fault> {
         Self::open_at(address, None, credentials).await
     }
 
-    /// As [`Connection::open`], without a name lookup if the `peer` is known.
+    /// Connects like [`Connection::open`], but skips the name lookup if `peer` is known.
     pub(super) async fn open_at(
         address: &str,
         peer: Option<SocketAddr>,
@@ -76,6 +77,7 @@ impl Connection {
         let stream = connect.await.context("no connection in time")??;
         stream.set_nodelay(true)?;
         let peer = Some(stream.peer_addr()?);
+
         let (host, _) = address.rsplit_once(':').context("the address has no port")?;
         let log_in = async {
             let stream = secure(stream, host, credentials.ca.as_deref()).await?;
@@ -84,10 +86,10 @@ impl Connection {
         Ok(Self { peer, ..timeout(LOGIN_TIMEOUT, log_in).await.context("no login in time")?? })
     }
 
-    /// Names the password on a stream that is already open, if there is one.
+    /// Creates a connection from an open stream, and authenticates if there is a password.
     ///
     /// # Errors
-    /// The server's error, or why there was no answer.
+    /// Returns the server's error, or the reason why there was no reply.
     pub(crate) async fn log_in(
         stream: Box<dyn Stream>,
         credentials: &Credentials,
@@ -95,6 +97,7 @@ impl Connection {
         let (incoming, requests) = tokio::io::split(stream);
         let replies = parse_replies(BufReader::with_capacity(READ_BYTES, incoming));
         let mut connection = Self { requests, replies, opened: Instant::now(), peer: None };
+
         if let Some(command) = credentials.auth_command() {
             let reply = connection.exchange(&encode(&command)).await?;
             if reply != Value::Okay {
@@ -106,16 +109,17 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Whether the server has closed the connection. Like most client libraries, a client looks
-    /// before it sends a request.
+    /// Returns whether the server has closed the connection. Like most client libraries, the client
+    /// checks this before it sends a request.
     pub(crate) fn is_closed(&mut self) -> bool {
         self.replies.next().now_or_never().is_some()
     }
 
-    /// Sends a request and waits at most `time_limit` for its answer.
+    /// Sends a request and waits up to `time_limit` for the reply.
     ///
     /// # Errors
-    /// [`Fault::Unanswered`] when the connection ended, spoke nonsense or kept silent.
+    /// Returns [`Fault::Unanswered`] if the connection closes, the reply is malformed, or no reply
+    /// arrives in time.
     pub(crate) async fn call(
         &mut self,
         parts: &[&[u8]],
@@ -125,10 +129,11 @@ impl Connection {
         self.send_raw(&request, time_limit).await
     }
 
-    /// Sends bytes as they are and waits for one reply: for what no proper client would send.
+    /// Sends raw bytes and waits for one reply. This is for input that no well-behaved client would
+    /// send.
     ///
     /// # Errors
-    /// [`Fault::Unanswered`] as in [`Connection::call`].
+    /// Returns [`Fault::Unanswered`] in the same cases as [`Connection::call`].
     pub(crate) async fn send_raw(
         &mut self,
         bytes: &[u8],
@@ -152,8 +157,9 @@ fn encode(parts: &[&[u8]]) -> Vec<u8> {
     Cmd::new().arg(parts).get_packed_command()
 }
 
-/// The replies of a server; errors once it has closed the connection. The stream keeps the state of
-/// the parser, so it can be polled without waiting for a reply.
+/// Returns a stream of the server's replies, which yields errors once the server has closed the
+/// connection. The stream holds the parser's state, so it can be polled without waiting for a
+/// complete reply.
 fn parse_replies(
     incoming: impl AsyncRead + Send + Unpin + 'static,
 ) -> BoxStream<'static, RedisResult<Value>> {
@@ -174,7 +180,7 @@ mod tests {
     const REPLIES: &[u8] =
         b"+OK\r\n-ERR no\r\n:-7\r\n$5\r\nhe\r\no\r\n$-1\r\n*2\r\n*1\r\n:1\r\n$0\r\n\r\n";
 
-    /// The replies up to the first error, read in pieces of so many bytes.
+    /// Parses `bytes` in chunks of `piece_bytes`, and returns the replies up to the first error.
     async fn parsed(bytes: &'static [u8], piece_bytes: usize) -> Vec<Value> {
         let (incoming, mut server) = duplex(piece_bytes);
         let replies = parse_replies(incoming).scan((), |(), reply| std::future::ready(reply.ok()));

@@ -1,4 +1,4 @@
-//! How a client logs in: with the mounted Secret of a FlinUser, as an application does.
+//! Client credentials. Like an application, a client logs in with the mounted Secret of a FlinUser.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,65 +8,66 @@ use base64::prelude::BASE64_STANDARD;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-/// The options of all subcommands that connect. Jobs set the environment variables.
+/// The options that all connecting subcommands share. Jobs set them through environment variables.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Login {
-    /// The folder with the Secret of a FlinUser, or with that of a cluster without TLS; no password
-    /// when absent.
+    /// The directory that contains the Secret of a FlinUser, or of a cluster without TLS. If not
+    /// set, no password is sent.
     #[arg(long, env = "E2E_CREDENTIALS")]
     credentials: Option<PathBuf>,
-    /// Replace a connection when it is this old, as pools do; never when absent.
+    /// Replace a connection once it is this old, as connection pools do. If not set, connections
+    /// are never replaced.
     #[arg(long, env = "E2E_RECONNECT_MS")]
     reconnect_ms: Option<u64>,
 }
 
 impl Login {
-    /// What the folder holds now.
+    /// Reads the current credentials from the directory.
     pub(crate) fn read(&self) -> Credentials {
         Credentials::from_keys(|key| std::fs::read_to_string(self.file(key)?).ok())
     }
 
-    /// The path of a key of the Secret, if it has that key.
+    /// Returns the path of the Secret's `key`, if that key exists.
     pub(super) fn file(&self, key: &str) -> Option<PathBuf> {
         Some(self.credentials.as_ref()?.join(key)).filter(|path| path.exists())
     }
 
-    /// How long a connection is used.
+    /// Returns how long a connection is used before it is replaced.
     pub(super) fn connection_lifetime(&self) -> Duration {
         self.reconnect_ms.map_or(Duration::MAX, Duration::from_millis)
     }
 }
 
-/// Who a client is, and whom it trusts.
+/// A client's identity, and the CAs that it trusts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Credentials {
-    /// The user; `default` when absent.
+    /// The user name, or `None` for the `default` user.
     pub(crate) username: Option<String>,
     pub(crate) password: Option<String>,
-    /// The certificates of the CAs as PEM; no TLS when absent.
+    /// The CA certificates in PEM format, or `None` to connect without TLS.
     #[serde(rename = "ca.crt")]
     pub(crate) ca: Option<String>,
 }
 
 impl Credentials {
-    /// From the values of a Secret.
+    /// Builds credentials from the values of a Secret.
     pub(crate) fn from_keys(value: impl Fn(&str) -> Option<String>) -> Self {
         let password = value("password").or_else(|| value("client-password"));
         Self { username: value("username"), password, ca: value("ca.crt") }
     }
 
-    /// The same with another password, or none.
+    /// Returns a copy with a different password, or with none.
     pub(crate) fn with_password(&self, password: Option<&str>) -> Self {
         Self { password: password.map(str::to_owned), ..self.clone() }
     }
 
-    /// The command that logs in; none without a password.
+    /// Returns the `AUTH` command, or `None` if there is no password.
     pub(crate) fn auth_command(&self) -> Option<Vec<&[u8]>> {
         let words = [Some("AUTH"), self.username.as_deref(), Some(self.password.as_deref()?)];
         Some(words.into_iter().flatten().map(str::as_bytes).collect())
     }
 
-    /// The header `authorization` of gRPC and HTTP.
+    /// Returns the value of the `authorization` header for gRPC and HTTP.
     pub(crate) fn authorization(&self) -> String {
         let password = self.password.as_deref().unwrap_or_default();
         match &self.username {
@@ -75,7 +76,7 @@ impl Credentials {
         }
     }
 
-    /// The URL of `host:port` for client libraries.
+    /// Returns the URL that client libraries use to connect to `address` (`host:port`).
     pub(crate) fn url(&self, address: &str) -> String {
         let scheme = if self.ca.is_some() { "rediss" } else { "redis" };
         let user = self.username.as_deref().unwrap_or_default();
@@ -83,7 +84,7 @@ impl Credentials {
         format!("{scheme}://{}{address}", login.unwrap_or_default())
     }
 
-    /// The CAs for the library `redis`.
+    /// Returns the CA certificates in the form that the `redis` crate expects.
     pub(crate) fn redis_certificates(&self) -> redis::TlsCertificates {
         let root_cert = self.ca.clone().map(String::into_bytes);
         redis::TlsCertificates { client_tls: None, root_cert }

@@ -1,9 +1,10 @@
-//! A small Redis client for measuring and recording: one request in flight per connection, no
-//! retries of its own, and an answer that says whether a write was done, certainly not done, or
-//! unknown.
+//! A small Redis client for benchmarks and recorded traffic. It has one request in flight per
+//! connection and never retries on its own. Its result says whether a write was applied, was
+//! definitely not applied, or has an unknown outcome.
 //!
-//! The `redis` crate encodes and parses, so that a mistake in Flin's codec cannot hide itself. The
-//! connections of that crate are not used: they do not tell whether a failed request was sent.
+//! The `redis` crate does the encoding and parsing, so that a bug in Flin's codec cannot mask
+//! itself. The crate's connections are not used, because they do not report whether a failed
+//! request was sent.
 
 mod answer;
 mod connection;

@@ -1,33 +1,33 @@
-//! Replies of the commands for queues (`docs/build/queues.md`).
+//! Parses the replies to queue commands (`docs/build/queues.md`).
 
 use redis::Value;
 
 use super::reply::Reply as _;
 
-/// A message in a reply of `Q.TAKE` or `Q.DEAD`.
+/// A message in a reply to `Q.TAKE` or `Q.DEAD`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) id: u64,
-    /// The receipt of a message that was taken, or why it is dead.
+    /// The receipt of a leased message, or the reason why a message became a dead letter.
     pub(crate) note: Vec<u8>,
     pub(crate) payload: Vec<u8>,
-    /// How often it has been delivered.
+    /// How many times the message has been delivered.
     pub(crate) deliveries: u32,
 }
 
-/// What `Q.LEN` counts.
+/// The counts that `Q.LEN` returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lengths {
-    /// Ready, leased and delayed messages: those that are still to be done.
+    /// The number of ready, leased and delayed messages, which still have to be processed.
     pub(crate) alive: u64,
     pub(crate) dead: u64,
 }
 
 impl Message {
-    /// The messages of an answer.
+    /// Parses the messages in a reply.
     ///
     /// # Errors
-    /// When it is none, with what it is.
+    /// Fails if the reply is not a list of messages. The error includes the reply.
     pub(crate) fn all(answer: &Value) -> Result<Vec<Self>, String> {
         let messages = match answer {
             Value::Array(messages) => messages.iter().map(Self::parse).collect(),
@@ -58,10 +58,10 @@ impl Message {
 }
 
 impl Lengths {
-    /// The counts of an answer.
+    /// Parses the counts in a reply.
     ///
     /// # Errors
-    /// When it has none, with what it is.
+    /// Fails if the reply does not contain the counts. The error includes the reply.
     pub(crate) fn parse(answer: &Value) -> Result<Self, String> {
         let count = |name: &str| {
             let Value::Array(fields) = answer else { return None };

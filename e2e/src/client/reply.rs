@@ -1,16 +1,17 @@
-//! Reads the replies that the `redis` crate has parsed.
+//! Accessors for the replies that the `redis` crate has parsed.
 
 use redis::Value;
 
-/// What a reply holds. Unlike the conversions of the crate, these accept no reply of another type.
+/// Accessors for a reply's contents. Unlike the crate's conversions, they never coerce a reply of
+/// another type.
 pub(crate) trait Reply {
-    /// The bytes of a simple or bulk string.
+    /// Returns the bytes of a simple or bulk string.
     fn bytes(&self) -> Option<&[u8]>;
 
-    /// The line of an error, as the server sent it.
+    /// Returns an error's text, as the server sent it.
     fn error(&self) -> Option<String>;
 
-    /// The text of a simple or bulk string.
+    /// Returns the text of a simple or bulk string.
     fn text(&self) -> Option<&str> {
         self.bytes().and_then(|bytes| std::str::from_utf8(bytes).ok())
     }

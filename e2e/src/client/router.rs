@@ -1,4 +1,4 @@
-//! A client that talks to one address, or to the owner of each key.
+//! A client that sends requests either to one address or to each key's owner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,36 +14,37 @@ use super::credentials::Login;
 use super::reply::Reply as _;
 use super::topology::{Topology, slot_of};
 
-/// How many redirections one request follows.
+/// The maximum number of redirections that a request follows.
 const REDIRECTIONS_MAX: usize = 5;
-/// How long an address that failed is left alone while the target can pass requests on instead.
+/// How long the client avoids an address after a failure. Meanwhile, the target forwards the
+/// requests.
 const SUSPICION: Duration = Duration::from_millis(1_000);
 
-/// How requests find their node.
+/// How requests are routed to nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
-    /// Everything goes to the target, which passes it on.
+    /// Every request goes to the target, which forwards it.
     Plain,
-    /// Everything goes to the owner of the key's slot, as a Redis Cluster client does it.
+    /// Every request goes to the owner of the key's slot, as with a Redis Cluster client.
     Cluster,
 }
 
-/// Where and how to talk.
+/// Where and how to connect.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
-    /// `host:port` of the client Service or of one node.
+    /// The `host:port` of the client Service or of a single node.
     pub(crate) address: String,
     pub(crate) login: Login,
     pub(crate) mode: Mode,
-    /// How long a request may go unanswered.
+    /// How long to wait for a reply.
     pub(crate) timeout: Duration,
 }
 
 impl Target {
-    /// Connects Flin's own client library.
+    /// Connects with Flin's own client library.
     ///
     /// # Errors
-    /// Those of the library.
+    /// Returns the library's errors.
     pub(crate) async fn library_client(&self) -> Result<flin_client::Client, flin_client::Error> {
         let url = self.login.read().url(&self.address);
         match self.login.file("ca.crt") {
@@ -53,29 +54,32 @@ impl Target {
     }
 }
 
-/// One worker's connections: one in plain mode, one per owner in cluster mode, made when needed.
+/// One worker's connections, which are opened on demand. There is one connection in plain mode, and
+/// one per slot owner in cluster mode.
 pub(crate) struct Client {
     target: Arc<Target>,
     topology: Arc<Topology>,
     connections: BTreeMap<Arc<str>, Connection>,
     suspects: BTreeMap<Arc<str>, Instant>,
-    /// How often a node said `MOVED`.
+    /// The number of `MOVED` redirections received.
     pub(crate) redirections: u64,
 }
 
 impl Client {
-    /// A client that has not connected yet. Clients of one run share the topology.
+    /// Creates a client that has not connected yet. The clients of a run share one topology.
     pub(crate) fn new(target: Arc<Target>, topology: Arc<Topology>) -> Self {
         let connections = BTreeMap::new();
         let suspects = BTreeMap::new();
         Self { target, topology, connections, suspects, redirections: 0 }
     }
 
-    /// Tries once to have `parts` done, a command about `key`; follows redirections.
+    /// Makes one attempt to execute the command `parts`, which operates on `key`. Follows
+    /// redirections.
     pub(crate) async fn attempt(&mut self, key: &[u8], parts: &[&[u8]]) -> Answer {
         self.leave_stopped_nodes();
         let slot = slot_of(key);
         let mut address = self.address_of(slot).await;
+
         for _ in 0..=REDIRECTIONS_MAX {
             match self.exchange(&address, parts).await {
                 Ok(reply) => match reply.error().and_then(|text| Moved::parse(&text)) {
@@ -99,8 +103,8 @@ impl Client {
         Answer::NotDone(format!("redirected more than {REDIRECTIONS_MAX} times"))
     }
 
-    /// A node that has closed its connection stops: it leads nothing any more, and soon takes no
-    /// new connections.
+    /// Stops using nodes that have closed their connections. Such a node is shutting down: it has
+    /// given up its leaderships and will soon stop accepting connections.
     fn leave_stopped_nodes(&mut self) {
         let Self { topology, connections, suspects, .. } = self;
         connections.retain(|address, connection| {
@@ -113,8 +117,8 @@ impl Client {
         });
     }
 
-    /// Asks the target for a fresh topology; without one, requests go to the target and are passed
-    /// on.
+    /// Fetches the current topology from the target. Without a topology, requests go to the target,
+    /// which forwards them.
     pub(crate) async fn refresh(&mut self) -> Result<(), String> {
         let address: Arc<str> = self.target.address.as_str().into();
         let answer = self.exchange(&address, &[b"CLUSTER", b"SLOTS"]).await;
@@ -126,8 +130,9 @@ impl Client {
         if self.target.mode == Mode::Plain {
             return target;
         }
+
         if self.topology.owner(slot).is_none() {
-            // Asked once; without an answer the target forwards the request.
+            // Try only once. If the refresh fails, the target forwards the request.
             self.refresh().await.ok();
         }
         let owner = self.topology.owner(slot);
@@ -148,7 +153,9 @@ impl Client {
                 Connection::open_at(address, old.and_then(|old| old.peer), &login.read()).await?
             }
         };
-        // Kept only after an answer: a connection that owes one must not be used again.
+
+        // Keep the connection only after it has replied. A connection with an outstanding reply
+        // must not be reused.
         let answer = connection.call(parts, self.target.timeout).await?;
         self.connections.insert(Arc::clone(address), connection);
         Ok(answer)

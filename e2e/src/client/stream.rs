@@ -14,10 +14,11 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static 
 
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static> Stream for S {}
 
-/// Does the TLS handshake with `host`, if there are CAs to trust.
+/// Performs the TLS handshake with `host` if there are CAs to trust. Otherwise returns the stream
+/// unchanged.
 ///
 /// # Errors
-/// When the handshake fails.
+/// Fails if the handshake fails.
 pub(crate) async fn secure(
     stream: impl Stream,
     host: &str,

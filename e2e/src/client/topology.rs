@@ -1,4 +1,4 @@
-//! Which node owns which hash slot, as the cluster last reported.
+//! Tracks which node owns each hash slot, as last reported by the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
@@ -7,16 +7,16 @@ use redis::Value;
 
 use super::reply::Reply as _;
 
-/// The number of hash slots of the Redis Cluster protocol.
+/// The number of hash slots in the Redis Cluster protocol.
 pub(crate) const SLOTS: u16 = 16_384;
 
-/// The hash slot of a key without a hash tag, or of a hash tag without its braces.
+/// Returns the hash slot of a key that has no hash tag, or of a hash tag without its braces.
 pub(crate) fn slot_of(key: &[u8]) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(key) % SLOTS
 }
 
-/// One key for each partition, in their order, each beginning with `prefix`: partition = slot *
-/// partitions / slots.
+/// Returns one key per partition, in partition order, each starting with `prefix`. A key's
+/// partition is `slot * partitions / SLOTS`.
 pub(crate) fn keys_of_partitions(prefix: &str, partitions: u16) -> Vec<String> {
     let mut keys = BTreeMap::new();
     for n in 0_u32.. {
@@ -30,27 +30,27 @@ pub(crate) fn keys_of_partitions(prefix: &str, partitions: u16) -> Vec<String> {
     keys.into_values().collect()
 }
 
-/// The owners of all slots, shared by the connections of one run.
+/// The owner of every slot, shared by all connections of a run.
 #[derive(Default)]
 pub(crate) struct Topology {
     owners: RwLock<Vec<Option<Arc<str>>>>,
 }
 
 impl Topology {
-    /// Where the owner of `slot` answers; `None` when that is not known.
+    /// Returns the address of the owner of `slot`, or `None` if the owner is unknown.
     pub(crate) fn owner(&self, slot: u16) -> Option<Arc<str>> {
         let owners = self.owners.read().expect("no holder of the lock panics");
         owners.get(usize::from(slot)).cloned().flatten()
     }
 
-    /// Believes a `MOVED`.
+    /// Records the new owner reported by a `MOVED` redirect.
     pub(crate) fn moved(&self, slot: u16, address: &str) {
         let mut owners = self.owners.write().expect("no holder of the lock panics");
         owners.resize(usize::from(SLOTS), None);
         owners[usize::from(slot % SLOTS)] = Some(address.into());
     }
 
-    /// Forgets that `address` owns anything: it does not answer.
+    /// Forgets all slots owned by `address`. Called when that node does not respond.
     pub(crate) fn forget(&self, address: &str) {
         let mut owners = self.owners.write().expect("no holder of the lock panics");
         for owner in owners.iter_mut().filter(|owner| owner.as_deref() == Some(address)) {
@@ -58,10 +58,10 @@ impl Topology {
         }
     }
 
-    /// Believes the answer to `CLUSTER SLOTS`.
+    /// Replaces all owners with the owners listed in a `CLUSTER SLOTS` reply.
     ///
     /// # Errors
-    /// What is wrong with the answer.
+    /// Fails if the reply is malformed.
     pub(crate) fn learn(&self, answer: &Value) -> Result<(), String> {
         let mut fresh = vec![None; usize::from(SLOTS)];
         for (first, last, address) in parse_slots(answer)? {
@@ -72,10 +72,11 @@ impl Topology {
     }
 }
 
-/// The ranges of `CLUSTER SLOTS`: first slot, last slot, `host:port` of the owner.
+/// Parses a `CLUSTER SLOTS` reply into ranges: the first slot, the last slot and the owner's
+/// `host:port`.
 ///
 /// # Errors
-/// What is wrong with the answer.
+/// Fails if the reply is malformed.
 pub(crate) fn parse_slots(answer: &Value) -> Result<Vec<(u16, u16, String)>, String> {
     let strange = || format!("CLUSTER SLOTS was answered {answer:?}");
     let Value::Array(ranges) = answer else { return Err(strange()) };

@@ -1,4 +1,4 @@
-//! Polls until a condition holds. On a timeout the error lists what was seen instead.
+//! Polls until a condition holds. On timeout, the error lists what was observed instead.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -8,31 +8,31 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The pause between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long one poll may take.
+/// The timeout for a single poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many different observations an error lists; the oldest are dropped.
+/// The maximum number of distinct observations listed in an error. The oldest are dropped first.
 const HISTORY_MAX: usize = 12;
 
 /// The result of one poll.
 pub(crate) enum Poll<T> {
     /// The condition holds.
     Ready(T),
-    /// It does not hold yet; the text says what was seen instead.
+    /// The condition does not hold yet. The text describes what was observed instead.
     Pending(String),
 }
 
 impl Poll<()> {
-    /// `Ready` when `holds`, else `Pending` with what was seen instead.
+    /// Returns `Ready` if `holds` is true, and otherwise `Pending` with the observation `instead`.
     pub(crate) fn when(holds: bool, instead: impl Into<String>) -> Self {
         if holds { Self::Ready(()) } else { Self::Pending(instead.into()) }
     }
 }
 
-/// Polls until the condition holds. A poll that fails is repeated like one that is pending, because
-/// the API server may be unavailable for a moment.
+/// Polls until the condition holds. A failed poll is retried like a pending one, because the API
+/// server may be briefly unavailable.
 ///
 /// # Errors
-/// After `time_limit`, with the last observations and when they were made.
+/// Fails after `time_limit`. The error lists the most recent observations and when they were made.
 pub(crate) async fn await_condition<T, F, L>(what: &str, time_limit: Duration, poll: F) -> Result<T>
 where
     F: Fn() -> L,
@@ -41,10 +41,10 @@ where
     await_condition_every(POLL_INTERVAL, what, time_limit, poll).await
 }
 
-/// [`await_condition`] with another pause between polls.
+/// Works like [`await_condition`], with a custom interval between polls.
 ///
 /// # Errors
-/// The same.
+/// Fails after `time_limit`. The error lists the most recent observations and when they were made.
 pub(crate) async fn await_condition_every<T, F, L>(
     interval: Duration,
     what: &str,
@@ -64,12 +64,14 @@ where
             Ok(Err(error)) => format!("error: {error:#}"),
             Err(_) => format!("no answer in {} s", POLL_TIMEOUT.as_secs()),
         };
+
         if observations.last().is_none_or(|(_, last)| *last != observation) {
             observations.push((begin.elapsed(), observation));
             if observations.len() > HISTORY_MAX {
                 observations.remove(0);
             }
         }
+
         if begin.elapsed() >= time_limit {
             bail!("not in {} s: {what}{}", time_limit.as_secs(), history(&observations));
         }

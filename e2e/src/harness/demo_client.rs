@@ -1,4 +1,4 @@
-//! A Redis client of the demo cluster, outside of Kubernetes.
+//! A Redis client that connects to the demo cluster from outside Kubernetes.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::namespace::TestNamespace;
 use super::{DEMO, DEMO_NAMESPACE, DEMO_RESP};
 use crate::client::Credentials;
 
-/// How long one request may take.
+/// The timeout for a single request.
 const REQUEST: Duration = Duration::from_secs(5);
 
 /// Connects a Redis client to the demo cluster.
 ///
 /// # Errors
-/// When the connection or the password is refused.
+/// Fails if the connection is refused or the password is rejected.
 pub(crate) async fn connect_demo(kubernetes: &Kubernetes) -> Result<MultiplexedConnection> {
     let credentials = demo_credentials(kubernetes).await?;
     let config = redis::AsyncConnectionConfig::new()
@@ -30,10 +30,10 @@ pub(crate) async fn connect_demo(kubernetes: &Kubernetes) -> Result<MultiplexedC
     Ok(client.get_multiplexed_async_connection_with_config(&config).await?)
 }
 
-/// The credentials of the tests' user of the demo cluster, which is created if it is missing.
+/// Returns the credentials of the demo cluster's test user, creating the user if necessary.
 ///
 /// # Errors
-/// When the user does not become ready.
+/// Fails if the user does not become ready.
 pub(crate) async fn demo_credentials(kubernetes: &Kubernetes) -> Result<Credentials> {
     let namespace =
         TestNamespace { kubernetes: kubernetes.clone(), name: DEMO_NAMESPACE.to_owned() };

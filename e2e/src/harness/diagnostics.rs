@@ -1,4 +1,4 @@
-//! Describes what is in a namespace when a scenario fails.
+//! Describes the contents of a namespace when a scenario fails.
 
 use std::fmt::Write as _;
 
@@ -11,21 +11,26 @@ use super::flincluster::{flinclusters, summary};
 use super::namespace::TestNamespace;
 use super::{OPERATOR, OPERATOR_NAMESPACE};
 
-/// How many lines of each log, and how many events, are included.
+/// The number of lines to include from each log.
 const LOG_LINES: i64 = 15;
+
+/// The number of events to include.
 const EVENTS: usize = 15;
 
-/// FlinClusters, events, pods and logs. What cannot be read is replaced by the error.
+/// Describes the FlinClusters, events, pods and logs. If a section cannot be read, the error is
+/// shown in its place.
 pub(crate) async fn describe(namespace: &TestNamespace) -> String {
     let mut text = format!("in namespace {} at that moment:", namespace.name);
     for part in [clusters(namespace).await, events(namespace).await, pods(namespace).await] {
         text.push_str(&part.unwrap_or_else(|error| format!("\n  (unknown: {error:#})")));
     }
+
     let operator = namespace.kubernetes.api::<Pod>(OPERATOR_NAMESPACE);
     let label = ListParams::default().labels(&format!("app.kubernetes.io/name={OPERATOR}"));
     let mut pods = operator.list(&label).await.map(|list| list.items).unwrap_or_default();
     if pods.is_empty() {
-        // Whatever runs in the operator's namespace is the operator.
+        // No pod has the label, so assume that every pod in the operator's namespace is the
+        // operator.
         let all = operator.list(&ListParams::default()).await;
         pods = all.map(|list| list.items).unwrap_or_default();
     }
@@ -35,27 +40,27 @@ pub(crate) async fn describe(namespace: &TestNamespace) -> String {
     text
 }
 
-/// The reasons and messages of the events of a FlinCluster since a moment, in microseconds since
-/// 1970, in their order.
+/// Returns the reason and message of each of a FlinCluster's events since `from_us` (microseconds
+/// since the Unix epoch), oldest first.
 ///
 /// # Errors
-/// When they cannot be listed.
+/// Fails if the events cannot be listed.
 pub(crate) async fn events_since(
     namespace: &TestNamespace,
     cluster: &str,
     from_us: u64,
 ) -> Result<Vec<(String, String)>> {
-    let about = format!("involvedObject.kind=FlinCluster,involvedObject.name={cluster}");
-    let about = ListParams::default().fields(&about);
-    let mut events = namespace.api::<Event>().list(&about).await?.items;
+    let selector = format!("involvedObject.kind=FlinCluster,involvedObject.name={cluster}");
+    let selector = ListParams::default().fields(&selector);
+    let mut events = namespace.api::<Event>().list(&selector).await?.items;
     events.sort_by_key(last_us);
-    // Some times are whole seconds, rounded down.
+    // Some event timestamps are truncated to whole seconds, so truncate the lower bound too.
     let from_us = i64::try_from(from_us / 1_000_000 * 1_000_000)?;
     let matching = events.into_iter().filter(|event| last_us(event) >= from_us);
     Ok(matching.map(|e| (e.reason.unwrap_or_default(), e.message.unwrap_or_default())).collect())
 }
 
-/// When an event was last seen, microseconds since 1970.
+/// Returns the time at which an event was last seen, in microseconds since the Unix epoch.
 fn last_us(event: &Event) -> i64 {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref());
     let times = [
@@ -78,6 +83,7 @@ async fn clusters(namespace: &TestNamespace) -> Result<String> {
 async fn events(namespace: &TestNamespace) -> Result<String> {
     let mut events = namespace.api::<Event>().list(&ListParams::default()).await?.items;
     events.sort_by_key(last_us);
+
     let mut text = String::new();
     for event in events.iter().rev().take(EVENTS).rev() {
         let object = &event.involved_object;
@@ -107,6 +113,7 @@ async fn pods(namespace: &TestNamespace) -> Result<String> {
         for container in containers.unwrap_or_default() {
             write!(text, ", {}", container_words(container))?;
         }
+
         text.push_str(&logs(&api, &pod, false).await);
         let restarted = containers.unwrap_or_default().iter().any(|c| c.restart_count > 0);
         if restarted {
@@ -142,7 +149,7 @@ async fn logs(api: &Api<Pod>, pod: &Pod, previous: bool) -> String {
     }
 }
 
-/// Long lines are records of a history, which are no use here.
+/// Truncates a log line. Long lines are history records, which are not useful in diagnostics.
 fn cut(line: &str) -> String {
     line.chars().take(300).collect()
 }

@@ -1,5 +1,5 @@
-//! Runs `flin` in a pod of a node, as `kubectl exec` does. There it finds the address and the
-//! password by itself.
+//! Runs `flin` in a node's pod, like `kubectl exec`. Inside the pod, `flin` finds the address and
+//! password automatically.
 
 use std::time::Duration;
 
@@ -12,22 +12,23 @@ use tokio::time::timeout;
 
 use super::flincluster::FlinCluster;
 
-/// How long it may take.
+/// The default timeout for a command.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl FlinCluster {
-    /// What `flin` prints in the pod of this cluster's first node.
+    /// Runs `flin` in the pod of this cluster's first node and returns its output.
     ///
     /// # Errors
-    /// When it cannot be run or ends with another exit code than 0; with its message.
+    /// Fails if the command cannot be run or exits with a non-zero code. The error includes the
+    /// command's error message.
     pub(crate) async fn flin(&self, arguments: &[&str]) -> Result<String> {
         self.flin_within(TIMEOUT, arguments).await
     }
 
-    /// As [`FlinCluster::flin`], for what takes longer.
+    /// Works like [`FlinCluster::flin`], with a custom time limit for slow commands.
     ///
     /// # Errors
-    /// As [`FlinCluster::flin`].
+    /// See [`FlinCluster::flin`].
     pub(crate) async fn flin_within(
         &self,
         time_limit: Duration,
@@ -35,36 +36,38 @@ impl FlinCluster {
     ) -> Result<String> {
         let command = [&["flin"], arguments].concat();
         let what = format!("`{}` in {}-0", command.join(" "), self.name);
-        let said = timeout(time_limit, self.exec_in(&format!("{}-0", self.name), &command)).await;
-        said.with_context(|| format!("{what} takes too long"))?.context(what)
+        let output = timeout(time_limit, self.exec_in(&format!("{}-0", self.name), &command)).await;
+        output.with_context(|| format!("{what} takes too long"))?.context(what)
     }
 
-    /// As [`FlinCluster::flin`], with JSON as output.
+    /// Works like [`FlinCluster::flin`], but requests JSON output and parses it.
     ///
     /// # Errors
-    /// As [`FlinCluster::flin`].
+    /// See [`FlinCluster::flin`].
     pub(crate) async fn flin_json(&self, arguments: &[&str]) -> Result<Value> {
-        let said = self.flin(&[arguments, &["-o", "json"]].concat()).await?;
-        serde_json::from_str(&said).with_context(|| format!("no JSON: {said}"))
+        let output = self.flin(&[arguments, &["-o", "json"]].concat()).await?;
+        serde_json::from_str(&output).with_context(|| format!("no JSON: {output}"))
     }
 
-    /// What a command prints in a pod of this cluster's namespace.
+    /// Runs a command in a pod in this cluster's namespace and returns its output.
     ///
     /// # Errors
-    /// As [`FlinCluster::flin`].
+    /// See [`FlinCluster::flin`].
     pub(crate) async fn exec_in(&self, pod: &str, command: &[&str]) -> Result<String> {
         let pods = self.namespace.api::<Pod>();
         let mut process = pods.exec(pod, command.to_vec(), &AttachParams::default()).await?;
         let mut out = process.stdout().context("it has an output")?;
         let mut error = process.stderr().context("it has a standard error")?;
-        let ended = process.take_status().context("the status is taken once")?;
-        let mut said = String::new();
-        let mut complaint = String::new();
-        let read = (out.read_to_string(&mut said), error.read_to_string(&mut complaint));
+        let exit = process.take_status().context("the status is taken once")?;
+
+        let mut output = String::new();
+        let mut error_output = String::new();
+        let read = (out.read_to_string(&mut output), error.read_to_string(&mut error_output));
         futures::try_join!(read.0, read.1)?;
-        let ended = ended.await.context("there is no exit status")?;
-        let message = ended.message.unwrap_or_default();
-        ensure!(ended.status.as_deref() == Some("Success"), "{message}: {}", complaint.trim());
-        Ok(said)
+
+        let exit = exit.await.context("there is no exit status")?;
+        let message = exit.message.unwrap_or_default();
+        ensure!(exit.status.as_deref() == Some("Success"), "{message}: {}", error_output.trim());
+        Ok(output)
     }
 }

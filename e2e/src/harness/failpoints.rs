@@ -1,5 +1,5 @@
-//! Runs the operator with failpoints (docs/internals/development.md), at which it exits between two
-//! of its steps, and restores its Deployment afterwards.
+//! Runs the operator with failpoints (docs/internals/development.md), which make it exit between
+//! two steps, and restores its Deployment afterwards.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,35 +18,40 @@ use super::kubernetes::Kubernetes;
 use super::operator::{self, OPERATOR_TIMEOUT};
 use super::{OPERATOR, OPERATOR_NAMESPACE};
 
-/// The operator's settings: at which failpoints it exits, and the folder in which it records those
-/// that it has passed.
+/// The environment variable that lists the failpoints at which the operator exits.
 const FAILPOINT: &str = "FLIN_OPERATOR_FAILPOINT";
+
+/// The environment variable that names the directory where the operator records the failpoints it
+/// has already hit.
 const MEMORY: &str = "FLIN_OPERATOR_FAILPOINT_MEMORY";
-/// The volume with that folder. It exists as long as the pod.
+/// The volume that holds that directory. It lives as long as the pod.
 const VOLUME: &str = "failpoints";
-/// The container in the operator's pod.
+/// The name of the container in the operator's pod.
 const CONTAINER: &str = "operator";
-/// The exit code of the operator at a failpoint. Its log then has these words and the failpoint's
-/// name.
+/// The exit code of an operator that hits a failpoint.
 const EXIT_FAILPOINT: i32 = 86;
+
+/// The message that the operator logs, along with the failpoint's name, before it exits.
 const WORDS: &str = "exiting at a failpoint";
-/// How long the operator may take to exit at all failpoints.
+/// How long to wait for the operator to hit all failpoints.
 const ENDED_TIMEOUT: Duration = Duration::from_secs(240);
-/// How long the API server may be unavailable when the Deployment is restored.
+/// How long to keep retrying if the API server is unavailable while the Deployment is being
+/// restored.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The operator's Deployment, and its original spec.
+/// The operator's Deployment and its original spec.
 pub(crate) struct Failpoints {
     kubernetes: Kubernetes,
     api: Api<Deployment>,
     original: DeploymentSpec,
 }
 
-/// Runs `body` with an operator that can be given failpoints, and restores its Deployment in any
-/// case.
+/// Runs `body`, which can set failpoints on the operator, and then restores the operator's
+/// Deployment regardless of the outcome.
 ///
 /// # Errors
-/// Those of `body`; that it took longer than `time_limit`; that the Deployment was not restored.
+/// Fails if `body` fails or takes longer than `time_limit`, or if the Deployment cannot be
+/// restored.
 pub(crate) async fn with_failpoints<T>(
     kubernetes: &Kubernetes,
     time_limit: Duration,
@@ -56,13 +61,15 @@ pub(crate) async fn with_failpoints<T>(
     let original = api.get(OPERATOR).await.context("read the operator's Deployment")?.spec;
     let kubernetes = kubernetes.clone();
     let failpoints = Failpoints { kubernetes, api, original: plain(original) };
+
     let result = timeout(time_limit, body(&failpoints)).await;
     let result = result.unwrap_or_else(|_| Err(anyhow!("not in {} s", time_limit.as_secs())));
+
     match (result, failpoints.restore().await) {
         (result, Ok(())) => result,
         (Ok(_), Err(error)) => Err(error.context("restore the operator")),
-        (Err(error), Err(other)) => {
-            Err(error.context(format!("the operator was not restored: {other:#}")))
+        (Err(error), Err(restore_error)) => {
+            Err(error.context(format!("the operator was not restored: {restore_error:#}")))
         }
     }
 }
@@ -71,7 +78,8 @@ impl Failpoints {
     /// Runs `body` with an operator that exits once at each of these failpoints.
     ///
     /// # Errors
-    /// Those of `body`; that the operator did not reach a failpoint, or exited more often.
+    /// Fails if `body` fails, if the operator never reaches one of the failpoints, or if it exits
+    /// more often than expected.
     pub(crate) async fn ending_at<T>(
         &self,
         failpoints: &[&str],
@@ -82,12 +90,14 @@ impl Failpoints {
         let parameters = PatchParams::default();
         self.api.patch(OPERATOR, &parameters, &armed).await.context("give it failpoints")?;
         let pod = self.await_operator(Some(&at)).await?;
+
         let (value, ()) = futures::try_join!(body(), self.ended(&pod, failpoints))?;
+
         let pod = self.await_operator(Some(&at)).await?;
-        let ends: i32 = containers(&pod).map(|container| container.restart_count).sum();
+        let exits: i32 = containers(&pod).map(|container| container.restart_count).sum();
         ensure!(
-            usize::try_from(ends) == Ok(failpoints.len()),
-            "the operator exited {ends} times, not once at each of {at}"
+            usize::try_from(exits) == Ok(failpoints.len()),
+            "the operator exited {exits} times, not once at each of {at}"
         );
         println!("    the operator exited at {}", failpoints.join(", "));
         Ok(value)
@@ -110,18 +120,18 @@ impl Failpoints {
         .await
     }
 
-    /// Waits until an operator with these failpoints holds the lease; returns its pod.
+    /// Waits until an operator with these failpoints holds the lease, and returns its pod.
     async fn await_operator(&self, at: Option<&str>) -> Result<Pod> {
         let what = format!("an operator runs with the failpoints {}", at.unwrap_or("none"));
         await_condition(&what, OPERATOR_TIMEOUT, async || {
             let Some(pod) = operator::active_pod(&self.kubernetes).await? else {
                 return Ok(Poll::Pending("none runs".to_owned()));
             };
-            let ends = failpoints_of(&pod);
-            Ok(if ends == at {
+            let actual = failpoints_of(&pod);
+            Ok(if actual == at {
                 Poll::Ready(pod)
             } else {
-                Poll::Pending(format!("one with the failpoints {}", ends.unwrap_or("none")))
+                Poll::Pending(format!("one with the failpoints {}", actual.unwrap_or("none")))
             })
         })
         .await
@@ -130,7 +140,7 @@ impl Failpoints {
     async fn restore(&self) -> Result<()> {
         await_condition("the operator's Deployment is as it was", RESTORE_TIMEOUT, async || {
             let mut deployment = self.api.get(OPERATOR).await?;
-            // Other writers only change its status.
+            // Overwriting unconditionally is safe because other writers only change the status.
             deployment.metadata.resource_version = None;
             deployment.spec = self.original.clone();
             self.api.replace(OPERATOR, &PostParams::default(), &deployment).await?;
@@ -142,8 +152,9 @@ impl Failpoints {
     }
 }
 
-/// The patch that sets failpoints. With the strategy `Recreate` the old operator releases its lease
-/// before the new one starts; the end of the log is kept in the status of the container.
+/// Returns the patch that sets the failpoints. The `Recreate` strategy makes the old operator
+/// release its lease before the new one starts. The termination message policy keeps the tail of
+/// the log in the container status.
 fn armed(at: &str) -> Value {
     let mount = format!("/{VOLUME}");
     json!({"spec": {
@@ -160,7 +171,7 @@ fn armed(at: &str) -> Value {
     }})
 }
 
-/// A Deployment without what [`armed`] added in an earlier run that was interrupted.
+/// Removes from a Deployment spec anything that [`armed`] added in an earlier, interrupted run.
 fn plain(mut spec: DeploymentSpec) -> DeploymentSpec {
     let Some(pod) = &mut spec.template.spec else { return spec };
     let count = pod.volumes.as_ref().map(Vec::len);
@@ -168,33 +179,36 @@ fn plain(mut spec: DeploymentSpec) -> DeploymentSpec {
     if pod.volumes.as_ref().map(Vec::len) == count {
         return spec;
     }
+
     for container in &mut pod.containers {
         let env = &mut container.env;
         let mounts = &mut container.volume_mounts;
-        env.iter_mut().for_each(|all| all.retain(|one| ![FAILPOINT, MEMORY].contains(&&*one.name)));
+        env.iter_mut().for_each(|all| all.retain(|var| ![FAILPOINT, MEMORY].contains(&&*var.name)));
         mounts.iter_mut().for_each(|all| all.retain(|mount| mount.name != VOLUME));
         container.termination_message_policy = None;
     }
+
     spec.strategy = None;
     spec
 }
 
-/// The failpoints of the operator in a pod.
+/// Returns the failpoints configured for the operator in a pod.
 fn failpoints_of(pod: &Pod) -> Option<&str> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let mut env = containers.flat_map(|container| container.env.iter().flatten());
     env.find(|variable| variable.name == FAILPOINT)?.value.as_deref()
 }
 
-/// Whether the last or the previous exit of the operator in a pod was at this failpoint.
+/// Returns whether the pod's operator exited at this failpoint, according to the container's
+/// current or previous state.
 fn ended_at(pod: &Pod, failpoint: &str) -> bool {
     let states = containers(pod).flat_map(|container| [&container.state, &container.last_state]);
-    let mut ends = states.flatten().filter_map(|state| state.terminated.as_ref());
-    ends.any(|end| {
-        let said = end.message.as_deref().unwrap_or_default();
+    let mut exits = states.flatten().filter_map(|state| state.terminated.as_ref());
+    exits.any(|end| {
+        let log = end.message.as_deref().unwrap_or_default();
         let name = format!("\"{failpoint}\"");
-        let is_said = said.lines().any(|line| line.contains(WORDS) && line.contains(&name));
-        end.exit_code == EXIT_FAILPOINT && is_said
+        let is_logged = log.lines().any(|line| line.contains(WORDS) && line.contains(&name));
+        end.exit_code == EXIT_FAILPOINT && is_logged
     })
 }
 

@@ -16,11 +16,11 @@ use super::namespace::TestNamespace;
 use super::user::FlinUser;
 use crate::client::Credentials;
 
-/// How long a small cluster may take until it serves, on a busy machine.
+/// How long a small cluster may take to become available on a busy host.
 pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// The FlinClusters of a namespace. They are untyped, so that the tests depend on nothing but the
-/// public API.
+/// Returns the API for the FlinClusters in a namespace. The objects are untyped so that the tests
+/// depend only on the public API.
 pub(crate) fn flinclusters(namespace: &TestNamespace) -> Api<DynamicObject> {
     let resource = resource();
     Api::namespaced_with(namespace.kubernetes.client.clone(), &namespace.name, &resource)
@@ -36,7 +36,7 @@ fn resource() -> ApiResource {
     }
 }
 
-/// A cluster small enough for three workers on two cores.
+/// Returns the spec of a cluster that is small enough to run on three workers sharing two cores.
 pub(crate) fn small_spec() -> Value {
     json!({
         "replicas": 3,
@@ -46,7 +46,7 @@ pub(crate) fn small_spec() -> Value {
     })
 }
 
-/// A small spec with other fields.
+/// Returns the small spec with the given fields added or overridden.
 pub(crate) fn small_spec_with(fields: Value) -> Value {
     let mut spec = small_spec();
     for (name, value) in fields.as_object().into_iter().flatten() {
@@ -55,20 +55,20 @@ pub(crate) fn small_spec_with(fields: Value) -> Value {
     spec
 }
 
-/// One FlinCluster.
+/// A handle to a FlinCluster.
 #[derive(Clone)]
 pub(crate) struct FlinCluster {
     pub(crate) namespace: TestNamespace,
     pub(crate) name: String,
-    /// Whether its Jobs connect anew every second.
+    /// Whether the cluster's Jobs reconnect every second.
     pub(crate) clients_reconnect: bool,
-    /// Whether its Jobs log in as [`FlinCluster::user`].
+    /// Whether the cluster's Jobs log in as [`FlinCluster::user`].
     has_user: bool,
     pub(super) api: Api<DynamicObject>,
 }
 
 impl FlinCluster {
-    /// A cluster that may or may not exist.
+    /// Returns a handle to a cluster that may or may not exist.
     pub(crate) fn named(namespace: &TestNamespace, name: &str) -> Self {
         Self {
             namespace: namespace.clone(),
@@ -79,11 +79,11 @@ impl FlinCluster {
         }
     }
 
-    /// Creates the cluster. It requires TLS and gets a user for its Jobs, unless the spec has a
-    /// field `tls`.
+    /// Creates the cluster. Unless the spec has a `tls` field, the cluster requires TLS and a user
+    /// is created for its Jobs.
     ///
     /// # Errors
-    /// When the API server refuses the spec.
+    /// Fails if the API server rejects the spec.
     pub(crate) async fn create(
         namespace: &TestNamespace,
         name: &str,
@@ -100,10 +100,10 @@ impl FlinCluster {
         Ok(cluster)
     }
 
-    /// Creates the cluster and waits until it serves.
+    /// Creates the cluster and waits until it is available.
     ///
     /// # Errors
-    /// When it does not.
+    /// Fails if the cluster does not become available.
     pub(crate) async fn create_available(
         namespace: &TestNamespace,
         name: &str,
@@ -114,56 +114,57 @@ impl FlinCluster {
         Ok(cluster)
     }
 
-    /// `host:port` of its Service, inside its namespace.
+    /// Returns the `host:port` of the cluster's Service, for use within its namespace.
     pub(crate) fn address(&self) -> String {
         format!("{}:6380", self.name)
     }
 
-    /// `host:port` of its Service for administration, inside its namespace.
+    /// Returns the `host:port` of the cluster's admin Service, for use within its namespace.
     pub(crate) fn admin_address(&self) -> String {
         format!("{}:6381", self.name)
     }
 
-    /// The user that its Jobs log in as.
+    /// Returns the user that the cluster's Jobs log in as.
     pub(crate) fn user(&self) -> FlinUser {
         FlinUser::named(&self.namespace, &format!("{}-client", self.name))
     }
 
-    /// Creates that user. It is an administrator, because the watcher asks for the state of the
-    /// cluster.
+    /// Creates the user for the cluster's Jobs. The user is an administrator because the watcher
+    /// queries the cluster state.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn add_user(&mut self) -> Result<()> {
         self.has_user = true;
         self.user().apply(json!({"cluster": self.name, "access": "admin"})).await
     }
 
-    /// The password of the user `default`, and the CAs if the cluster has TLS.
+    /// Returns the password of the `default` user, plus the CA certificates if the cluster uses
+    /// TLS.
     ///
     /// # Errors
-    /// When a Secret cannot be read.
+    /// Fails if a Secret cannot be read.
     pub(crate) async fn admin_credentials(&self) -> Result<Credentials> {
         let ca = self.namespace.credentials(&format!("{}-ca", self.name)).await?.ca;
         Ok(Credentials { ca, ..self.namespace.credentials(&self.secret()).await? })
     }
 
-    /// A Job with credentials for this cluster.
+    /// Returns the options for a Job that has credentials for this cluster.
     pub(crate) fn job(&self, name: &str, args: Vec<String>) -> JobOptions {
         let secret = Some(if self.has_user { self.user().name } else { self.secret() });
         let reconnects = self.clients_reconnect;
         JobOptions { name: name.to_owned(), args, secret, reconnects, ..JobOptions::default() }
     }
 
-    /// The name of the Secret with its passwords.
+    /// Returns the name of the Secret that holds the cluster's passwords.
     pub(crate) fn secret(&self) -> String {
         format!("{}-auth", self.name)
     }
 
-    /// The object.
+    /// Fetches the FlinCluster object.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the object cannot be read.
     pub(crate) async fn get(&self) -> Result<DynamicObject> {
         self.api.get(&self.name).await.with_context(|| format!("read FlinCluster {}", self.name))
     }
@@ -171,17 +172,17 @@ impl FlinCluster {
     /// Changes fields of the spec.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the change.
     pub(crate) async fn change(&self, spec: Value) -> Result<()> {
         let patch = Patch::Merge(json!({"spec": spec}));
         self.api.patch(&self.name, &PatchParams::default(), &patch).await?;
         Ok(())
     }
 
-    /// Changes the number of nodes as `kubectl scale` does.
+    /// Changes the number of nodes, like `kubectl scale`.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the change.
     pub(crate) async fn scale(&self, replicas: u32) -> Result<()> {
         let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
         self.api.patch_scale(&self.name, &PatchParams::default(), &patch).await?;
@@ -191,12 +192,13 @@ impl FlinCluster {
     /// Deletes the object and waits until it and its pods are gone.
     ///
     /// # Errors
-    /// When they stay.
+    /// Fails if the object or its pods are not removed in time.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.api.delete(&self.name, &DeleteParams::default()).await.context("delete it")?;
         if self.has_user {
             self.user().delete().await?;
         }
+
         let timeout = Duration::from_secs(90);
         await_condition("the FlinCluster and its pods are gone", timeout, async || {
             let object = self.api.get_opt(&self.name).await?;
@@ -208,10 +210,10 @@ impl FlinCluster {
         .await
     }
 
-    /// Its pods, by name.
+    /// Returns the cluster's pods, sorted by name.
     ///
     /// # Errors
-    /// When they cannot be listed.
+    /// Fails if the pods cannot be listed.
     pub(crate) async fn pods(&self) -> Result<Vec<Pod>> {
         let label = ListParams::default().labels(&format!("flin.io/cluster={}", self.name));
         let mut pods = self.namespace.api::<Pod>().list(&label).await?.items;
@@ -219,18 +221,18 @@ impl FlinCluster {
         Ok(pods)
     }
 
-    /// The pod of this name.
+    /// Returns the pod with this name.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if there is no such pod.
     pub(crate) async fn pod(&self, name: &str) -> Result<Pod> {
         self.namespace.api::<Pod>().get(name).await.with_context(|| format!("read pod {name}"))
     }
 
-    /// The pod that leads the most partitions, according to the status.
+    /// Returns the pod that leads the most partitions, according to the status.
     ///
     /// # Errors
-    /// When the status names none.
+    /// Fails if the status lists no members.
     pub(crate) async fn leading_pod(&self) -> Result<Pod> {
         let status = self.get().await?.data;
         let members = status.pointer("/status/members").and_then(Value::as_array);
@@ -240,11 +242,11 @@ impl FlinCluster {
         self.pod(&name).await
     }
 
-    /// Waits until the cluster serves and every node is ready, and the status is of the current
-    /// generation.
+    /// Waits until the status reflects the current generation and shows the cluster as available
+    /// with every node ready.
     ///
     /// # Errors
-    /// When that takes longer than [`AVAILABLE_TIMEOUT`].
+    /// Fails if that takes longer than [`AVAILABLE_TIMEOUT`].
     pub(crate) async fn await_available(&self) -> Result<Value> {
         let available = self.await_status(
             "it is Available with every node ready",
@@ -262,10 +264,10 @@ impl FlinCluster {
         Ok(object)
     }
 
-    /// Waits for a condition with this status and reason; returns its message.
+    /// Waits for a condition with this status and reason, and returns its message.
     ///
     /// # Errors
-    /// When it does not come.
+    /// Fails if the condition does not appear in time.
     pub(crate) async fn await_reason(
         &self,
         kind: &str,
@@ -281,10 +283,10 @@ impl FlinCluster {
         Ok(condition(&object, kind)["message"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until the status is of the current generation and `holds`.
+    /// Waits until the status reflects the current generation and satisfies `holds`.
     ///
     /// # Errors
-    /// When that takes longer than `timeout`.
+    /// Fails if that takes longer than `timeout`.
     pub(crate) async fn await_status(
         &self,
         what: &str,
@@ -305,14 +307,14 @@ impl FlinCluster {
     }
 }
 
-/// A condition of the status; null when it is not there.
+/// Returns the status condition of the given type, or null if there is none.
 pub(crate) fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
     let conditions = object.pointer("/status/conditions").and_then(Value::as_array);
     let found = conditions.into_iter().flatten().find(|condition| condition["type"] == kind);
     found.unwrap_or(&Value::Null)
 }
 
-/// The status in one line.
+/// Summarizes the status in one line.
 pub(crate) fn summary(object: &Value) -> String {
     let status = &object["status"];
     let word = |value: &Value| value.as_str().unwrap_or("-").to_owned();

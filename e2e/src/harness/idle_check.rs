@@ -1,4 +1,5 @@
-//! Checks that nothing writes to the API of an idle cluster, but for the operator's lease.
+//! Checks that an idle cluster causes no writes to the Kubernetes API, other than renewals of the
+//! operator's lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,12 +12,12 @@ use super::condition::{Poll, await_condition};
 use super::kubernetes::Kubernetes;
 use super::operator;
 
-/// The check begins once nothing was written for this long: Kubernetes itself writes for a while
-/// after a pod became ready, such as EndpointSlices.
+/// The quiet period required before the check begins. Kubernetes itself keeps writing objects such
+/// as EndpointSlices for a while after a pod becomes ready.
 const SETTLED: Duration = Duration::from_secs(6);
-/// How long that may take to come about.
+/// How long to wait for that quiet period.
 const SETTLING: Duration = Duration::from_secs(90);
-/// The collections in which nothing may change, by their path after the namespace.
+/// The API paths of the collections that must not change. `{ns}` stands for the namespace.
 const COLLECTIONS: [&str; 11] = [
     "apis/flin.io/v1alpha1/{ns}/flinclusters",
     "apis/apps/v1/{ns}/statefulsets",
@@ -31,7 +32,7 @@ const COLLECTIONS: [&str; 11] = [
     "api/v1/{ns}/persistentvolumeclaims",
 ];
 
-/// A check that has begun.
+/// An idle check in progress.
 pub(crate) struct IdleCheck {
     kubernetes: Kubernetes,
     namespaces: Vec<String>,
@@ -41,10 +42,10 @@ pub(crate) struct IdleCheck {
 }
 
 impl IdleCheck {
-    /// Waits until nothing is written any more in these namespaces.
+    /// Waits until writes to these namespaces have stopped, and begins the check.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// Fails if the writes do not stop in time.
     pub(crate) async fn begin(kubernetes: &Kubernetes, namespaces: &[&str]) -> Result<Self> {
         let namespaces: Vec<_> = namespaces.iter().map(|name| (*name).to_owned()).collect();
         let before = Versions::settled(kubernetes, &namespaces).await?;
@@ -56,25 +57,27 @@ impl IdleCheck {
     /// Waits for the end of the check and returns a summary.
     ///
     /// # Errors
-    /// When something was written meanwhile, or the lease was not.
+    /// Fails if an object was written during the check, or if the lease was not renewed.
     pub(crate) async fn end(self) -> Result<String> {
         let rest = self.kubernetes.rest;
         sleep_until(self.begin + rest).await;
+
         let after = Versions::read(&self.kubernetes, &self.namespaces).await?;
         let changed = self.before.differences(&after);
         let seconds = rest.as_secs();
         ensure!(changed.is_empty(), "written in {seconds} s while idle: {}", changed.join(", "));
+
         let renewed = operator::lease(&self.kubernetes).await?;
         ensure!(self.lease != renewed, "the operator's lease was not renewed: there is no leader");
         Ok(format!("{} objects unchanged for {seconds} s", self.before.0.len()))
     }
 }
 
-/// The version of every object and who wrote it last, by kind and name.
+/// The resource version and last writer of every object, keyed by kind and name.
 struct Versions(BTreeMap<String, (String, String)>);
 
 impl Versions {
-    /// The versions after [`SETTLED`] without a write.
+    /// Waits until there has been no write for [`SETTLED`], and returns the versions.
     async fn settled(kubernetes: &Kubernetes, namespaces: &[String]) -> Result<Self> {
         await_condition("nothing is written any more", SETTLING, async || {
             let before = Self::read(kubernetes, namespaces).await?;
@@ -100,11 +103,12 @@ impl Versions {
                     let metadata = &item["metadata"];
                     let kind = collection.rsplit('/').next().unwrap_or(collection);
                     let name = metadata["name"].as_str().unwrap_or_default();
-                    // The kubelet updates the status of the test's own clients a minute after they
-                    // have started.
+                    // The kubelet updates the status of the test's own client pods a minute after
+                    // they start.
                     if kind == "pods" && (name.starts_with("load-") || name.starts_with("watch-")) {
                         continue;
                     }
+
                     let version = metadata["resourceVersion"].as_str().unwrap_or_default();
                     let seen = (version.to_owned(), last_writer(metadata));
                     versions.insert(format!("{namespace}/{kind}/{name}"), seen);
@@ -114,7 +118,7 @@ impl Versions {
         Ok(Self(versions))
     }
 
-    /// Objects that `later` has in another version, that are new or gone, and who wrote them.
+    /// Lists the objects that are changed, new or missing in `later`, along with who wrote them.
     fn differences(&self, later: &Self) -> Vec<String> {
         let written = later.0.iter().filter(|(name, seen)| self.0.get(*name) != Some(seen));
         let written = written.map(|(name, (_, writer))| format!("{name} by {writer}"));
@@ -123,7 +127,7 @@ impl Versions {
     }
 }
 
-/// The field manager whose write is the newest.
+/// Returns the field manager that wrote the object most recently.
 fn last_writer(metadata: &Value) -> String {
     let writers = metadata["managedFields"].as_array().into_iter().flatten();
     let last = writers.max_by_key(|entry| entry["time"].as_str().unwrap_or_default().to_owned());

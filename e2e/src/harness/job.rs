@@ -1,4 +1,4 @@
-//! Jobs inside the cluster that run this program. Their output is followed line by line.
+//! Runs this binary as Jobs inside the cluster and follows their output line by line.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -16,31 +16,31 @@ use super::condition::{Poll, await_condition};
 use super::namespace::TestNamespace;
 use crate::traffic::{Note, OutputLine};
 
-/// How long a pod of ours may take to start.
+/// How long a Job's pod may take to start.
 const START: Duration = Duration::from_secs(90);
-/// How long after a pod has ended the last lines may be missing from its log.
+/// How long after a pod exits its last lines may take to appear in the log.
 const LATE: Duration = Duration::from_secs(10);
 /// The pause before the log is read again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a Job that reconnects uses a connection.
+/// How long a reconnecting Job uses each connection.
 pub(crate) const RECONNECT: Duration = Duration::from_secs(1);
-/// Where its Secret is mounted.
+/// The path at which the Job's Secret is mounted.
 const CREDENTIALS: &str = "/credentials";
-/// The user that the images run as.
+/// The user id that the images run as.
 const USER: i64 = 65_532;
 
-/// What a Job runs, and where.
+/// The description of what a Job runs, and where.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JobOptions {
     pub(crate) name: String,
     pub(crate) args: Vec<String>,
-    /// The Secret with its credentials.
+    /// The name of the Secret that holds the Job's credentials.
     pub(crate) secret: Option<String>,
-    /// Whether it replaces each connection after [`RECONNECT`].
+    /// Whether the Job replaces each connection after [`RECONNECT`].
     pub(crate) reconnects: bool,
-    /// The machine it must run on; any when absent.
+    /// The Kubernetes node that the Job must run on, or `None` for any node.
     pub(crate) machine: Option<String>,
-    /// Whether it sees the processes of its machine.
+    /// Whether the Job can see the processes of its Kubernetes node (`hostPID`).
     pub(crate) sees_processes: bool,
 }
 
@@ -49,16 +49,16 @@ pub(crate) struct Job {
     namespace: TestNamespace,
     pub(crate) pod: String,
     log: Option<Log>,
-    /// How many complete lines were read.
+    /// The number of complete lines read so far.
     taken: usize,
-    /// When the pod was first seen to have ended.
+    /// When the pod was first seen to have exited.
     ended: Option<Instant>,
     deadline: Instant,
 }
 
 type Log = Pin<Box<dyn AsyncBufRead + Send>>;
 
-/// All output of a Job.
+/// The complete output of a Job.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     pub(crate) records: Vec<Record>,
@@ -66,10 +66,10 @@ pub(crate) struct Output {
 }
 
 impl TestNamespace {
-    /// Starts a Job and waits until its pod runs.
+    /// Starts a Job and waits until its pod is running.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Fails if the Job does not start.
     pub(crate) async fn start_job(&self, options: JobOptions, timeout: Duration) -> Result<Job> {
         let deadline = Instant::now() + timeout;
         let name = options.name.clone();
@@ -77,6 +77,7 @@ impl TestNamespace {
         let job: KubernetesJob = serde_json::from_value(job).context("the Job's manifest")?;
         let created = self.api().create(&PostParams::default(), &job).await;
         created.with_context(|| format!("create Job {name}"))?;
+
         let label = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
         let pods = self.api::<Pod>();
         let pod = await_condition(&format!("Job {name} runs"), START, async || {
@@ -94,36 +95,40 @@ impl TestNamespace {
             })
         })
         .await?;
+
         let pod = pod.context("a pod has a name")?;
         Ok(Job { namespace: self.clone(), pod, log: None, taken: 0, ended: None, deadline })
     }
 
-    /// Runs a Job to its end.
+    /// Runs a Job to completion.
     ///
     /// # Errors
-    /// When it does not start, does not end, or reports a failure.
+    /// Fails if the Job does not start, does not finish, or reports a failure.
     pub(crate) async fn run_job(&self, options: JobOptions, timeout: Duration) -> Result<Output> {
         self.start_job(options, timeout).await?.finish().await
     }
 }
 
 impl Job {
-    /// The next line; `None` after the last one of an ended pod.
+    /// Returns the next line of output, or `None` once the pod has exited and all lines have been
+    /// read.
     ///
     /// # Errors
-    /// When the Job takes longer than it was given.
+    /// Fails if the Job exceeds its timeout.
     pub(crate) async fn next(&mut self) -> Result<Option<OutputLine>> {
         loop {
             if let Some(log) = &mut self.log {
                 let mut line = String::new();
                 let read = timeout_at(self.deadline, log.read_line(&mut line)).await;
                 let read = read.with_context(|| format!("{} takes too long", self.pod))?;
-                // A line without its end is read again.
+                // An incomplete line is not counted, so it is read again later.
                 if let Some(line) = line.strip_suffix('\n').filter(|_| read.is_ok()) {
                     self.taken += 1;
                     return Ok(Some(OutputLine::parse(line)));
                 }
-                // The stream ended or broke; only the pod knows whether that was all.
+
+                // The stream ended or broke. Check the pod to find out whether more output may
+                // follow.
                 self.log = None;
                 if self.ended().await? && !self.more().await? {
                     let ended = *self.ended.get_or_insert_with(Instant::now);
@@ -133,6 +138,7 @@ impl Job {
                     sleep(PAUSE).await;
                 }
             }
+
             if Instant::now() > self.deadline {
                 bail!("{} takes too long", self.pod);
             }
@@ -140,10 +146,10 @@ impl Job {
         }
     }
 
-    /// Waits for a note of one kind, collecting everything on the way.
+    /// Waits for a matching note, collecting all earlier output.
     ///
     /// # Errors
-    /// When the Job ends before.
+    /// Fails if the Job exits first.
     pub(crate) async fn until(
         &mut self,
         output: &mut Output,
@@ -160,18 +166,18 @@ impl Job {
         bail!("{} ended early, after {} notes", self.pod, output.notes.len())
     }
 
-    /// Collects everything up to the end.
+    /// Collects all remaining output.
     ///
     /// # Errors
-    /// When the Job reports a failure, or ends without reporting that it is finished.
+    /// Fails if the Job reports a failure, or exits without reporting that it has finished.
     pub(crate) async fn finish(self) -> Result<Output> {
         self.finish_into(Output::default()).await
     }
 
-    /// As [`Job::finish`], adding to what was collected before.
+    /// Works like [`Job::finish`], but appends to previously collected output.
     ///
     /// # Errors
-    /// As [`Job::finish`].
+    /// See [`Job::finish`].
     pub(crate) async fn finish_into(mut self, mut output: Output) -> Result<Output> {
         while let Some(line) = self.next().await? {
             if line == OutputLine::Note(Note::Finished {}) {
@@ -199,7 +205,8 @@ impl Job {
         Ok(phase == "Succeeded" || phase == "Failed")
     }
 
-    /// Whether the log of an ended pod has more complete lines than were read.
+    /// Returns whether the log of an exited pod contains complete lines that have not been read
+    /// yet.
     async fn more(&self) -> Result<bool> {
         let text = self.namespace.api::<Pod>().logs(&self.pod, &LogParams::default()).await?;
         Ok(text.matches('\n').count() > self.taken)
@@ -227,6 +234,7 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
     if options.reconnects {
         env.push(json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT.as_millis().to_string()}));
     }
+
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,
@@ -248,6 +256,7 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
             },
         }],
     });
+
     if let Some(secret) = &options.secret {
         pod["volumes"] = json!([{"name": "credentials", "secret": {"secretName": secret}}]);
         pod["containers"][0]["volumeMounts"] =
@@ -259,6 +268,7 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
     if options.sees_processes {
         pod["hostPID"] = json!(true);
     }
+
     json!({
         "metadata": {"name": options.name},
         "spec": {

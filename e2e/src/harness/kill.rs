@@ -1,4 +1,4 @@
-//! Ways to end a pod without a graceful shutdown.
+//! Ways to kill a pod without a graceful shutdown.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use super::job::JobOptions;
 use super::namespace::TestNamespace;
 use crate::traffic::recorder::unix_us;
 
-/// How long the Job that sends the signal may take, its start included.
+/// The timeout for the Job that sends the signal, including its startup.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 impl TestNamespace {
-    /// Kills the processes of pods with `SIGKILL`, all about the same moment; the kubelet starts
-    /// them again. The pods may be in any namespace.
+    /// Kills the processes of the given pods with `SIGKILL`, all at about the same time. The
+    /// kubelet then restarts them. The pods may be in any namespace.
     ///
     /// # Errors
-    /// When one has no process that can be killed.
+    /// Fails if a pod has no process to kill.
     pub(crate) async fn sigkill(&self, pods: &[Pod]) -> Result<()> {
         try_join_all(pods.iter().map(|pod| self.sigkill_one(pod))).await?;
         Ok(())
@@ -30,10 +30,10 @@ impl TestNamespace {
         self.signal(pod, "kill").await.with_context(|| format!("kill {name}"))
     }
 
-    /// Sends `SIGTERM` to the processes of a pod of ours.
+    /// Sends `SIGTERM` to the processes in one of the tests' own pods.
     ///
     /// # Errors
-    /// When it has none.
+    /// Fails if the pod has no processes.
     pub(crate) async fn terminate(&self, pod: &Pod) -> Result<()> {
         self.signal(pod, "term").await.context("end a pod of ours")
     }
@@ -57,7 +57,7 @@ impl TestNamespace {
     /// Deletes pods without a grace period, like `kubectl delete --force`.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn delete_by_force(&self, pods: &[Pod]) -> Result<()> {
         for pod in pods {
             let name = pod.metadata.name.as_deref().context("a pod has a name")?;

@@ -1,4 +1,4 @@
-//! The kind cluster, reached as a user reaches it: by its context in the kubeconfig.
+//! Connects to the kind cluster the way a user would, through its kubeconfig context.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use serde_json::Value;
 /// How long an idle cluster is watched for writes by default.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
-/// A client, and the image that our Jobs run.
+/// A Kubernetes client, along with the image that the tests' Jobs run.
 #[derive(Clone)]
 pub(crate) struct Kubernetes {
     pub(crate) client: Client,
     pub(crate) context: String,
     pub(crate) image: String,
-    /// Whether namespaces of failed scenarios stay.
+    /// Whether to keep the namespaces of failed scenarios.
     pub(crate) keep: bool,
     /// How long an idle cluster is watched for writes.
     pub(crate) rest: Duration,
@@ -27,7 +27,7 @@ impl Kubernetes {
     /// Connects to the cluster of a kubeconfig context.
     ///
     /// # Errors
-    /// When there is no such context or no answer.
+    /// Fails if the context does not exist or the API server does not respond.
     pub(crate) async fn connect(context: &str, image: String, keep: bool) -> Result<Self> {
         let options = KubeConfigOptions { context: Some(context.to_owned()), ..Default::default() };
         let hint =
@@ -38,7 +38,7 @@ impl Kubernetes {
         Ok(Self { client, context: context.to_owned(), image, keep, rest: IDLE_TIME })
     }
 
-    /// The objects of one kind in a namespace.
+    /// Returns the API for one kind of object in a namespace.
     pub(crate) fn api<K>(&self, namespace: &str) -> Api<K>
     where
         K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -46,10 +46,10 @@ impl Kubernetes {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// A `GET` of any path of the API.
+    /// Sends a `GET` request to an arbitrary API path.
     ///
     /// # Errors
-    /// When the answer is not a success or not JSON.
+    /// Fails if the response is an error or is not JSON.
     pub(crate) async fn get(&self, path: &str, accept: &str) -> Result<Value> {
         let request = http::Request::get(path).header(http::header::ACCEPT, accept);
         let request = request.body(Vec::new()).with_context(|| format!("the path {path}"))?;

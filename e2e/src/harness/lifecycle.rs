@@ -1,5 +1,5 @@
-//! Runs a scenario in a namespace of its own: created before it, deleted after it. When the
-//! scenario fails, the error describes what was in the namespace.
+//! Runs each scenario in its own namespace, which is created beforehand and deleted afterwards. If
+//! the scenario fails, the error describes the contents of the namespace.
 
 use std::time::Duration;
 
@@ -14,15 +14,17 @@ use super::diagnostics;
 use super::kubernetes::Kubernetes;
 use super::namespace::TestNamespace;
 
-/// The label of every namespace created here.
+/// The label on every namespace that this module creates.
 const LABEL: &str = "flin.io/e2e=true";
-/// How long the deletion of a namespace may take, also of one with 1,000 clusters.
+/// How long deleting a namespace may take, even one with 1,000 clusters.
 const REMOVAL: Duration = Duration::from_secs(600);
 
-/// Runs `body` in a namespace of its own. What an earlier run left under the name is removed first.
+/// Runs `body` in its own namespace. If an earlier run left a namespace with the same name, that
+/// namespace is removed first.
 ///
 /// # Errors
-/// Those of `body`, with what was in the namespace at that moment.
+/// Returns the error from `body`, along with a description of the namespace at the time of the
+/// failure.
 pub(crate) async fn with_namespace<T>(
     kubernetes: &Kubernetes,
     name: &str,
@@ -31,6 +33,7 @@ pub(crate) async fn with_namespace<T>(
     remove(kubernetes, name).await?;
     await_removal(kubernetes, name).await?;
     create(kubernetes, name).await.with_context(|| format!("create namespace {name}"))?;
+
     let namespace = TestNamespace { kubernetes: kubernetes.clone(), name: name.to_owned() };
     let result = body(&namespace).await;
     match result {
@@ -49,10 +52,10 @@ pub(crate) async fn with_namespace<T>(
     }
 }
 
-/// Waits until every namespace created here is gone.
+/// Waits until all namespaces created by this module are gone.
 ///
 /// # Errors
-/// When one stays.
+/// Fails if a namespace is not removed in time.
 pub(crate) async fn await_all_removed(kubernetes: &Kubernetes) -> Result<()> {
     let api: Api<Namespace> = Api::all(kubernetes.client.clone());
     await_condition("the namespaces of the tests are gone", REMOVAL, async || {

@@ -1,5 +1,5 @@
-//! The machines of the kind cluster, which are containers: stopped and started as with a power
-//! switch.
+//! Controls the Kubernetes nodes ("machines") of the kind cluster. They are containers, so they can
+//! be stopped and started as if by a power switch.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -18,33 +18,33 @@ use super::OPERATOR_NAMESPACE;
 use super::condition::{Poll, await_condition};
 use super::kubernetes::Kubernetes;
 
-/// The label of a machine that Kubernetes itself runs on.
+/// The label that marks a control plane node.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
-/// How long the Docker daemon may take.
+/// The timeout for a Docker command.
 const SWITCHING: Duration = Duration::from_secs(90);
-/// How long a machine may take to be ready, or what ran there to run elsewhere.
+/// How long a Kubernetes node may take to become ready, or its pods to start running elsewhere.
 const READY: Duration = Duration::from_secs(180);
 
-/// A machine.
+/// A Kubernetes node of the kind cluster.
 pub(crate) struct Machine {
     kubernetes: Kubernetes,
     pub(crate) name: String,
 }
 
 impl Machine {
-    /// The workers, by name.
+    /// Returns the worker nodes, sorted by name.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// Fails if the API server does not respond.
     pub(crate) async fn workers(kubernetes: &Kubernetes) -> Result<Vec<Self>> {
         Self::labelled(kubernetes, &format!("!{CONTROL_PLANE}")).await
     }
 
-    /// The machine that Kubernetes itself runs on.
+    /// Returns the control plane node.
     ///
     /// # Errors
-    /// When the API server does not answer, or there are several.
+    /// Fails if the API server does not respond, or if there is not exactly one control plane node.
     pub(crate) async fn control_plane(kubernetes: &Kubernetes) -> Result<Self> {
         let mut machines = Self::labelled(kubernetes, CONTROL_PLANE).await?;
         ensure!(machines.len() == 1, "{} machines are control planes, not one", machines.len());
@@ -55,18 +55,20 @@ impl Machine {
         let label = ListParams::default().labels(selector);
         let nodes = Api::<Node>::all(kubernetes.client.clone()).list(&label).await?.items;
         let names = nodes.into_iter().filter_map(|node| node.metadata.name);
-        let of = |name| Self { kubernetes: kubernetes.clone(), name };
-        let mut machines: Vec<_> = names.map(of).collect();
+        let to_machine = |name| Self { kubernetes: kubernetes.clone(), name };
+        let mut machines: Vec<_> = names.map(to_machine).collect();
         machines.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(machines)
     }
 
-    /// Moves the operator and Kubernetes' own servants elsewhere, and lets nothing new come here.
+    /// Cordons the Kubernetes node and moves the operator and the `kube-system` pods to other
+    /// nodes.
     ///
     /// # Errors
-    /// When they do not run elsewhere in time.
+    /// Fails if those pods are not running elsewhere in time.
     pub(crate) async fn clear(&self) -> Result<()> {
         self.cordon().await?;
+
         for namespace in [OPERATOR_NAMESPACE, "kube-system"] {
             let pods = self.kubernetes.api::<Pod>(namespace);
             for pod in pods.list(&ListParams::default()).await? {
@@ -75,6 +77,7 @@ impl Machine {
                     pods.delete(&name, &DeleteParams::default()).await?;
                 }
             }
+
             let what = format!("the pods of {namespace} run elsewhere");
             await_condition(&what, READY, async || {
                 let all = pods.list(&ListParams::default()).await?.items;
@@ -90,34 +93,34 @@ impl Machine {
         Ok(())
     }
 
-    /// Freezes everything on the machine until it is thawed.
+    /// Freezes all processes on the Kubernetes node until it is thawed.
     ///
     /// # Errors
-    /// When Docker does not.
+    /// Fails if the Docker command fails.
     pub(crate) async fn freeze(&self) -> Result<()> {
         docker(&["pause", &self.name]).await
     }
 
-    /// Lets everything on the machine go on.
+    /// Resumes all processes on the Kubernetes node.
     ///
     /// # Errors
-    /// When Docker does not.
+    /// Fails if the Docker command fails.
     pub(crate) async fn thaw(&self) -> Result<()> {
         docker(&["unpause", &self.name]).await
     }
 
-    /// Switches the machine off.
+    /// Powers off the Kubernetes node.
     ///
     /// # Errors
-    /// When Docker does not.
+    /// Fails if the Docker command fails.
     pub(crate) async fn stop(&self) -> Result<()> {
         docker(&["stop", "--time", "1", &self.name]).await
     }
 
-    /// Switches the machine on again, waits until it is ready, and lets pods come.
+    /// Powers the Kubernetes node back on, waits until it is ready, and uncordons it.
     ///
     /// # Errors
-    /// When it does not become ready.
+    /// Fails if the node does not become ready.
     pub(crate) async fn start(&self) -> Result<()> {
         docker(&["start", &self.name]).await?;
         let nodes = self.nodes();
@@ -131,31 +134,32 @@ impl Machine {
         self.uncordon().await
     }
 
-    /// Lets no pods come any more.
+    /// Marks the Kubernetes node as unschedulable.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn cordon(&self) -> Result<()> {
         let done = self.nodes().cordon(&self.name).await;
         done.map(drop).with_context(|| format!("cordon {}", self.name))
     }
 
-    /// Lets pods come again.
+    /// Marks the Kubernetes node as schedulable again.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn uncordon(&self) -> Result<()> {
         let done = self.nodes().uncordon(&self.name).await;
         done.map(drop).with_context(|| format!("uncordon {}", self.name))
     }
 
-    /// Sets or removes the taint by which an administrator says that the machine is switched off.
+    /// Sets or removes the taint that an administrator uses to declare that the Kubernetes node is
+    /// powered off.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn set_out_of_service(&self, is_off: bool) -> Result<()> {
         let taint = json!({"key": OUT_OF_SERVICE, "value": "nodeshutdown", "effect": "NoExecute"});
-        // Kubernetes adds its own taints again.
+        // The patch replaces all taints, but Kubernetes adds its own back.
         let patch =
             json!({"spec": {"taints": is_off.then_some(taint).into_iter().collect::<Vec<_>>()}});
         let done =
@@ -163,10 +167,12 @@ impl Machine {
         done.map(drop).with_context(|| format!("change the taints of {}", self.name))
     }
 
-    /// Its address in the network of the kind cluster.
+    /// Returns the Kubernetes node's IP address on the kind network.
     pub(super) async fn address(&self) -> Result<IpAddr> {
-        let addresses = self.nodes().get(&self.name).await?.status.and_then(|it| it.addresses);
-        let internal = addresses.into_iter().flatten().find(|it| it.type_ == "InternalIP");
+        let addresses =
+            self.nodes().get(&self.name).await?.status.and_then(|status| status.addresses);
+        let internal =
+            addresses.into_iter().flatten().find(|address| address.type_ == "InternalIP");
         Ok(internal.with_context(|| format!("{} has no address", self.name))?.address.parse()?)
     }
 
@@ -174,34 +180,35 @@ impl Machine {
         Api::all(self.kubernetes.client.clone())
     }
 
-    /// Runs a shell script on the machine; it ends with the first command that fails.
+    /// Runs a shell script on the Kubernetes node. The script stops at the first command that
+    /// fails.
     ///
     /// # Errors
-    /// When one fails.
+    /// Fails if a command fails.
     pub(super) async fn run(&self, script: &str) -> Result<()> {
         docker(&["exec", &self.name, "sh", "-ec", script]).await
     }
 
-    /// Checks that the disk of its volumes has so many `gib` free.
+    /// Checks that the disk holding this Kubernetes node's volumes has at least `gib` GiB free.
     ///
     /// # Errors
-    /// When it has less.
+    /// Fails if less space is free.
     pub(crate) async fn require_free_disk(&self, gib: u64) -> Result<()> {
         let script = format!("test $(df --output=avail -k /var | tail -n 1) -ge {}", gib << 20);
         let remedy = || format!("{} has less than {gib} GiB of free disk: make room", self.name);
         self.run(&script).await.with_context(remedy)
     }
 
-    /// Copies a file into a `folder` of the machine.
+    /// Copies a file into the directory `folder` on the Kubernetes node.
     ///
     /// # Errors
-    /// When Docker does not.
+    /// Fails if the Docker command fails.
     pub(super) async fn upload(&self, file: &Path, folder: &str) -> Result<()> {
         let target = format!("{}:{folder}/", self.name);
         docker(&["cp", "--follow-link", &file.to_string_lossy(), &target]).await
     }
 
-    /// Whether a pod runs here.
+    /// Returns whether a pod runs on this Kubernetes node.
     pub(crate) fn hosts(&self, pod: &Pod) -> bool {
         pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) == Some(&self.name)
     }

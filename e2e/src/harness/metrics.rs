@@ -1,5 +1,5 @@
-//! What the nodes of a cluster count, as a collector of metrics reads it; the API server leads to
-//! each pod.
+//! Scrapes the metrics of a cluster's nodes the way a metrics collector would, reaching each pod
+//! through the API server.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,18 @@ use super::flincluster::FlinCluster;
 use crate::client::Credentials;
 
 impl FlinCluster {
-    /// The sum of a metric over all pods.
+    /// Returns the sum of a metric over all pods.
     ///
     /// # Errors
-    /// When a pod does not answer, or does not count that.
+    /// Fails if a pod does not respond or does not export the metric.
     pub(crate) async fn metric(&self, name: &str) -> Result<u64> {
         Ok(self.metric_by_pod(name).await?.into_values().sum())
     }
 
-    /// A metric of each pod, by the uid of the pod.
+    /// Returns each pod's value of a metric, keyed by pod uid.
     ///
     /// # Errors
-    /// As [`FlinCluster::metric`].
+    /// See [`FlinCluster::metric`].
     pub(crate) async fn metric_by_pod(&self, name: &str) -> Result<BTreeMap<String, u64>> {
         let pods = self.pods().await?;
         let credentials = self.admin_credentials().await?;
@@ -48,7 +48,7 @@ impl FlinCluster {
     }
 }
 
-/// The value of a metric without labels.
+/// Returns the value of an unlabelled metric.
 pub(crate) fn metric_value(text: &str, name: &str) -> Option<u64> {
     let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok();
     text.lines().find_map(value)

@@ -1,6 +1,6 @@
-//! What scenarios are written with: a client for the kind cluster, test namespaces, conditions with
-//! a timeout, FlinClusters, Jobs that run this program, small disks, an S3 server, ways to kill
-//! pods, failpoints of the operator, and a watcher that checks the status.
+//! The building blocks for scenarios: a client for the kind cluster, test namespaces, polling with
+//! a timeout, FlinClusters, Jobs that run this binary, small disks, an S3 server, ways to kill
+//! pods, operator failpoints, and a watcher that checks the status.
 
 mod condition;
 mod demo_client;
@@ -51,16 +51,17 @@ pub(crate) use small_disk::SmallDisks;
 pub(crate) use user::FlinUser;
 pub(crate) use watch::{Observation, Observer, PhaseChange, StatusWatcher, WatchOptions};
 
-/// The namespace and name of the FlinCluster that `cargo xtask up` makes.
+/// The namespace and name of the FlinCluster that `cargo xtask up` creates.
 pub(crate) const DEMO_NAMESPACE: &str = "flin";
 pub(crate) const DEMO: &str = "demo";
-/// Where the operator runs, and its name.
+/// The operator's namespace and name.
 pub(crate) const OPERATOR_NAMESPACE: &str = "flin-system";
 pub(crate) const OPERATOR: &str = "flin-operator";
-/// Where the demo cluster answers outside Kubernetes.
+/// The demo cluster's address from outside Kubernetes.
 pub(crate) const DEMO_RESP: &str = "127.0.0.1:6380";
 
-/// The error of a scenario that cannot run on this machine, with what is missing.
+/// The error returned by a scenario that cannot run on this host. It names the missing
+/// prerequisite.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Skipped(&'static str);

@@ -1,4 +1,4 @@
-//! A handle for the objects of one namespace.
+//! Access to the objects in a namespace.
 
 use anyhow::{Context, Result};
 use k8s_openapi::NamespaceResourceScope;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::kubernetes::Kubernetes;
 use crate::client::Credentials;
 
-/// A namespace.
+/// A handle to a test namespace.
 #[derive(Clone)]
 pub(crate) struct TestNamespace {
     pub(crate) kubernetes: Kubernetes,
@@ -18,7 +18,7 @@ pub(crate) struct TestNamespace {
 }
 
 impl TestNamespace {
-    /// The objects of one kind in it.
+    /// Returns the API for one kind of object in this namespace.
     pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -26,10 +26,10 @@ impl TestNamespace {
         self.kubernetes.api(&self.name)
     }
 
-    /// Puts credentials into a Secret for Jobs of this namespace.
+    /// Stores credentials in a Secret that Jobs in this namespace can use.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn copy_credentials(
         &self,
         name: &str,
@@ -55,7 +55,7 @@ impl TestNamespace {
         self.kubernetes.client.request(request).await.with_context(|| format!("POST {path}"))
     }
 
-    /// Deletes an object of such a collection.
+    /// Deletes an object, given its path in the same form as for `post`.
     pub(crate) async fn delete(&self, object: &str) -> Result<()> {
         let path = self.path(object);
         let request = http::Request::delete(&path).body(Vec::new())?;
@@ -67,7 +67,7 @@ impl TestNamespace {
         Ok(())
     }
 
-    /// The path of a collection or an object, with this namespace in place of `{ns}`.
+    /// Returns the path of a collection or object, substituting this namespace for `{ns}`.
     pub(super) fn path(&self, template: &str) -> String {
         format!("/{}", template.replace("{ns}", &format!("namespaces/{}", self.name)))
     }

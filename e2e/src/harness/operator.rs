@@ -1,4 +1,4 @@
-//! The pod of the operator: which one is active, and killing it.
+//! Finds and kills the active operator pod.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use super::kubernetes::Kubernetes;
 use super::namespace::TestNamespace;
 use super::{OPERATOR, OPERATOR_NAMESPACE};
 
-/// How long the operator may take to continue after a kill: its lease must expire first.
+/// How long the operator may take to resume after being killed. Its old lease must expire first.
 pub(crate) const OPERATOR_TIMEOUT: Duration = Duration::from_secs(90);
-/// A lease that was not renewed for this long has no active holder, seconds.
+/// The number of seconds without a renewal after which a lease has no active holder.
 const LEASE_SECONDS: i64 = 15;
 
-/// The spec of the operator's lease: its holder and when it was last renewed.
+/// Returns the spec of the operator's lease, which contains its holder and last renewal time.
 ///
 /// # Errors
-/// When it has no holder.
+/// Fails if the lease has no holder.
 pub(super) async fn lease(kubernetes: &Kubernetes) -> Result<Value> {
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/{OPERATOR_NAMESPACE}/leases");
     let mut lease = kubernetes.get(&format!("{path}/{OPERATOR}"), "application/json").await?;
@@ -31,10 +31,11 @@ pub(super) async fn lease(kubernetes: &Kubernetes) -> Result<Value> {
     Ok(lease)
 }
 
-/// The pod of the active operator: it runs, and holds a lease that was renewed lately.
+/// Returns the pod of the active operator, which is the running pod that holds a recently renewed
+/// lease.
 ///
 /// # Errors
-/// When the API server does not answer.
+/// Fails if the API server does not respond.
 pub(super) async fn active_pod(kubernetes: &Kubernetes) -> Result<Option<Pod>> {
     let Ok(lease) = lease(kubernetes).await else { return Ok(None) };
     let renewed = lease["renewTime"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
@@ -42,6 +43,7 @@ pub(super) async fn active_pod(kubernetes: &Kubernetes) -> Result<Option<Pod>> {
     if age.is_none_or(|age| age > LEASE_SECONDS) {
         return Ok(None);
     }
+
     let holder = lease["holderIdentity"].as_str().unwrap_or_default();
     let pods = kubernetes.api::<Pod>(OPERATOR_NAMESPACE).list(&ListParams::default()).await?;
     let mut running = pods.items.into_iter().filter(runs);
@@ -49,10 +51,11 @@ pub(super) async fn active_pod(kubernetes: &Kubernetes) -> Result<Option<Pod>> {
 }
 
 impl TestNamespace {
-    /// Kills the operator that runs; after an earlier kill the next one must have started first.
+    /// Kills the running operator. If the operator was killed earlier, this first waits for its
+    /// replacement to start.
     ///
     /// # Errors
-    /// When none starts.
+    /// Fails if no operator starts.
     pub(crate) async fn kill_operator(&self) -> Result<()> {
         let api = self.kubernetes.api::<Pod>(OPERATOR_NAMESPACE);
         let pods = await_condition("an operator runs", OPERATOR_TIMEOUT, async || {
@@ -68,7 +71,7 @@ impl TestNamespace {
     }
 }
 
-/// Whether all containers of a pod run, and none waits for a restart.
+/// Returns whether all containers of a pod are running, with none waiting for a restart.
 fn runs(pod: &Pod) -> bool {
     let status = pod.status.as_ref();
     let containers = status.and_then(|status| status.container_statuses.as_deref());

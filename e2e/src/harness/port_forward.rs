@@ -1,4 +1,4 @@
-//! Connections to a node from outside of Kubernetes, as with `kubectl port-forward`.
+//! Connects to a node from outside Kubernetes, like `kubectl port-forward`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::client::{Connection, Credentials, Stream, secure};
 
 const PORT_RESP: u16 = 6380;
 const PORT_HTTP: u16 = 6382;
-/// How long connecting and one request may take.
+/// The timeout for connecting and sending one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl TestNamespace {
-    /// A Redis connection to a pod.
+    /// Opens a Redis connection to a pod.
     ///
     /// # Errors
-    /// When the connection, the certificate or the password is refused.
+    /// Fails if the connection is refused, or if the certificate or password is rejected.
     pub(crate) async fn connect(&self, pod: &str, credentials: &Credentials) -> Result<Connection> {
         let connect = async {
             let stream = self.forward(pod, PORT_RESP, credentials).await?;
@@ -31,10 +31,10 @@ impl TestNamespace {
         timeout(TIMEOUT, connect).await?
     }
 
-    /// Passes the connections of `listener` on to the Redis port of a pod.
+    /// Forwards the connections accepted by `listener` to a pod's Redis port.
     ///
     /// # Errors
-    /// When the port cannot be forwarded.
+    /// Fails if the port cannot be forwarded.
     pub(crate) async fn relay(&self, listener: &TcpListener, pod: &str) -> Result<Infallible> {
         let mut connections = JoinSet::new();
         loop {
@@ -45,10 +45,10 @@ impl TestNamespace {
         }
     }
 
-    /// The page `/metrics` of a pod.
+    /// Fetches a pod's `/metrics` page.
     ///
     /// # Errors
-    /// When the pod does not answer, or refuses.
+    /// Fails if the pod does not respond or rejects the request.
     pub(crate) async fn scrape(&self, pod: &str, credentials: &Credentials) -> Result<String> {
         let scrape = async {
             let mut stream = self.forward(pod, PORT_HTTP, credentials).await?;
@@ -81,6 +81,7 @@ async fn read_response(mut stream: BufReader<Box<dyn Stream>>) -> Result<String>
         ensure!(stream.read_line(&mut head).await? > 0, "the response ends after {head:?}");
     }
     ensure!(head.starts_with("HTTP/1.1 200"), "the response is {head:?}");
+
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.context("the response has no length")?.parse()?];
     stream.read_exact(&mut body).await?;

@@ -1,4 +1,4 @@
-//! An operator of a scenario's own, installed with Helm into the scenario's namespace.
+//! Installs a scenario's private operator into the scenario's namespace with Helm.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use super::condition::{Poll, await_condition};
 use super::metrics::metric_value;
 use super::namespace::TestNamespace;
 
-/// The chart of this checkout, from its root.
+/// The path of this checkout's chart, relative to the repository root.
 pub(crate) const CHART: &str = "charts/flin";
 
-/// A release without CustomResourceDefinitions. All its objects go with the namespaces that it
-/// watches.
+/// A Helm release without CustomResourceDefinitions. All of its objects are deleted along with the
+/// namespaces that it watches.
 pub(crate) struct Release<'a>(pub(crate) &'a TestNamespace);
 
 impl Release<'_> {
-    /// Installs or upgrades it, with the values of before and these, and waits until the operator
-    /// is ready.
+    /// Installs or upgrades the release, applying `values` on top of the previous values, and waits
+    /// until the operator is ready.
     pub(crate) async fn install(&self, chart: &str, values: &[&str]) -> Result<()> {
         let TestNamespace { kubernetes, name } = self.0;
         let mut helm = Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()));
@@ -37,12 +37,13 @@ impl Release<'_> {
         .args(["--kube-context", &kubernetes.context, "--namespace", name])
         .arg(format!("--set=crds.install=false,watchNamespace={name}"))
         .args(values.iter().map(|value| format!("--set={value}")));
+
         let output = helm.kill_on_drop(true).output().await.context("run $HELM or helm")?;
         ensure!(output.status.success(), "helm: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }
 
-    /// The operator's pod; an error while there are none or several.
+    /// Returns the operator's pod. Fails unless there is exactly one.
     pub(crate) async fn pod(&self) -> Result<Pod> {
         let selector = ListParams::default().labels("app.kubernetes.io/component=operator");
         let mut pods = self.0.api::<Pod>().list(&selector).await?.items;
@@ -62,8 +63,8 @@ impl Release<'_> {
             .await?)
     }
 
-    /// Waits until the operator has made so many successful passes since its start, and returns its
-    /// metrics.
+    /// Waits until the operator has completed `count` successful reconcile passes since it started,
+    /// and returns its metrics.
     pub(crate) async fn await_passes(&self, count: u64, timeout: Duration) -> Result<String> {
         await_condition(&format!("{count} passes have succeeded"), timeout, async || {
             let metrics = self.metrics().await?;
@@ -77,7 +78,8 @@ impl Release<'_> {
         .await
     }
 
-    /// Waits until the operator holds its lease, or has stopped its work.
+    /// Waits until the operator holds its lease or, if `is_leading` is false, until it has stopped
+    /// working.
     pub(crate) async fn await_leading(&self, is_leading: bool, timeout: Duration) -> Result<()> {
         let what = if is_leading { "the operator leads" } else { "the operator stands by" };
         await_condition(what, timeout, async || {

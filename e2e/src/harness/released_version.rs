@@ -1,19 +1,19 @@
-//! The released versions of Flin, from which scenarios upgrade.
+//! The released versions of Flin that scenarios upgrade from.
 
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// Names the folder that has a folder for each release.
+/// The environment variable that names the directory with one subdirectory per release.
 const RELEASES_DIR: &str = "RELEASES_DIR";
 const REMEDY: &str = "`cargo xtask test --long` builds the releases and loads their images";
 
-/// An entry of `releases.toml`.
+/// An entry in `releases.toml`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct ReleasedVersion {
     pub(crate) version: String,
-    /// The newest feature level that it knows.
+    /// The highest feature level that this release supports.
     #[serde(rename = "format")]
     pub(crate) level: i64,
     /// The next release to upgrade to, if this one is too old for a direct upgrade.
@@ -26,10 +26,10 @@ struct ReleaseList {
 }
 
 impl ReleasedVersion {
-    /// All releases, the last one first.
+    /// Returns all releases, newest first.
     ///
     /// # Errors
-    /// If one of them was not prepared for scenarios.
+    /// Fails if a release has not been prepared for the scenarios.
     pub(crate) fn all() -> Result<Vec<Self>> {
         let list: ReleaseList = toml::from_str(include_str!("../../../releases.toml"))?;
         for release in &list.release {
@@ -39,19 +39,19 @@ impl ReleasedVersion {
         Ok(list.release.into_iter().rev().collect())
     }
 
-    /// Whether its nodes can be upgraded to this version one by one.
+    /// Returns whether this release's nodes can be upgraded to the current version one at a time.
     pub(crate) fn allows_rolling_upgrade(&self) -> bool {
         self.upgrades_through.is_none()
     }
 
-    /// The folder of its chart.
+    /// Returns the directory that contains this release's chart.
     pub(crate) fn chart(&self) -> Result<String> {
         let releases = std::env::var(RELEASES_DIR)
             .with_context(|| format!("{RELEASES_DIR} is not set; {REMEDY}"))?;
         Ok(format!("{releases}/{}/source/charts/flin", self.version))
     }
 
-    /// The name of a scenario's namespace for this release.
+    /// Returns the name of a scenario's namespace for this release.
     pub(crate) fn namespace(&self, prefix: &str) -> String {
         format!("{prefix}-{}", self.version.replace('.', "-"))
     }

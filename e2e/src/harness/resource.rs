@@ -1,4 +1,4 @@
-//! A resource of Flin with the condition Ready, such as a FlinQueue.
+//! Access to Flin resources that have a `Ready` condition, such as a FlinQueue.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use super::condition::{Poll, await_condition};
 use super::flincluster::{condition, summary};
 use super::kubernetes::Kubernetes;
 
-/// How long a change may take. Messages are counted every thirty seconds.
+/// How long a change may take. Message counts are only refreshed every 30 seconds.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-/// A resource that may or may not exist.
+/// A handle to a resource that may or may not exist.
 pub(crate) struct Resource {
     api: Api<DynamicObject>,
     type_: ApiResource,
@@ -48,13 +48,13 @@ impl Resource {
         Ok(())
     }
 
-    /// Its status; null if it has none or does not exist.
+    /// Returns the resource's status, or null if the resource has no status or does not exist.
     pub(crate) async fn status(&self) -> Result<Value> {
         let object = self.api.get_opt(self.name).await?;
         Ok(object.map(|object| object.data["status"].clone()).unwrap_or_default())
     }
 
-    /// Waits until the resource is ready for its current spec, and `holds` is true of its status.
+    /// Waits until the resource is ready for its current spec and its status satisfies `holds`.
     pub(crate) async fn await_ready(
         &self,
         what: &str,
@@ -70,7 +70,7 @@ impl Resource {
         .await
     }
 
-    /// Deletes the resource if it is there, and waits until it is gone.
+    /// Deletes the resource if it exists, and waits until it is gone.
     pub(crate) async fn delete(&self) -> Result<()> {
         match self.api.delete(self.name, &DeleteParams::default()).await {
             Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),

@@ -10,8 +10,8 @@ use super::flincluster::FlinCluster;
 use super::machine::Machine;
 use super::namespace::TestNamespace;
 
-/// The collections that are copied, in the order of Velero. The StatefulSet creates its pods before
-/// the operator sees the copy.
+/// The collections to copy, in the order that Velero uses. With this order, the StatefulSet creates
+/// its pods before the operator sees the copy.
 const COLLECTIONS: [&str; 7] = [
     "api/v1/{ns}/persistentvolumeclaims",
     "api/v1/{ns}/secrets",
@@ -25,13 +25,13 @@ const COLLECTIONS: [&str; 7] = [
 /// The objects that Kubernetes creates in every namespace.
 const AUTOMATIC: [&str; 2] = ["default", "kube-root-ca.crt"];
 
-/// Where the machines keep cloned volumes.
+/// The directory on each Kubernetes node that stores the cloned volumes.
 const CLONES: &str = "/var/e2e-clones";
 
-/// Creates the objects of `from` in `to`, without their status, owners and volumes.
+/// Copies the objects in `from` to `to`, without their status, owners and volumes.
 ///
 /// # Errors
-/// When the API server rejects one.
+/// Fails if the API server rejects an object.
 pub(crate) async fn copy_objects(from: &TestNamespace, to: &TestNamespace) -> Result<()> {
     for collection in COLLECTIONS {
         let list = from.kubernetes.get(&from.path(collection), "application/json").await?;
@@ -63,11 +63,12 @@ fn restored(object: &Value) -> Value {
     copy
 }
 
-/// Clones the volume of each pod of `cluster`, one after the other, for the claim of the same name
-/// in `to`. Each node stands still while its files are copied, as in a disk snapshot.
+/// Clones the volumes of the pods of `cluster` one at a time, reserving each clone for the claim
+/// with the same name in `to`. Each node is paused while its files are copied, to mimic a disk
+/// snapshot.
 ///
 /// # Errors
-/// When a volume is not on a machine of the kind cluster.
+/// Fails if a volume is not stored on one of the kind cluster's Kubernetes nodes.
 pub(crate) async fn clone_volumes(cluster: &FlinCluster, to: &TestNamespace) -> Result<()> {
     let volumes: Api<PersistentVolume> = Api::all(to.kubernetes.client.clone());
     let machines = Machine::workers(&to.kubernetes).await?;
@@ -101,10 +102,10 @@ pub(crate) async fn clone_volumes(cluster: &FlinCluster, to: &TestNamespace) -> 
     Ok(())
 }
 
-/// Deletes all cloned volumes. Kubernetes removes each once its claim is gone.
+/// Deletes all cloned volumes. Kubernetes removes each volume once its claim is gone.
 ///
 /// # Errors
-/// When the API server or a machine does not answer.
+/// Fails if the API server or a Kubernetes node does not respond.
 pub(crate) async fn remove_cloned_volumes(namespace: &TestNamespace) -> Result<()> {
     let volumes: Api<PersistentVolume> = Api::all(namespace.kubernetes.client.clone());
     let clones = ListParams::default().labels("flin.io/e2e-clone");

@@ -1,5 +1,5 @@
-//! An S3 server that pods can reach: `rclone serve s3` as a service of the control plane's machine.
-//! Pods reach nothing outside of the cluster.
+//! An S3 server that pods can reach. Pods cannot reach anything outside the cluster, so
+//! `rclone serve s3` runs as a systemd service on the control plane node.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,20 +15,20 @@ const BUCKET: &str = "backups";
 const PORT: u16 = 9_333;
 const SERVICE: &str = "e2e-s3";
 const FOLDER: &str = "/var/e2e-s3";
-/// The server ends by itself if its scenario is interrupted.
+/// The server's maximum lifetime, which ensures that it stops even if its scenario is interrupted.
 const LIFETIME_SECONDS: u32 = 1_800;
 
-/// A server with one bucket and one valid pair of keys.
+/// An S3 server with one bucket and one valid key pair.
 pub(crate) struct S3Server {
     machine: Machine,
     address: SocketAddr,
 }
 
 impl S3Server {
-    /// Prepares an empty server, which runs once it [has keys](Self::replace_keys).
+    /// Prepares an empty server, which starts once it [has keys](Self::replace_keys).
     ///
     /// # Errors
-    /// [`Skipped`] if rclone is not installed.
+    /// Returns [`Skipped`] if rclone is not installed.
     pub(crate) async fn new(kubernetes: &Kubernetes) -> Result<Self> {
         let programs = std::env::var_os("TEST_SERVERS")
             .ok_or(Skipped("rclone is missing; `cargo xtask test` installs it with micromamba"))?;
@@ -40,16 +40,17 @@ impl S3Server {
         Ok(server)
     }
 
-    /// The field `s3` of a store in the bucket, whose keys are in the Secret `secret`.
+    /// Returns the `s3` field for a store that uses the bucket and reads its keys from the Secret
+    /// `secret`.
     pub(crate) fn store(&self, secret: &str) -> Value {
         let endpoint = format!("http://{}", self.address);
         json!({"bucket": BUCKET, "endpoint": endpoint, "credentialsSecretName": secret})
     }
 
-    /// Revokes the keys, and returns new ones as the values of a Secret.
+    /// Revokes the current keys and returns new ones, formatted as the data of a Secret.
     ///
     /// # Errors
-    /// When the server does not start.
+    /// Fails if the server does not start.
     pub(crate) async fn replace_keys(&self) -> Result<Value> {
         let [id, secret] = [(); 2].map(|()| format!("{:032x}", rand::random::<u128>()));
         let address = self.address;
@@ -66,7 +67,7 @@ impl S3Server {
     /// Stops the server and deletes its files.
     ///
     /// # Errors
-    /// When the machine does not.
+    /// Fails if the commands fail on the control plane node.
     pub(crate) async fn remove(&self) -> Result<()> {
         self.machine.run(&format!("systemctl stop {SERVICE} || true; rm -rf {FOLDER}")).await
     }

@@ -1,4 +1,4 @@
-//! Small disks: a tmpfs on each worker, and one PersistentVolume on each.
+//! Provides small disks. Each worker gets a tmpfs that backs one PersistentVolume.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use super::condition::{Poll, await_condition};
 use super::kubernetes::Kubernetes;
 use super::machine::Machine;
 
-/// How long a volume may take to go away.
+/// How long deleting a volume may take.
 const REMOVAL: Duration = Duration::from_secs(60);
 
-/// One small disk on each worker.
+/// A set of small disks, one on each worker.
 pub(crate) struct SmallDisks {
     kubernetes: Kubernetes,
     class: &'static str,
-    /// The name of the file systems, and the prefix of the volumes.
+    /// The name of the file systems, which is also the prefix of the volume names.
     name: &'static str,
     machines: Vec<Machine>,
 }
 
 impl SmallDisks {
-    /// Makes the disks, and the volumes of class `class` on them. What an earlier run left is
-    /// removed first.
+    /// Creates the disks and their volumes, with the storage class `class`. Leftovers from an
+    /// earlier run are removed first.
     ///
     /// # Errors
-    /// When a machine or the API server refuses.
+    /// Fails if a command on a worker or a request to the API server fails.
     pub(crate) async fn make(
         kubernetes: &Kubernetes,
         class: &'static str,
@@ -39,10 +39,10 @@ impl SmallDisks {
         Self::make_named(kubernetes, class, class, mebibytes).await
     }
 
-    /// As [`SmallDisks::make`], for a class with several disks on each worker.
+    /// Works like [`SmallDisks::make`], for a storage class that has several disks on each worker.
     ///
     /// # Errors
-    /// As [`SmallDisks::make`].
+    /// See [`SmallDisks::make`].
     pub(crate) async fn make_named(
         kubernetes: &Kubernetes,
         class: &'static str,
@@ -73,10 +73,10 @@ impl SmallDisks {
         Ok(())
     }
 
-    /// Fills every disk until so much is free.
+    /// Fills every disk until only `mebibytes_left` MiB are free.
     ///
     /// # Errors
-    /// When a machine refuses, or less was free.
+    /// Fails if the command fails on a worker, or if a disk already had less free space.
     pub(crate) async fn fill(&self, mebibytes_left: u32) -> Result<()> {
         let path = self.path();
         let script = format!(
@@ -87,37 +87,39 @@ impl SmallDisks {
         Ok(())
     }
 
-    /// Takes every byte that is free now. It may be repeated.
+    /// Fills all space that is currently free. This can be called repeatedly.
     ///
     /// # Errors
-    /// When a machine refuses, or lacks its disk.
+    /// Fails if the command fails on a worker, or if a worker's disk is not mounted.
     pub(crate) async fn fill_completely(&self) -> Result<()> {
         let path = self.path();
-        // Without the mount, this would fill the disk of the host.
+        // Check the mount first, because without it the script would fill the host's disk.
         let script = format!("mountpoint -q {path}; cat /dev/zero >> {path}/ballast || true");
         try_join_all(self.machines.iter().map(|machine| machine.run(&script))).await?;
         Ok(())
     }
 
-    /// Changes the size of every disk while it is in use.
+    /// Resizes every disk while it is in use.
     ///
     /// # Errors
-    /// When a machine refuses.
+    /// Fails if the command fails on a worker.
     pub(crate) async fn resize(&self, mebibytes: u32) -> Result<()> {
         let script = format!("mount -o remount,size={mebibytes}m {}", self.path());
         try_join_all(self.machines.iter().map(|machine| machine.run(&script))).await?;
         Ok(())
     }
 
-    /// Removes the volumes and the disks. A pod that still uses one keeps it to its end.
+    /// Removes the volumes and the disks. A pod that is still using a disk keeps it until the pod
+    /// exits.
     ///
     /// # Errors
-    /// When a machine or the API server refuses, or a volume stays.
+    /// Fails if a command on a worker fails, or if a volume cannot be deleted.
     pub(crate) async fn remove(&self) -> Result<()> {
         let volumes = self.volumes();
         let path = self.path();
         let script =
             format!("if mountpoint -q {path}; then umount --lazy {path}; rmdir {path}; fi");
+
         for machine in &self.machines {
             let name = self.volume_name(&machine.name);
             match volumes.delete(&name, &DeleteParams::default()).await {
@@ -130,7 +132,7 @@ impl SmallDisks {
         Ok(())
     }
 
-    /// Offers the disk of a machine as a volume.
+    /// Creates a PersistentVolume for a worker's disk.
     async fn offer(&self, machine: &str) -> Result<()> {
         let volumes = self.volumes();
         let name = self.volume_name(machine);
@@ -140,21 +142,24 @@ impl SmallDisks {
             Ok(Poll::when(left.is_none(), "it is still being removed"))
         })
         .await?;
-        let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]});
+
+        let on_this_node =
+            json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]});
         let volume: PersistentVolume = serde_json::from_value(json!({
             "metadata": {"name": name},
             "spec": {
                 "storageClassName": self.class,
-                // What a cluster asks for at least, whatever the disk has.
+                // The minimum that a cluster requests, regardless of the disk's real size.
                 "capacity": {"storage": "1Gi"},
                 "accessModes": ["ReadWriteOnce"],
                 "persistentVolumeReclaimPolicy": "Retain",
                 "local": {"path": format!("{}/volume", self.path())},
-                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_this_node]}]}},
             },
         }))?;
-        let made = volumes.create(&PostParams::default(), &volume).await;
-        made.map(drop).with_context(|| format!("make volume {name}"))
+
+        let created = volumes.create(&PostParams::default(), &volume).await;
+        created.map(drop).with_context(|| format!("make volume {name}"))
     }
 
     fn volumes(&self) -> Api<PersistentVolume> {

@@ -1,4 +1,4 @@
-//! A FlinUser, and the credentials in Secrets.
+//! Manages FlinUsers and reads credentials from Secrets.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::condition::{Poll, await_condition};
 use super::namespace::TestNamespace;
 use crate::client::Credentials;
 
-/// How long a change may take, also if the operator has just been killed.
+/// How long a change may take, even if the operator has just been killed.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// One FlinUser. Its Secret has the same name.
+/// A handle to a FlinUser. The user's Secret has the same name.
 pub(crate) struct FlinUser {
     namespace: TestNamespace,
     pub(crate) name: String,
@@ -23,7 +23,7 @@ pub(crate) struct FlinUser {
 }
 
 impl FlinUser {
-    /// A user that may or may not exist.
+    /// Returns a handle to a user that may or may not exist.
     pub(crate) fn named(namespace: &TestNamespace, name: &str) -> Self {
         let client = namespace.kubernetes.client.clone();
         let api = Api::namespaced_with(client, &namespace.name, &resource());
@@ -33,7 +33,7 @@ impl FlinUser {
     /// Creates the user, or replaces its spec.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// Fails if the API server rejects the request.
     pub(crate) async fn apply(&self, spec: Value) -> Result<()> {
         let user = DynamicObject::new(&self.name, &resource()).data(json!({"spec": spec}));
         let parameters = PatchParams::apply("flin-e2e").force();
@@ -42,10 +42,10 @@ impl FlinUser {
         Ok(())
     }
 
-    /// Waits until the user is as its spec says, and returns the content of its Secret.
+    /// Waits until the user matches its spec, and returns the contents of its Secret.
     ///
     /// # Errors
-    /// When that takes too long.
+    /// Fails if the user does not become ready in time.
     pub(crate) async fn credentials(&self) -> Result<Credentials> {
         await_condition(&format!("FlinUser {} is ready", self.name), TIMEOUT, async || {
             let user = self.api.get(&self.name).await?;
@@ -57,10 +57,10 @@ impl FlinUser {
         self.namespace.credentials(&self.name).await
     }
 
-    /// Deletes the user and waits until its Secret is gone, too.
+    /// Deletes the user and waits until both the user and its Secret are gone.
     ///
     /// # Errors
-    /// When it stays.
+    /// Fails if they are not removed in time.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.api.delete(&self.name, &DeleteParams::default()).await.context("delete the user")?;
         await_condition(&format!("FlinUser {} is gone", self.name), TIMEOUT, async || {
@@ -77,10 +77,10 @@ fn resource() -> ApiResource {
 }
 
 impl TestNamespace {
-    /// The content of a Secret; nothing if it does not exist.
+    /// Returns the credentials stored in a Secret. They are empty if the Secret does not exist.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the Secret cannot be read.
     pub(crate) async fn credentials(&self, secret: &str) -> Result<Credentials> {
         let found = self.api::<Secret>().get_opt(secret).await;
         let found = found.with_context(|| format!("read Secret {secret}"))?;

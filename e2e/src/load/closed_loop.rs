@@ -1,8 +1,9 @@
-//! A closed loop for requests of any protocol: each client sends its next request when it has its
-//! response.
+//! A closed-loop load driver for any protocol. Each client sends its next request once it has
+//! received the previous response.
 //!
-//! It is for what [`flin_load::run()`] cannot send: the protocols of other stores, and requests
-//! that take several round trips. Both have the same [`Outcome`], so their figures can be compared.
+//! This driver handles the requests that [`flin_load::run()`] cannot send: other stores' protocols,
+//! and requests that need several round trips. Both drivers produce the same [`Outcome`], so their
+//! results are comparable.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -18,23 +19,24 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// How long a client waits after a failed request.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
 
-/// How clients are driven.
+/// The settings that control how clients are driven.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClosedLoop {
     /// How long the clients run before they are measured.
     pub(crate) warm_up: Duration,
-    /// The pause of each client between two requests.
+    /// How long each client pauses between requests.
     pub(crate) think_time: Duration,
-    /// Whether failed requests are counted. Otherwise the first one ends the run.
+    /// Whether failed requests are only counted. Otherwise, the first failure aborts the run.
     pub(crate) counts_errors: bool,
 }
 
 /// A client with one request in flight.
 pub(crate) trait Requester: Send + 'static {
-    /// Why a request failed.
+    /// The reason why a request failed.
     type Error: Display + Send;
 
-    /// Does one request. The client needs its own timeout: a run waits for all requests in flight.
+    /// Performs one request. The client must enforce its own timeout, because a run waits for all
+    /// requests in flight.
     fn request(&mut self) -> impl Future<Output = Result<Response, Self::Error>> + Send;
 }
 
@@ -45,16 +47,16 @@ pub(crate) enum Response {
     Written,
     /// A read was answered.
     Read {
-        /// Whether there was a value.
+        /// Whether the read found a value.
         found: bool,
     },
 }
 
 impl ClosedLoop {
-    /// Warms up, and measures for `time`.
+    /// Warms up and then measures for `time`.
     ///
     /// # Errors
-    /// As [`ClosedLoop::run_until`].
+    /// See [`ClosedLoop::run_until`].
     pub(crate) async fn run<C: Requester>(
         self,
         clients: Vec<C>,
@@ -63,13 +65,14 @@ impl ClosedLoop {
         self.run_until(clients, async { sleep(time).await }).await
     }
 
-    /// Runs each client in a task of its own, and returns the clients in any order. `measured` is
-    /// first polled after the warm-up, and the measured time ends when it completes. The processor
-    /// time is that of the whole process, because client libraries have tasks of their own.
+    /// Runs each client in its own task, and returns the outcome along with the clients in
+    /// arbitrary order. `measured` is first polled after the warm-up, and the measurement ends when
+    /// it completes. The reported CPU time covers the whole process, because client libraries spawn
+    /// their own tasks.
     ///
     /// # Errors
-    /// That of the first failed request, unless errors are counted. The other requests are
-    /// cancelled.
+    /// Unless errors are counted, returns the error of the first failed request and cancels the
+    /// other requests.
     pub(crate) async fn run_until<C: Requester>(
         self,
         clients: Vec<C>,
@@ -113,7 +116,7 @@ impl ClosedLoop {
     }
 }
 
-/// Waits for all tasks, or for the first that fails.
+/// Waits until all tasks have finished or one of them fails.
 async fn join<T: 'static, E: 'static>(mut tasks: JoinSet<Result<T, E>>) -> Result<Vec<T>, E> {
     let mut done = Vec::new();
     while let Some(joined) = tasks.join_next().await {
@@ -122,12 +125,12 @@ async fn join<T: 'static, E: 'static>(mut tasks: JoinSet<Result<T, E>>) -> Resul
     Ok(done)
 }
 
-/// The measured time, and the results of all clients.
+/// The measurement window and the results of all clients.
 #[derive(Clone)]
 struct Tally {
-    /// Requests that began before this count as warm-up.
+    /// The start of the measurement. Requests that began earlier count as warm-up.
     begin: Instant,
-    /// `None` until the measured time is over.
+    /// The end of the measurement, or `None` while it is still running.
     end: Option<Instant>,
     measurements: Measurements,
     answered_before: u64,
@@ -165,7 +168,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Takes 30 ms for each request, and fails one of them.
+    /// A client that takes 30 ms per request and fails one of its requests.
     struct Slow {
         sent: u32,
         failing: u32,
@@ -206,7 +209,8 @@ mod tests {
         let clients = vec![Slow { sent: 0, failing: 3 }];
         let (outcome, clients) = closed_loop.run(clients, 200 * MS).await.unwrap();
 
-        // Requests begin every 50 ms. The last one begins at 250 ms, and the time ends at 260 ms.
+        // A request begins every 50 ms. The last one begins at 250 ms, and the measurement ends at
+        // 260 ms.
         let Measurements { writes, errors, .. } = &outcome.measurements;
         assert_eq!((clients[0].sent, outcome.answered_before, errors["failed"].count), (6, 2, 1));
         assert_eq!((writes.answered, outcome.per_second()), (3, 10.0));

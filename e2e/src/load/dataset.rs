@@ -1,5 +1,5 @@
-//! The keys of a store under load. Each is written by one worker, whose ledger says what it may
-//! hold.
+//! The keys of a store under load. Each key is written by a single worker, whose ledger tracks
+//! which values the key may hold.
 
 use std::sync::Arc;
 
@@ -16,34 +16,34 @@ use super::store::{Addresses, Put, Store};
 use crate::client::Topology;
 use crate::traffic::Tagged;
 
-/// Attempts of one request until the run is given up.
+/// The maximum number of attempts for one request before the run is aborted.
 const ATTEMPTS_MAX: u32 = 500;
 
-/// A store with the ledgers of everything ever written to it, one per worker.
+/// A store, along with one ledger per worker that records everything written to the store.
 pub(super) struct Dataset {
     addresses: Arc<Addresses>,
     value_bytes: usize,
     ledgers: Vec<Ledger>,
 }
 
-/// A connection, and the keys that only it writes.
+/// A connection, along with the keys that no other connection writes.
 pub(super) struct Worker {
     pub(super) system: System,
     pub(super) ledger: Ledger,
     pub(super) value_bytes: usize,
     pub(super) random: SmallRng,
-    /// Attempts that had to be repeated.
+    /// The number of attempts that had to be retried.
     pub(super) retries: u64,
     store: Store,
 }
 
-/// The name of a key.
+/// Returns the name of the key with this number.
 pub(super) fn key_name(number: u32) -> String {
     format!("bench:{number}")
 }
 
 impl Dataset {
-    /// Writes every key once, unmeasured, so that reads find something.
+    /// Writes every key once, outside the measurement, so that reads find a value.
     pub(super) async fn fill(
         addresses: Arc<Addresses>,
         system: System,
@@ -62,8 +62,8 @@ impl Dataset {
         Ok(dataset)
     }
 
-    /// Lends each ledger to a worker with a new connection. `system` says what a worker connects
-    /// to.
+    /// Lends each ledger to a worker with a new connection. `system` maps a worker's index to the
+    /// system that the worker connects to.
     pub(super) async fn connect(
         &mut self,
         system: impl Fn(usize) -> System,
@@ -71,26 +71,28 @@ impl Dataset {
     ) -> Result<Vec<Worker>> {
         let topology = Arc::new(Topology::default());
         let mut workers = Vec::new();
-        for (at, ledger) in std::mem::take(&mut self.ledgers).into_iter().enumerate() {
-            let store = self.addresses.open(system(at), at, &topology).await;
+        for (index, ledger) in std::mem::take(&mut self.ledgers).into_iter().enumerate() {
+            let store = self.addresses.open(system(index), index, &topology).await;
             let worker = Worker::new(
-                system(at),
+                system(index),
                 store.map_err(|why| anyhow!(why))?,
                 ledger,
                 self.value_bytes,
             );
-            workers
-                .push(Worker { random: SmallRng::seed_from_u64(seed << 32 | at as u64), ..worker });
+            workers.push(Worker {
+                random: SmallRng::seed_from_u64(seed << 32 | index as u64),
+                ..worker
+            });
         }
         Ok(workers)
     }
 
-    /// Takes the ledgers back.
+    /// Takes the ledgers back from the workers.
     pub(super) fn disconnect(&mut self, workers: impl IntoIterator<Item = Worker>) {
         self.ledgers.extend(workers.into_iter().map(|worker| worker.ledger));
     }
 
-    /// Reads every key, and checks it against the ledgers.
+    /// Reads every key and checks it against the ledgers.
     pub(super) async fn check(mut self, system: System) -> Result<DurabilityResult> {
         check(self.connect(|_| system, 0).await?).await
     }
@@ -121,7 +123,7 @@ impl Worker {
         Self { system, ledger, value_bytes, random: SmallRng::seed_from_u64(0), retries: 0, store }
     }
 
-    /// Tries once to write a new version of a key, and enters the outcome in the ledger.
+    /// Makes one attempt to write a new version of a key, and records the outcome in the ledger.
     pub(super) async fn try_write(&mut self, at: usize) -> Result<(), String> {
         let (key, version, tag) = self.ledger.next(at);
         match self.store.put(key, &Tagged::expand(&tag, self.value_bytes)).await {
@@ -137,32 +139,35 @@ impl Worker {
         }
     }
 
-    /// Writes a new version of a key until one is acknowledged.
+    /// Writes new versions of a key until a write is acknowledged.
     pub(super) async fn write(&mut self, at: usize) -> Result<()> {
-        let mut last = String::new();
+        let mut last_error = String::new();
         for _ in 0..ATTEMPTS_MAX {
             match self.try_write(at).await {
                 Ok(()) => return Ok(()),
-                Err(why) => last = why,
+                Err(why) => last_error = why,
             }
             self.retries += 1;
             sleep(RETRY_PAUSE).await;
         }
-        Err(anyhow!("{} was not written in {ATTEMPTS_MAX} attempts: {last}", self.ledger.key(at)))
+        Err(anyhow!(
+            "{} was not written in {ATTEMPTS_MAX} attempts: {last_error}",
+            self.ledger.key(at)
+        ))
     }
 
-    /// Reads a key until there is an answer.
+    /// Reads a key, retrying until the read succeeds.
     pub(super) async fn read(&mut self, key: &str) -> Result<Option<Vec<u8>>> {
-        let mut last = String::new();
+        let mut last_error = String::new();
         for _ in 0..ATTEMPTS_MAX {
             match self.store.get(key).await {
                 Ok(found) => return Ok(found),
-                Err(why) => last = why,
+                Err(why) => last_error = why,
             }
             self.retries += 1;
             sleep(RETRY_PAUSE).await;
         }
-        Err(anyhow!("{key} was not read in {ATTEMPTS_MAX} attempts: {last}"))
+        Err(anyhow!("{key} was not read in {ATTEMPTS_MAX} attempts: {last_error}"))
     }
 
     async fn write_all(&mut self) -> Result<()> {

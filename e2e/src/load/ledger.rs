@@ -1,15 +1,16 @@
-//! What may be stored under each key: the last acknowledged version, and those of unknown outcome
-//! since the run began.
+//! Tracks which values each key may hold: the last acknowledged version, or any version written
+//! during the run whose outcome is unknown.
 
 use flin_check::{History, Outcome, Read, Verdict, Write, check};
 
 use crate::traffic::Tagged;
 
-/// The keys that one worker writes, and the outcomes.
+/// The keys that one worker writes, and the outcomes of those writes.
 pub(super) struct Ledger {
     entries: Vec<Entry>,
-    /// Acknowledged writes, also of versions since replaced.
+    /// The number of acknowledged writes, including versions that were later overwritten.
     pub(super) acknowledged: u64,
+    /// The number of writes whose outcome is unknown.
     pub(super) maybe: u64,
 }
 
@@ -20,30 +21,30 @@ struct Entry {
     maybe: Vec<u64>,
 }
 
-/// What a final read saw.
+/// The result of reading a key at the end of the run.
 pub(super) struct FinalRead {
     pub(super) key: String,
     pub(super) value: Option<Vec<u8>>,
 }
 
 impl Ledger {
-    /// A ledger of these keys.
+    /// Creates a ledger for these keys.
     pub(super) fn of(keys: impl Iterator<Item = String>) -> Self {
         let fresh = |key| Entry { key, next_version: 0, acknowledged: None, maybe: Vec::new() };
         Self { entries: keys.map(fresh).collect(), acknowledged: 0, maybe: 0 }
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// The name of a key.
+    /// Returns the name of the key at index `at`.
     pub(super) fn key(&self, at: usize) -> &str {
         &self.entries[at].key
     }
 
-    /// The next value for a key: a new version, never used before.
+    /// Allocates a new, unused version of a key. Returns the key, the version and the value's tag.
     pub(super) fn next(&mut self, at: usize) -> (&str, u64, String) {
         let entry = &mut self.entries[at];
         let version = entry.next_version;
@@ -51,24 +52,24 @@ impl Ledger {
         (&entry.key, version, tag(&entry.key, version))
     }
 
-    /// A version was acknowledged.
+    /// Records that a version was acknowledged.
     pub(super) fn acknowledge(&mut self, at: usize, version: u64) {
         self.entries[at].acknowledged = Some(version);
         self.acknowledged += 1;
     }
 
-    /// A version may or may not be there, now or later.
+    /// Records a write with an unknown outcome, which may take effect at any time or never.
     pub(super) fn record_unknown(&mut self, at: usize, version: u64) {
         self.entries[at].maybe.push(version);
         self.maybe += 1;
     }
 
-    /// Whether a read between two writes of this worker may have seen `value`: only what was
-    /// acknowledged last or may have come through. A node that answers without being the leader any
-    /// more is caught here.
+    /// Checks the `value` that this worker read between two of its writes. The value must be the
+    /// last acknowledged version or a version with an unknown outcome. This catches a node that
+    /// keeps serving reads after losing leadership.
     ///
     /// # Errors
-    /// A message with the value that was read instead.
+    /// Returns a message with the unexpected value.
     pub(super) fn expect(
         &self,
         at: usize,
@@ -82,21 +83,24 @@ impl Ledger {
                 None => Ok(()),
             };
         };
+
         let seen = Tagged::recognize(value, value_bytes);
-        let mut fit = entry.acknowledged.iter().chain(&entry.maybe);
-        if fit.any(|version| seen == tag(&entry.key, *version)) {
+        let mut allowed = entry.acknowledged.iter().chain(&entry.maybe);
+        if allowed.any(|version| seen == tag(&entry.key, *version)) {
             return Ok(());
         }
+
         let last = entry.acknowledged;
         let key = &entry.key;
         Err(format!("{key} holds {seen:?}; acknowledged last was version {last:?}"))
     }
 
-    /// Judges final reads, which all began after the last write of every ledger ended. Versions
-    /// that were replaced are no part of the history, so one that is back counts as altered.
+    /// Checks the final reads, all of which began after the last write in every ledger had
+    /// finished. Overwritten versions are left out of the history, so a version that reappears
+    /// counts as an altered value.
     ///
     /// # Errors
-    /// When the checker cannot judge the history.
+    /// Fails if the checker cannot evaluate the history.
     pub(super) fn judge(
         ledgers: &[Self],
         seen: Vec<FinalRead>,
@@ -112,10 +116,12 @@ impl Ledger {
                 history.push(Write { key, value: Some(value), from: 0, to: 1, outcome });
             }
         }
+
         for FinalRead { key, value } in seen {
             let value = value.map(|value| Tagged::recognize(&value, value_bytes));
             history.push(Read { key, value, from: 2, to: 3 });
         }
+
         check(&history).map_err(|e| e.to_string())
     }
 }

@@ -1,4 +1,4 @@
-//! What loads of queues and of topics have in common.
+//! Code shared by the queue and topic workloads.
 
 use std::time::Duration;
 
@@ -8,39 +8,39 @@ use tokio::time::sleep;
 use super::REQUEST_TIMEOUT;
 use crate::client::{Login, Mode, Target};
 
-/// Attempts to create something until that is given up.
+/// The maximum number of attempts to create a resource.
 const ATTEMPTS_MAX: u32 = 20;
 
-/// Who keeps the messages.
+/// The kind of store that holds the messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
     Flin,
     Nats,
 }
 
-/// Where the messages go, and how many.
+/// The options that set the destination and volume of the messages.
 #[derive(Debug, Clone, Args)]
 pub(super) struct MessagingOptions {
-    /// Who keeps the messages.
+    /// The store that holds the messages.
     #[arg(long, value_enum)]
     pub(super) store: Kind,
-    /// Its members, each `host:port`; connections are dealt out over them.
+    /// The store's members, each as `host:port`. Connections are spread across them round-robin.
     #[arg(required = true)]
     pub(super) members: Vec<String>,
     #[command(flatten)]
     login: Login,
-    /// Connections, each of a worker or publisher with one request in flight.
+    /// The number of connections. Each belongs to a worker or publisher with one request in flight.
     #[arg(long, default_value_t = 64)]
     pub(super) connections: u32,
-    /// The length of messages.
+    /// The size of each message in bytes.
     #[arg(long, default_value_t = 1_024)]
     pub(super) value_size: usize,
-    /// How long to measure.
+    /// How long to measure, in seconds.
     #[arg(long, default_value_t = 10)]
     pub(super) seconds: u64,
 }
 
-/// A member, and how to get in.
+/// A member of the store, along with the settings for connecting to it.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     pub(super) store: Kind,
@@ -48,7 +48,7 @@ pub(super) struct Member {
 }
 
 impl MessagingOptions {
-    /// The member of each connection.
+    /// Assigns a member to each of `count` connections.
     pub(super) fn members(&self, count: u32) -> impl Iterator<Item = (u32, Member)> {
         let login = self.login.clone();
         let mode = Mode::Cluster;
@@ -60,17 +60,18 @@ impl MessagingOptions {
     }
 }
 
-/// Creates something. Servers that have just found each other refuse for a moment.
+/// Calls `create` until it succeeds. Servers that have only just formed a cluster reject requests
+/// for a short time.
 pub(super) async fn until_accepted(
     mut create: impl AsyncFnMut() -> Result<(), String>,
 ) -> Result<(), String> {
-    let mut last = Ok(());
+    let mut result = Ok(());
     for _ in 0..ATTEMPTS_MAX {
-        last = create().await;
-        if last.is_ok() {
+        result = create().await;
+        if result.is_ok() {
             break;
         }
         sleep(Duration::from_millis(500)).await;
     }
-    last
+    result
 }

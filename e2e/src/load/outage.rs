@@ -1,5 +1,5 @@
-//! How long writes are impossible when a leader is killed: one writer per partition, each as fast
-//! as it can, and the longest wait between two of its acknowledgements.
+//! Measures how long writes are unavailable after a leader is killed. One writer per partition
+//! writes as fast as it can and records the longest gap between two acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,28 +17,28 @@ use super::store::{Addresses, Store};
 use crate::client::{Topology, keys_of_partitions};
 use crate::traffic::note::{self, Note};
 
-/// How long to wait after a failed attempt: the resolution of the measurement.
+/// The pause after a failed attempt, which determines the resolution of the measurement.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long writes run undisturbed before that is reported.
+/// How long writes run undisturbed before the load is reported as steady.
 const UNDISTURBED: Duration = Duration::from_secs(2);
-/// A wait this long is an interruption, not a slow write.
+/// The threshold above which a wait counts as an interruption rather than a slow write.
 const INTERRUPTION: Duration = Duration::from_millis(500);
-/// How long after the end a writer may still be without an acknowledgement.
+/// How long a writer may keep waiting for an acknowledgement after the run has ended.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
 const VALUE_BYTES: usize = 256;
 
-/// Options of `load outage`.
+/// The options of `load outage`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     stores: StoreOptions,
-    /// Which store.
+    /// The store to measure.
     #[arg(long, value_enum, default_value = "flin")]
     store: Which,
-    /// How many partitions the cluster has; for etcd, how many writers there are.
+    /// The number of partitions in the cluster. For etcd, the number of writers.
     #[arg(long, default_value_t = 64)]
     partitions: u16,
-    /// How long writes run.
+    /// How long to write, in seconds.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
 }
@@ -49,17 +49,18 @@ enum Which {
     Etcd,
 }
 
-/// Writes, and prints a note when the fault may come and one with the waits.
+/// Runs the writers. Prints one note when the fault may be injected, and another with the measured
+/// waits.
 ///
 /// # Errors
-/// When a writer does not recover by the end.
+/// Fails if a writer has not recovered by the end.
 pub(super) async fn run(options: Options) -> Result<()> {
     let addresses = options.stores.addresses();
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let topology = Arc::new(Topology::default());
     let mut writers = Vec::new();
-    for (at, key) in keys_of_partitions("outage:", options.partitions).into_iter().enumerate() {
-        let worker = open(&addresses, options.store, at, &topology, key).await?;
+    for (index, key) in keys_of_partitions("outage:", options.partitions).into_iter().enumerate() {
+        let worker = open(&addresses, options.store, index, &topology, key).await?;
         let give_up = end + RECOVERY_MAX;
         writers.push(Writer { worker, give_up, acknowledged: None, longest: Duration::ZERO });
     }
@@ -104,7 +105,8 @@ async fn open(
         Which::Flin => {
             (System::FlinRouted, addresses.open(System::FlinRouted, writer, topology).await)
         }
-        // All members, so that one that is down is avoided; each writer begins with another.
+        // Connect to all members so that the client can avoid one that is down. Each writer starts
+        // with a different member.
         Which::Etcd => {
             let mut members = addresses.etcd.clone();
             let turns = writer % members.len().max(1);
@@ -116,7 +118,7 @@ async fn open(
     Ok(Worker::new(system, store, Ledger::of(std::iter::once(key)), VALUE_BYTES))
 }
 
-/// Writes one key without a break.
+/// A client that writes one key continuously.
 struct Writer {
     worker: Worker,
     give_up: Instant,
@@ -135,7 +137,7 @@ impl Requester for Writer {
             ensure!(Instant::now() < self.give_up, "{key} cannot be written any more: {why}");
             sleep(PAUSE).await;
         }
-        // The first answer includes connecting and is no measure of anything.
+        // The first write includes the time to connect, so it is not measured.
         if let Some(last) = self.acknowledged.replace(Instant::now()) {
             self.longest = self.longest.max(last.elapsed());
         }
@@ -143,7 +145,7 @@ impl Requester for Writer {
     }
 }
 
-/// The host name of the member that leads.
+/// Returns the address of the etcd leader.
 async fn leader(members: &[String]) -> Result<String> {
     for member in members {
         let mut client = etcd_client::Client::connect([member], None).await?;

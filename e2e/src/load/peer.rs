@@ -1,5 +1,5 @@
-//! `flin-e2e load peer`: what `flin bench` does, for stores that do not speak RESP, with the same
-//! options and the same JSON output.
+//! `flin-e2e load peer` is the equivalent of `flin bench` for stores that do not speak RESP. It has
+//! the same options and the same JSON output.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,52 +18,52 @@ use super::nats::Bucket;
 use super::store::{Put, Store};
 use super::{RETRY_PAUSE, bench};
 
-/// How long writing every key once may take.
+/// The time limit for writing every key once.
 const FILL_MAX: Duration = Duration::from_secs(600);
-/// Attempts to write a key until filling is given up.
+/// The maximum number of attempts to write a key before the fill is aborted.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// Options of `load peer`.
+/// The options of `load peer`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// Which store it is.
+    /// The store to measure.
     #[arg(long, value_enum)]
     store: Peer,
-    /// Its members, each `host:port`; connections are dealt out over them.
+    /// The store's members, each as `host:port`. Connections are spread across them round-robin.
     #[arg(required = true)]
     members: Vec<String>,
-    /// Connections, each with one request in flight.
+    /// The number of connections, each with one request in flight.
     #[arg(long, default_value_t = 64)]
     connections: u32,
-    /// How many of a hundred requests are reads.
+    /// The percentage of requests that are reads.
     #[arg(long, default_value_t = 0)]
     reads: u32,
-    /// How many keys.
+    /// The number of keys.
     #[arg(long, default_value_t = 100_000)]
     keys: u32,
-    /// The prefix of keys.
+    /// The key prefix.
     #[arg(long, default_value = "bench/")]
     prefix: String,
-    /// The length of values.
+    /// The size of each value in bytes.
     #[arg(long, default_value_t = 256)]
     value_size: usize,
-    /// How long to measure.
+    /// How long to measure, in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Write every key once instead, and create what they are kept in.
+    /// Write every key once instead of measuring, and create the bucket if the store needs one.
     #[arg(long)]
     fill: bool,
 }
 
-/// A store to compare with.
+/// A store to compare Flin with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Peer {
     Etcd,
-    /// A key-value bucket of NATS.
+    /// A NATS key-value bucket.
     Nats,
 }
 
-/// One connection, and what it writes.
+/// A connection and its source of values.
 struct Connection {
     store: Store,
     options: Arc<Options>,
@@ -71,10 +71,10 @@ struct Connection {
     rng: SmallRng,
 }
 
-/// Measures, and prints the figures as JSON; or fills the store.
+/// Measures the store and prints the results as JSON, or fills the store.
 ///
 /// # Errors
-/// When a member cannot be reached, or a key not be written while the store is filled.
+/// Fails if a member cannot be reached, or if a key cannot be written while filling the store.
 pub(super) async fn run(options: Options) -> Result<()> {
     ensure!(options.connections > 0 && options.keys > 0, "a load has connections and keys");
     let options = Arc::new(options);
@@ -88,23 +88,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 async fn connect(options: &Arc<Options>) -> Result<Vec<Connection>> {
     let pool = ValuePool::new(options.value_size);
-    let mut connect = Vec::new();
+    let mut connections = Vec::new();
     for member in options.members.iter().cycle().take(options.connections as usize) {
         let store = match options.store {
             Peer::Etcd => Store::open_etcd(&[format!("http://{member}")]).await,
             Peer::Nats => Ok(Store::Nats(Bucket::new(member))),
         };
-        connect.push(Connection {
+        connections.push(Connection {
             store: store.map_err(|why| anyhow!(why))?,
             options: Arc::clone(options),
             pool: pool.clone(),
             rng: SmallRng::from_os_rng(),
         });
     }
-    Ok(connect)
+    Ok(connections)
 }
 
-/// Writes every key, each until it is acknowledged.
+/// Writes every key, retrying each write until it is acknowledged.
 async fn fill(options: &Options, connections: Vec<Connection>) -> Result<()> {
     if options.store == Peer::Nats {
         let mut bucket = Bucket::new(&options.members[0]);
@@ -142,22 +142,22 @@ impl Connection {
         }
     }
 
-    /// Writes a key until that is acknowledged.
+    /// Writes a key, retrying until the write is acknowledged.
     async fn insist(&mut self, key: u32) -> Result<()> {
-        let mut last = String::new();
+        let mut last_error = String::new();
         for _ in 0..ATTEMPTS_MAX {
             match self.write(key).await {
                 Ok(()) => return Ok(()),
-                Err(why) => last = why,
+                Err(why) => last_error = why,
             }
             sleep(RETRY_PAUSE).await;
         }
-        Err(anyhow!("key {key} was not written in {ATTEMPTS_MAX} attempts: {last}"))
+        Err(anyhow!("key {key} was not written in {ATTEMPTS_MAX} attempts: {last_error}"))
     }
 }
 
 impl Options {
-    /// The name of a key, as `flin bench` makes it.
+    /// Returns the name of a key in the format that `flin bench` uses.
     fn name(&self, key: u32) -> String {
         format!("{}{key:012}", self.prefix)
     }

@@ -1,5 +1,5 @@
-//! The order of a benchmark: fill, rounds of all workloads on all systems in alternation, final
-//! reads.
+//! Runs the phases of a benchmark: it fills the stores, runs rounds of all workloads that alternate
+//! between the systems, and finally reads every key back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,46 +16,47 @@ use super::store::Addresses;
 use crate::client::Login;
 use crate::traffic::note::{self, Note};
 
-/// Options of `load measure`.
+/// The options of `load measure`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     stores: StoreOptions,
-    /// How long each run is measured.
+    /// How long to measure each run, in seconds.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// How long each run warms up before; by default a fifth of the measured time, and at most 2 s.
+    /// How long to warm up before each run, in seconds. Defaults to 20% of the measured time, up to
+    /// 2 s.
     #[arg(long)]
     warmup_seconds: Option<u64>,
-    /// How often everything is measured.
+    /// How many times to repeat all measurements.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Connections, each with one request in flight.
+    /// The number of connections, each with one request in flight.
     #[arg(long, default_value_t = 64)]
     connections: u32,
-    /// The size of each value.
+    /// The size of each value in bytes.
     #[arg(long, default_value_t = 256)]
     value_bytes: usize,
-    /// How many keys.
+    /// The number of keys.
     #[arg(long, default_value_t = 10_000)]
     keys: u32,
 }
 
-/// Where the stores are.
+/// The options that locate the stores.
 #[derive(Debug, Clone, Args)]
 pub(super) struct StoreOptions {
-    /// `host:port` of the Service of the Flin cluster, port 6380.
+    /// The `host:port` of the Flin cluster's Service (port 6380).
     #[arg(long)]
     target: String,
     #[command(flatten)]
     login: Login,
-    /// URLs of the members of etcd, separated by commas.
+    /// The comma-separated URLs of the etcd members.
     #[arg(long, value_delimiter = ',')]
     etcd: Vec<String>,
 }
 
 impl StoreOptions {
-    /// The stores.
+    /// Returns the addresses of the stores.
     pub(super) fn addresses(self) -> Addresses {
         Addresses { flin: self.target, login: self.login, etcd: self.etcd }
     }
@@ -64,7 +65,7 @@ impl StoreOptions {
 /// Runs the benchmark and prints a note per run and one per store.
 ///
 /// # Errors
-/// When a store stops answering.
+/// Fails if a store stops responding.
 pub(super) async fn run(options: Options) -> Result<()> {
     let addresses = Arc::new(options.stores.clone().addresses());
     let systems = addresses.systems();
@@ -133,7 +134,8 @@ async fn measure(
     })
 }
 
-/// Writes its own keys and reads all. The latency of a request includes its retries.
+/// A client that writes only its own keys but reads any key. A request's latency includes its
+/// retries.
 struct MeasuredClient {
     worker: Worker,
     workload: Workload,
@@ -156,8 +158,8 @@ impl Requester for MeasuredClient {
     }
 }
 
-/// Each round begins with another system, so that none always meets the warmest or the tiredest
-/// machine.
+/// Returns the order of the systems in a round. Each round starts with a different system, so that
+/// no system always runs when the host is at its warmest or its most worn down.
 fn order(systems: &[System], round: u32) -> Vec<System> {
     let mut order = systems.to_vec();
     let turns = round as usize % order.len().max(1);

@@ -1,4 +1,5 @@
-//! What a benchmark reports; these shapes are the JSON of `flin-e2e bench --out`.
+//! The results that a benchmark reports. These types define the JSON output of
+//! `flin-e2e bench --out`.
 
 use flin_load::{ErrorCount, Outcome};
 use serde::{Deserialize, Serialize};
@@ -7,16 +8,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum System {
-    /// Flin, every client on the node that leads its key.
+    /// Flin, with each client connecting to the node that leads its key.
     FlinRouted,
-    /// Flin through its Service, as any Redis client does it.
+    /// Flin, accessed through its Service like any plain Redis client would.
     FlinProxied,
-    /// Three etcd members, each client on one of them.
+    /// A three-member etcd cluster, with each client connected to one member.
     Etcd,
 }
 
 impl System {
-    /// The name of the store. Both ways to Flin write to the same cluster.
+    /// Returns the name of the store. Both Flin variants write to the same cluster.
     pub(crate) const fn store(self) -> &'static str {
         match self {
             Self::FlinRouted | Self::FlinProxied => "flin",
@@ -24,7 +25,7 @@ impl System {
         }
     }
 
-    /// The name in tables.
+    /// Returns the name shown in tables.
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::FlinRouted => "Flin, routed",
@@ -34,7 +35,7 @@ impl System {
     }
 }
 
-/// What each connection does, one request after the other.
+/// The mix of requests that each connection sends, one request at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Workload {
@@ -42,15 +43,15 @@ pub(crate) enum Workload {
     Set,
     /// Linearizable reads only.
     Get,
-    /// 95 reads to 5 writes.
+    /// 95% reads and 5% writes.
     Mixed,
 }
 
 impl Workload {
-    /// All of them, in the order in which a round runs them.
+    /// All workloads, in the order in which a round runs them.
     pub(crate) const ALL: [Self; 3] = [Self::Set, Self::Get, Self::Mixed];
 
-    /// The name in tables.
+    /// Returns the name shown in tables.
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Set => "SET",
@@ -59,7 +60,7 @@ impl Workload {
         }
     }
 
-    /// How many of a hundred requests are writes.
+    /// Returns the percentage of requests that are writes.
     pub(crate) const fn writes_percent(self) -> u32 {
         match self {
             Self::Set => 100,
@@ -69,14 +70,14 @@ impl Workload {
     }
 }
 
-/// One workload on one system in one round.
+/// The results of one workload on one system in one round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub(crate) system: System,
     pub(crate) workload: Workload,
-    /// Counted from 1.
+    /// The round number, starting at 1.
     pub(crate) round: u32,
-    /// Requests that were answered.
+    /// The number of requests that received a response.
     pub(crate) operations: u64,
     pub(crate) seconds: f64,
     pub(crate) per_second: f64,
@@ -84,23 +85,24 @@ pub(crate) struct Run {
     pub(crate) p99_us: u64,
     pub(crate) p999_us: u64,
     pub(crate) max_us: u64,
-    /// Attempts that had to be repeated.
+    /// The number of attempts that had to be retried.
     pub(crate) retries: u64,
 }
 
-/// What `flin bench -o json` answers, and `flin-e2e load peer`, as far as it is needed here.
+/// The output of `flin bench -o json` and `flin-e2e load peer`, limited to the fields that are
+/// needed here.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Load {
     pub(crate) all: Latencies,
-    /// Answers before the measured part.
+    /// The number of responses received before the measurement began.
     pub(crate) answered_before: u64,
-    /// Reads that found nothing.
+    /// The number of reads that found no value.
     pub(crate) misses: u64,
     pub(crate) errors: Vec<Failed>,
-    /// Processors that the generator used.
+    /// The number of CPUs that the load generator used.
     pub(crate) generator_processors: f64,
-    /// Requests per second that the generator reaches at most, if that was measured.
+    /// The maximum number of requests per second that the load generator can reach, if measured.
     pub(crate) ceiling_per_second: Option<f64>,
 }
 
@@ -122,7 +124,7 @@ impl From<Outcome> for Load {
     }
 }
 
-/// How many requests were answered, and how soon.
+/// The throughput and latency of the successful requests.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Latencies {
@@ -133,35 +135,36 @@ pub(crate) struct Latencies {
     pub(crate) p999_us: f64,
 }
 
-/// Requests without an answer.
+/// A summary of failed requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Failed {
     pub(crate) count: u64,
-    /// Why the first of them had none.
+    /// The error of the first failed request.
     pub(crate) first: String,
 }
 
-/// One second of sustained load.
+/// The statistics for one second of sustained load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Second {
-    /// When it ended, microseconds since 1970.
+    /// The end of this second, in microseconds since the Unix epoch.
     pub(crate) at_us: u64,
-    /// Writes acknowledged in it.
+    /// The number of writes acknowledged during this second.
     pub(crate) writes: u64,
-    /// Reads answered in it, each of them the right value.
+    /// The number of reads completed during this second. All of them returned a correct value.
     pub(crate) reads: u64,
-    /// Attempts that had to be repeated.
+    /// The number of attempts that had to be retried.
     pub(crate) retries: u64,
-    /// Those of them by clients that know only the Service.
+    /// The number of those retries that were made by clients that only know the Service.
     pub(crate) proxied_retries: u64,
-    /// The longest that a writer that routes itself was or has been without an acknowledgement,
-    /// milliseconds: requests and their retries, its reads in between included, its pauses not.
+    /// The longest time that a topology-aware writer went without an acknowledgement, in
+    /// milliseconds, including waits that are still ongoing. This counts its requests, their
+    /// retries and any reads in between, but not its pauses.
     pub(crate) routed_ms: u64,
-    /// The same of a writer that knows only the Service.
+    /// The equivalent of `routed_ms` for writers that only know the Service.
     pub(crate) proxied_ms: u64,
 }
 
-/// Whether acknowledged writes were there at the end.
+/// The result of checking that all acknowledged writes were still present at the end.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DurabilityResult {
     /// The name of the store.
@@ -169,24 +172,24 @@ pub(crate) struct DurabilityResult {
     pub(crate) keys: u64,
     pub(crate) acknowledged: u64,
     pub(crate) maybe: u64,
-    /// Acknowledged keys with a missing or wrong value in the last read.
+    /// The number of acknowledged keys whose value was missing or wrong in the final read.
     pub(crate) lost: u64,
-    /// The message of the checker.
+    /// The checker's message.
     pub(crate) verdict: String,
 }
 
-/// How long writes were impossible while a leader was killed.
+/// The measurements of how long writes were unavailable after a leader was killed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Outage {
     /// The name of the store.
     pub(crate) store: String,
-    /// How many writers there were, one per partition.
+    /// The number of writers, one per partition.
     pub(crate) writers: u32,
-    /// The longest time between two acknowledged writes of any one writer, milliseconds.
+    /// The longest gap between two acknowledged writes of any single writer, in milliseconds.
     pub(crate) longest_ms: u64,
-    /// The same of the median writer.
+    /// The median of the writers' longest gaps, in milliseconds.
     pub(crate) median_ms: u64,
-    /// How many writers waited longer than half a second.
+    /// The number of writers that waited longer than half a second.
     pub(crate) interrupted: u32,
     pub(crate) acknowledged: u64,
     pub(crate) maybe: u64,

@@ -1,4 +1,5 @@
-//! One connection to a store under load: Flin, etcd or NATS behind the same two verbs.
+//! A connection to a store under load. It exposes Flin, etcd and NATS through the same two
+//! operations, put and get.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::nats::Bucket;
 use super::report::System;
 use crate::client::{Answer, Client, Login, Mode, Reply as _, Target, Topology, Value};
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug)]
 pub(super) enum Put {
     Acknowledged,
@@ -18,17 +19,17 @@ pub(super) enum Put {
     Maybe(String),
 }
 
-/// Where the stores are.
+/// The addresses of the stores.
 #[derive(Debug, Clone)]
 pub(super) struct Addresses {
-    /// The Service of the Flin cluster, `host:6380`.
+    /// The Flin cluster's Service, as `host:6380`.
     pub(super) flin: String,
     pub(super) login: Login,
-    /// The members of etcd, as URLs; empty when there is no peer.
+    /// The URLs of the etcd members. Empty if there is no peer to compare with.
     pub(super) etcd: Vec<String>,
 }
 
-/// A connection, with one request in flight.
+/// A connection with one request in flight.
 pub(super) enum Store {
     Flin(Client),
     Etcd(KvClient),
@@ -36,16 +37,17 @@ pub(super) enum Store {
 }
 
 impl Addresses {
-    /// The systems that can be driven.
+    /// Returns the systems that can be benchmarked.
     pub(super) fn systems(&self) -> Vec<System> {
         let flin = [System::FlinRouted, System::FlinProxied];
         flin.into_iter().chain((!self.etcd.is_empty()).then_some(System::Etcd)).collect()
     }
 
-    /// The connection of one worker.
+    /// Opens a worker's connection.
     ///
     /// # Errors
-    /// When an etcd member cannot be reached; Flin is connected to at the first request.
+    /// Fails if an etcd member cannot be reached. Flin connections are only established on the
+    /// first request.
     pub(super) async fn open(
         &self,
         system: System,
@@ -71,10 +73,11 @@ impl Addresses {
 }
 
 impl Store {
-    /// A connection to any of the members given: with several, one that fails is gone around.
+    /// Connects to any of the given etcd members. If there are several, the client avoids members
+    /// that fail.
     ///
     /// # Errors
-    /// When none of them can be reached.
+    /// Fails if no member can be reached.
     pub(super) async fn open_etcd(members: &[String]) -> Result<Store, String> {
         let options = ConnectOptions::new()
             .with_connect_timeout(Duration::from_secs(1))
@@ -83,7 +86,7 @@ impl Store {
         Ok(Store::Etcd(client.map_err(|e| format!("{members:?}: {e}"))?.kv_client()))
     }
 
-    /// Tries once to write.
+    /// Makes one attempt to write a key.
     pub(super) async fn put(&mut self, key: &str, value: &[u8]) -> Put {
         match self {
             Self::Flin(client) => {
@@ -94,7 +97,8 @@ impl Store {
                     Answer::Unknown(why) => Put::Maybe(why),
                 }
             }
-            // Only a refusal before the proposal is certain, and etcd does not say which those are.
+            // A write has definitely failed only if it was rejected before being proposed, and
+            // etcd's errors do not identify that case.
             Self::Etcd(client) => match client.put(key, value, None).await {
                 Ok(_) => Put::Acknowledged,
                 Err(error) => Put::Maybe(error.to_string()),
@@ -106,10 +110,10 @@ impl Store {
         }
     }
 
-    /// Tries once to read: linearizably, except from NATS ([`Bucket::get`]).
+    /// Makes one attempt to read a key. The read is linearizable, except on NATS ([`Bucket::get`]).
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Returns the reason why the read failed.
     pub(super) async fn get(&mut self, key: &str) -> Result<Option<Vec<u8>>, String> {
         match self {
             Self::Flin(client) => {

@@ -1,6 +1,6 @@
-//! Load that runs until SIGTERM while something happens to the cluster. Half of the clients use the
-//! topology, half only the Service. Each checks what it reads, and all keys are read again at the
-//! end.
+//! A load that runs until SIGTERM while the cluster is being disturbed. Half of the clients route
+//! by topology, and the other half only use the Service. Each client checks the values that it
+//! reads, and all keys are read again at the end.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,37 +20,38 @@ use super::report::{Second, System};
 use crate::traffic::note::{self, Note};
 use crate::traffic::recorder::unix_us;
 
-/// How many of a hundred requests are writes.
+/// The percentage of requests that are writes.
 const WRITES_PERCENT: u32 = 80;
 /// The time that each line of the report covers.
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Options of `load sustain`.
+/// The options of `load sustain`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     stores: StoreOptions,
-    /// How many keys.
+    /// The number of keys.
     #[arg(long, default_value_t = 10_000)]
     keys: u32,
-    /// The size of each value.
+    /// The size of each value in bytes.
     #[arg(long, default_value_t = 1_024)]
     value_bytes: usize,
-    /// Connections, each with one request in flight.
+    /// The number of connections, each with one request in flight.
     #[arg(long, default_value_t = 16)]
     connections: u32,
-    /// The pause of each connection between two requests.
+    /// How long each connection pauses between requests, in milliseconds.
     #[arg(long, default_value_t = 20)]
     think_ms: u64,
-    /// The end when there is no SIGTERM.
+    /// Stop after this many seconds if no SIGTERM arrives.
     #[arg(long, default_value_t = 1_800)]
     seconds_max: u64,
 }
 
-/// Writes every key, reports that, continues until SIGTERM, then reads every key and checks it.
+/// Writes every key and reports that the load is steady. Then runs until SIGTERM, and finally reads
+/// and checks every key.
 ///
 /// # Errors
-/// When a request was not answered after many attempts, or a read saw what it must not.
+/// Fails if a request still fails after many attempts, or if a read returns an unexpected value.
 pub(super) async fn run(options: Options) -> Result<()> {
     let Options { stores, keys, value_bytes, connections, think_ms, seconds_max } = options;
     let mut terminated = signal(SignalKind::terminate())?;
@@ -77,21 +78,21 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     dataset.disconnect(clients.into_iter().map(|client| client.worker));
 
-    let settled = dataset.check(System::FlinProxied).await?;
-    let problem = (settled.lost > 0).then(|| settled.verdict.clone());
-    note::print(&Note::DurabilityResult(settled));
+    let durability = dataset.check(System::FlinProxied).await?;
+    let problem = (durability.lost > 0).then(|| durability.verdict.clone());
+    note::print(&Note::DurabilityResult(durability));
     match problem {
         Some(verdict) => bail!("acknowledged writes are lost or altered: {verdict}"),
         None => Ok(()),
     }
 }
 
-/// Every other client routes itself.
+/// Returns the system that a worker connects to. Every second worker routes by topology.
 fn system(worker: usize) -> System {
     if worker.is_multiple_of(2) { System::FlinRouted } else { System::FlinProxied }
 }
 
-/// Reads and writes its own keys, and checks what it reads.
+/// A client that reads and writes its own keys and checks the values that it reads.
 struct CheckingClient {
     worker: Worker,
     meter: Arc<Meter>,
@@ -115,8 +116,8 @@ impl Requester for CheckingClient {
         } else {
             let key = worker.ledger.key(at).to_owned();
             let found = worker.read(&key).await?;
-            let fit = worker.ledger.expect(at, found.as_deref(), worker.value_bytes);
-            fit.map_err(|why| anyhow!("a read saw what it must not: {why}"))?;
+            let checked = worker.ledger.expect(at, found.as_deref(), worker.value_bytes);
+            checked.map_err(|why| anyhow!("a read saw what it must not: {why}"))?;
             Response::Read { found: found.is_some() }
         };
 
@@ -130,15 +131,15 @@ impl Requester for CheckingClient {
 #[derive(Default)]
 struct Meter {
     second: Mutex<Second>,
-    /// Requests in flight by number, and since when their workers have had no acknowledgement,
-    /// pauses between requests excluded.
+    /// The requests in flight, keyed by id. Each has the time since which its worker has gone
+    /// without an acknowledgement, adjusted to exclude pauses between requests.
     waiting: Mutex<BTreeMap<u64, (System, Instant)>>,
     next: AtomicU64,
 }
 
 impl Meter {
-    /// A request begins of a worker that has spent `without` since its last acknowledgement;
-    /// returns its number.
+    /// Registers the start of a request and returns its id. `without` is the time that the worker
+    /// has spent on requests since its last acknowledgement.
     fn begin(&self, system: System, without: Duration) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
@@ -147,7 +148,8 @@ impl Meter {
         number
     }
 
-    /// A request was answered; returns how long its worker was without an acknowledgement.
+    /// Records that a request has completed, and returns how long its worker went without an
+    /// acknowledgement.
     fn end(&self, number: u64, wrote: bool, retries: u64) -> Duration {
         let waited = self.waiting().remove(&number);
         let mut second = self.second.lock().expect("no holder of the lock panics");
@@ -162,7 +164,7 @@ impl Meter {
         without
     }
 
-    /// Reports every second, without end.
+    /// Prints a report every second. Never returns.
     async fn report(&self) {
         let mut ticks = tokio::time::interval(SECOND);
         ticks.tick().await;

@@ -1,4 +1,5 @@
-//! Malformed requests to a real node: each gets its error, and the next client is served.
+//! Sends malformed requests to a real node. Each request must get the expected error, and the node
+//! must keep serving clients.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use crate::harness::{
     DEMO, DEMO_NAMESPACE, DEMO_RESP, FlinCluster, Kubernetes, TestNamespace, demo_credentials,
 };
 
-/// How long one request may take.
+/// The timeout for a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request, and a part of the expected error.
+/// A request and a substring of the expected error.
 type Case = (&'static [&'static [u8]], &'static str);
 
 const COMMANDS: [Case; 9] = [
@@ -27,7 +28,7 @@ const COMMANDS: [Case; 9] = [
     (&[b"SCAN", b"minus one"], "invalid cursor"),
 ];
 
-/// Bytes that are no valid request, and a part of the expected error.
+/// Byte sequences that are not valid requests, each with a substring of the expected error.
 const FRAMES: [(&[u8], &str); 4] = [
     (b"*1\r\n$x\r\n", "Protocol error"),
     (b"*1\r\n:1\r\n", "Protocol error"),
@@ -44,17 +45,20 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let mut client = Connection::open(DEMO_RESP, &credentials).await?;
     let set = client.call(&[b"SET", b"bad:input", b"no number"], TIMEOUT).await?;
     ensure!(set == Value::Okay, "SET was answered {set:?}");
+
     for (request, words) in COMMANDS {
         let reply = client.call(request, TIMEOUT).await?;
         expect_error(&String::from_utf8_lossy(&request.join(&b' ')), &reply, words)?;
     }
+
     for (bytes, words) in FRAMES {
         // The server may close the connection after a protocol error.
         let reply =
             Connection::open(DEMO_RESP, &credentials).await?.send_raw(bytes, TIMEOUT).await?;
         expect_error(&format!("{:?}", String::from_utf8_lossy(bytes)), &reply, words)?;
     }
-    // Unusual but valid.
+
+    // Binary and empty keys are unusual, but valid.
     let binary: &[u8] = &[0, 255, b'\r', b'\n', 128];
     for key in [binary, b""] {
         let set = client.call(&[b"SET", key, binary], TIMEOUT).await?;
@@ -64,15 +68,16 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         client.call(&[b"DEL", key], TIMEOUT).await?;
     }
     client.call(&[b"DEL", b"bad:input"], TIMEOUT).await?;
+
     let after = self::restarts(&demo).await?;
     ensure!(after == restarts, "nodes restarted: {restarts:?} before, {after:?} after");
     Ok(format!("{} requests refused with an error", COMMANDS.len() + FRAMES.len()))
 }
 
 fn expect_error(request: &str, reply: &Value, words: &str) -> Result<()> {
-    let fits =
+    let is_expected =
         reply.error().is_some_and(|text| text.to_lowercase().contains(&words.to_lowercase()));
-    ensure!(fits, "{request} was answered {reply:?}, not an error about {words:?}");
+    ensure!(is_expected, "{request} was answered {reply:?}, not an error about {words:?}");
     Ok(())
 }
 

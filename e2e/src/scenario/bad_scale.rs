@@ -1,5 +1,5 @@
-//! Invalid numbers of nodes are refused with the reason. Of two changes in quick succession the
-//! last one counts.
+//! Checks that invalid node counts are rejected with a reason, and that the last of two changes in
+//! quick succession wins.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::harness::{
 /// How long a change may take.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Fields of the spec that are refused, and a part of the expected message.
+/// Returns spec changes that must be rejected, each with a substring of the expected message.
 fn refused() -> Vec<(Value, &'static str)> {
     vec![
         (json!({"replicas": 2}), "replicas must be at least replicationFactor"),
@@ -41,6 +41,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         }));
         let cluster = FlinCluster::create_available(namespace, "meant", spec).await?;
         let generation = cluster.get().await?.metadata.generation;
+
         let refused = refused();
         for (spec, words) in &refused {
             expect_refusal(spec, cluster.change(spec.clone()).await, words)?;
@@ -52,6 +53,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             "replicas must be at least replicationFactor",
         )?;
         ensure!(cluster.get().await?.metadata.generation == generation, "something was changed");
+
         two_changes_in_a_second(&cluster).await.context("3 -> 5 -> 4 in a second")?;
         Ok(format!(
             "{} changes refused with the reason; of two within a second the last counted",
@@ -68,7 +70,8 @@ fn expect_refusal(what: &Value, result: Result<()>, words: &str) -> Result<()> {
     Ok(())
 }
 
-/// The operator sees only the second change, or reverts the first one.
+/// Scales twice in quick succession. The operator either sees only the second change or reverts the
+/// first.
 async fn two_changes_in_a_second(cluster: &FlinCluster) -> Result<()> {
     cluster.scale(5).await?;
     cluster.scale(4).await?;

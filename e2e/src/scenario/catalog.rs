@@ -19,17 +19,17 @@ use crate::harness::Kubernetes;
 /// The time limit of most scenarios.
 const TIME_MAX: Duration = Duration::from_secs(900);
 
-/// When a scenario runs.
+/// The tier that determines when a scenario runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum Tier {
-    /// Before each push: install, write, and scale under load.
+    /// The scenarios that run before each push: install, write, and scale under load.
     Default,
-    /// All of them.
+    /// All scenarios.
     Long,
 }
 
 impl Tier {
-    /// How long an idle cluster is watched for writes.
+    /// Returns how long an idle cluster is watched for writes.
     pub(super) fn rest(self) -> Duration {
         match self {
             Self::Default => Duration::from_secs(60),
@@ -38,18 +38,18 @@ impl Tier {
     }
 }
 
-/// A scenario.
+/// The definition of a scenario.
 pub(super) struct Scenario {
     pub(super) name: &'static str,
     pub(super) tier: Tier,
-    /// How long it may take, whatever it waits for inside.
+    /// The overall time limit, regardless of the scenario's internal timeouts.
     pub(super) time_max: Duration,
     pub(super) about: &'static str,
     pub(super) run: for<'a> fn(&'a Kubernetes) -> LocalBoxFuture<'a, Result<String>>,
 }
 
-/// All of them, in the order in which they run: the demo cluster first, while nothing else is going
-/// on.
+/// All scenarios, in the order in which they run. The demo cluster scenarios come first, while
+/// nothing else is running.
 pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "install",

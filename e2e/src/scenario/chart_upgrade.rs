@@ -1,5 +1,6 @@
-//! `helm upgrade` from the chart and operator of each release leaves every pod of a cluster as it
-//! is. So does the image of this version, if the release is too old for a rolling upgrade.
+//! Checks that a `helm upgrade` from each release's chart and operator leaves all of a cluster's
+//! pods untouched. If the release is too old for a rolling upgrade, setting the current version's
+//! image must not touch the pods either.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,13 @@ use crate::harness::{
     ReleasedVersion, TestNamespace, small_spec, summary, with_namespace,
 };
 
-/// A rollout would have begun after so many passes.
+/// The number of reconcile passes after which any rollout would have started.
 const PASSES: u64 = 6;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let releases = ReleasedVersion::all()?;
-    // The released operator has no class, so the two would manage the same cluster.
+    // The released operator has no class, so it and the main operator would manage the same
+    // cluster.
     scale_main_operator(kubernetes, 0).await?;
     let result = upgrade_from_each(kubernetes, &releases).await;
     scale_main_operator(kubernetes, 1).await?;
@@ -38,7 +40,8 @@ async fn upgrade_from_each(
         let name = release.namespace("e2e-chart-upgrade");
         let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
 
-        // `cargo xtask test` ends a program that prints nothing for ten minutes.
+        // Print progress, because `cargo xtask test` kills a process that is silent for ten
+        // minutes.
         println!("    {from}: {report}");
         reports.push(format!("{from}: {report}"));
     }
@@ -73,8 +76,8 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     Ok(format!("{} pods unchanged after {PASSES} passes of the new operator", after.len()))
 }
 
-/// Checks that the operator rejects the image of this version, advises an upgrade to `next`, and
-/// leaves the pod template unchanged.
+/// Checks that the operator rejects the current version's image, recommends an upgrade to `next`,
+/// and leaves the pod template unchanged.
 async fn refuse_image(cluster: &FlinCluster, next: &str) -> Result<()> {
     let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
     cluster.change(json!({"image": image})).await?;
@@ -91,7 +94,7 @@ async fn refuse_image(cluster: &FlinCluster, next: &str) -> Result<()> {
     Ok(())
 }
 
-/// The id of each pod's container, which changes with any kind of restart.
+/// Returns each pod's container id, which changes on any kind of restart.
 async fn containers(cluster: &FlinCluster) -> Result<BTreeMap<String, String>> {
     let pods = cluster.pods().await?.into_iter();
     let ids = pods

@@ -1,5 +1,5 @@
-//! A FlinQueue and a FlinTopic of the demo cluster: created, counted, changed, and deleted with
-//! their data.
+//! Creates a FlinQueue and a FlinTopic in the demo cluster, checks their counts, changes them, and
+//! deletes them along with their data.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let mut client = connect_demo(kubernetes).await?;
     let queue = Resource::new(kubernetes, DEMO_NAMESPACE, "FlinQueue", "e2e-mails");
     let topic = Resource::new(kubernetes, DEMO_NAMESPACE, "FlinTopic", "e2e-orders");
-    // Leftovers of an interrupted run.
+    // Remove any leftovers from an interrupted run.
     queue.delete().await?;
     topic.delete().await?;
 

@@ -1,5 +1,6 @@
-//! The control plane is frozen for a minute while replicas move: no API server, no operator, no
-//! DNS. Clients and moves continue, and the change of scale ends afterwards.
+//! Freezes the control plane for a minute while replicas are moving, which takes out the API
+//! server, the operator and DNS. Clients and moves must continue, and the scaling operation must
+//! complete afterwards.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 2_000;
 const PARTITIONS: u32 = 32;
-/// How long it is away: a duration that is tried, not a wait for something.
+/// How long the control plane stays frozen. This is the length of the outage under test, not a
+/// timeout.
 const AWAY: Duration = Duration::from_secs(60);
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -23,8 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let control_plane = Machine::control_plane(kubernetes).await?;
     with_namespace(kubernetes, "e2e-control-plane-away", async |namespace| {
-        // The new node gets half of the data in one move, which at this rate lasts until the
-        // control plane is frozen.
+        // The new node receives half of the data in a single move. At this rate, the move is still
+        // running when the control plane is frozen.
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "1Gi", "onScaleDown": "Delete"},
@@ -32,14 +34,14 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         }));
         let cluster = FlinCluster::create_available(namespace, "alone", spec).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);
-        let tried =
+        let outcome =
             with_load(&cluster, &options, async |loaded| alone(loaded, &control_plane).await);
-        let tried = tried.await;
-        if tried.is_err() {
-            // It may still be frozen, and the next scenario needs it.
+        let outcome = outcome.await;
+        if outcome.is_err() {
+            // The control plane may still be frozen, and the next scenario needs it.
             control_plane.thaw().await.ok();
         }
-        let (result, settled) = tried?;
+        let (result, settled) = outcome?;
         Ok(format!("{result}; {}", summarize(&settled)))
     })
     .await
@@ -50,17 +52,19 @@ async fn alone(loaded: &LoadedCluster, control_plane: &Machine) -> Result<String
     loaded.cluster.scale(4).await?;
     let moving = |observation: &Observation| {
         observation.scale_phase() == "Rebalancing"
-            && observation.cluster().is_some_and(|now| now.moving > 0)
+            && observation.cluster().is_some_and(|cluster| cluster.moving > 0)
     };
     let observation = loaded.observer.until("replicas move", TIMEOUT, moving).await?;
     let before = observation.cluster().map_or(0, |cluster| cluster.replicas_moved);
+
     control_plane.freeze().await?;
     sleep(AWAY).await;
     let back_us = unix_us();
     control_plane.thaw().await?;
-    // Older measurements arrive first.
-    let at_last = |observation: &Observation| observation.probe.at_us >= back_us;
-    let observation = loaded.observer.until("it is seen again", TIMEOUT, at_last).await?;
+
+    // Older measurements arrive first, so wait for one that was taken after the outage.
+    let is_after_outage = |observation: &Observation| observation.probe.at_us >= back_us;
+    let observation = loaded.observer.until("it is seen again", TIMEOUT, is_after_outage).await?;
     let moved = observation.cluster().map_or(0, |cluster| cluster.replicas_moved) - before;
     ensure!(moved > 4, "replicas did not move without Kubernetes: {}", observation.summary());
     ensure!(

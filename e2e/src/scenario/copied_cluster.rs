@@ -1,5 +1,6 @@
-//! A restore drill: a cluster under load is copied into other namespaces, once with empty volumes
-//! and once with cloned ones. The original notices nothing, and the clone becomes independent.
+//! A restore drill that copies a cluster under load into other namespaces, once with empty volumes
+//! and once with cloned volumes. The original must be unaffected, and the clone must become
+//! independent.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Copies the objects, and waits until both the operator and the nodes report a copy.
+/// Copies the objects, and waits until both the operator and the nodes report that the cluster is a
+/// copy.
 async fn restore(from: &TestNamespace, to: &TestNamespace) -> Result<FlinCluster> {
     copy_objects(from, to).await?;
     let copy = FlinCluster::named(to, NAME);
@@ -76,7 +78,8 @@ async fn restore(from: &TestNamespace, to: &TestNamespace) -> Result<FlinCluster
     Ok(copy)
 }
 
-/// Does what the status of `copy` says, and checks that it has the data of the original.
+/// Follows the instructions in the status of `copy`, and checks that the copy has the original's
+/// data.
 async fn make_independent(copy: &FlinCluster) -> Result<()> {
     let annotations = json!({"flin.io/independent": copy.namespace.name});
     let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
@@ -94,7 +97,7 @@ async fn make_independent(copy: &FlinCluster) -> Result<()> {
     .await
 }
 
-/// The members of a cluster with their addresses, and its pods with their restarts.
+/// Returns a cluster's members with their addresses, and its pods with their restart counts.
 async fn fingerprint(cluster: &FlinCluster) -> Result<Value> {
     let members = cluster.flin_json(&["cluster", "members"]).await?;
     let members = members.as_array().into_iter().flatten();

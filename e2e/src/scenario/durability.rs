@@ -1,5 +1,5 @@
-//! Acknowledged keys survive `SIGKILL`: first of a leading node during the writes, then of all
-//! nodes at once.
+//! Checks that acknowledged keys survive `SIGKILL`. It first kills a leader node during the writes,
+//! and then all nodes at the same time.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::traffic::Note;
 use crate::traffic::recorder::unix_us;
 
 const KEYS: u64 = 50_000;
-/// So many keys are acknowledged when the leading node is killed.
+/// The number of acknowledged keys at which the leader node is killed.
 const KILL_AT: u64 = 12_000;
 /// How long each Job may take.
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -60,8 +60,9 @@ impl Traffic {
         let mut output = Output::default();
         let is_halfway = |note: &Note| matches!(note, Note::Progress { done } if *done >= KILL_AT);
         job.until(&mut output, is_halfway).await.context("write until the kill")?;
+
         let victim = self.cluster.leading_pod().await?;
-        // Concurrently, so that the kill happens during the writes.
+        // Run the kill concurrently, so that it happens during the writes.
         let kill = async {
             namespace
                 .sigkill(std::slice::from_ref(&victim))
@@ -72,6 +73,7 @@ impl Traffic {
         let (killed_at, output) = futures::join!(kill, job.finish_into(output));
         let killed_at = killed_at?;
         let output = output.context("write through the kill")?;
+
         let later = |record: &Record| matches!(record, Record::Write(w) if w.from > killed_at);
         ensure!(output.records.iter().any(later), "everything was written before the kill came");
         Ok(output)
@@ -98,7 +100,7 @@ impl Traffic {
     }
 }
 
-/// How often the containers of a cluster were restarted.
+/// Returns the total number of container restarts in a cluster.
 pub(super) async fn restarts(cluster: &FlinCluster) -> Result<i32> {
     let statuses = cluster.pods().await?.into_iter().filter_map(|pod| pod.status);
     Ok(statuses.flat_map(|s| s.container_statuses).flatten().map(|c| c.restart_count).sum())

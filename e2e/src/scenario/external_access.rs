@@ -1,5 +1,5 @@
-//! The ports of the demo cluster for clients outside of Kubernetes: 127.0.0.1:6380 serves every
-//! key, and requires the password.
+//! Tests the demo cluster's ports for clients outside Kubernetes. 127.0.0.1:6380 must serve every
+//! key and require the password.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use redis::AsyncCommands;
 use crate::client::{Connection, Credentials, Fault, Reply as _, Value};
 use crate::harness::{DEMO_RESP, Kubernetes, connect_demo, demo_credentials};
 
-/// How long one request may take.
+/// The timeout for a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Enough keys for every partition of the demo cluster.
+/// The number of keys, which is enough to cover every partition of the demo cluster.
 const KEYS: u32 = 500;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -28,11 +28,13 @@ async fn plain_client(kubernetes: &Kubernetes) -> Result<()> {
         let value = format!("value {key}");
         let () = connection.set(&name, &value).await.with_context(|| format!("SET {name}"))?;
     }
+
     let names: Vec<String> = (0..KEYS).map(|key| format!("external:{key}")).collect();
     let found: Vec<Option<String>> = connection.mget(&names).await.context("MGET of them all")?;
     for (key, value) in found.into_iter().enumerate() {
         ensure!(value == Some(format!("value {key}")), "external:{key} holds {value:?}");
     }
+
     let removed: u32 = connection.del(&names).await.context("DEL of them all")?;
     ensure!(removed == KEYS, "{removed} of {KEYS} keys were removed");
     Ok(())
@@ -44,19 +46,21 @@ async fn wrong_password(credentials: &Credentials) -> Result<()> {
         Err(Fault::Unanswered(why)) => bail!("the error is: {why}"),
         Ok(_) => bail!("it was accepted"),
     }
-    let mut nameless = Connection::open(DEMO_RESP, &credentials.with_password(None)).await?;
+
+    let mut anonymous = Connection::open(DEMO_RESP, &credentials.with_password(None)).await?;
     for request in
         [[b"GET".as_slice(), b"external:0"], [b"DEL", b"external:0"], [b"CLUSTER", b"SLOTS"]]
     {
-        let reply = nameless.call(&request, TIMEOUT).await?;
+        let reply = anonymous.call(&request, TIMEOUT).await?;
         let refused = reply.error().is_some_and(|text| text.starts_with("NOAUTH"));
         ensure!(refused, "without a password {:?} was answered {reply:?}", request[0]);
     }
+
     // The same connection can still authenticate.
     let auth = credentials.auth_command().context("the user has a password")?;
-    let reply = nameless.call(&auth, TIMEOUT).await?;
+    let reply = anonymous.call(&auth, TIMEOUT).await?;
     ensure!(reply == Value::Okay, "the right password was answered {reply:?}");
-    let reply = nameless.call(&[b"PING"], TIMEOUT).await?;
+    let reply = anonymous.call(&[b"PING"], TIMEOUT).await?;
     ensure!(reply.text() == Some("PONG"), "PING was answered {reply:?}");
     Ok(())
 }

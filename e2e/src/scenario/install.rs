@@ -1,4 +1,5 @@
-//! The demo cluster as `kubectl` shows it. While it is idle nothing writes to the API.
+//! Checks the demo cluster as `kubectl` shows it, and verifies that nothing writes to the API while
+//! the cluster is idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::harness::{
     condition,
 };
 
-/// The label of a pod with the zone of its machine. Kubernetes sets it since 1.35.
+/// The pod label that holds the zone of the pod's Kubernetes node. Kubernetes 1.35 and later set
+/// it.
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// How long a new cluster may take to balance its leaders.
 const BALANCED: Duration = Duration::from_secs(30);
@@ -30,6 +32,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         condition(object, "Rebalancing")["status"] == "False"
     });
     let status = status.await?;
+
     let idle = IdleCheck::begin(kubernetes, &[DEMO_NAMESPACE, OPERATOR_NAMESPACE]).await?;
     conditions(&status)?;
     table(kubernetes).await.context("kubectl get flin")?;
@@ -61,10 +64,12 @@ fn conditions(object: &Value) -> Result<()> {
             "{kind} speaks of generation {seen}, not {current}"
         );
     }
+
     let partitions = &object["status"]["partitions"];
     ensure!(partitions["total"] == object["spec"]["partitions"], "partitions: {partitions}");
     ensure!(partitions["underReplicated"] == 0, "partitions: {partitions}");
     ensure!(partitions["leaderless"] == 0, "partitions: {partitions}");
+
     let members = object["status"]["members"].as_array().context("status.members")?;
     let leaders: Vec<i64> = members.iter().filter_map(|m| m["leaders"].as_i64()).collect();
     ensure!(leaders.len() == 3, "members: {members:?}");
@@ -74,7 +79,7 @@ fn conditions(object: &Value) -> Result<()> {
     Ok(())
 }
 
-/// What `kubectl get flin -n flin` prints, from the same request.
+/// Checks the table that `kubectl get flin -n flin` prints, by sending the same request.
 async fn table(kubernetes: &Kubernetes) -> Result<()> {
     let path = format!("/apis/flin.io/v1alpha1/namespaces/{DEMO_NAMESPACE}/flinclusters");
     let table = kubernetes.get(&path, "application/json;as=Table;v=v1;g=meta.k8s.io").await?;
@@ -82,6 +87,7 @@ async fn table(kubernetes: &Kubernetes) -> Result<()> {
     let names: Vec<_> = definitions.iter().filter_map(|column| column["name"].as_str()).collect();
     let cells = table["rows"][0]["cells"].as_array().context("a row")?;
     let row: BTreeMap<_, _> = names.iter().copied().zip(cells).collect();
+
     for column in COLUMNS {
         let cell = row.get(column).with_context(|| format!("no column {column} in {names:?}"))?;
         ensure!(!cell.is_null() && *cell != "", "the column {column} is empty");
@@ -89,6 +95,7 @@ async fn table(kubernetes: &Kubernetes) -> Result<()> {
     for (column, expected) in [("Ready", "3/3"), ("Phase", "Running"), ("Status", "Settled")] {
         ensure!(row[column] == expected, "{column} shows {}, not {expected}", row[column]);
     }
+
     let resources = kubernetes.get("/apis/flin.io/v1alpha1", "application/json").await?;
     let resources = resources["resources"].as_array().context("resources")?;
     let short = resources.iter().any(|r| r["shortNames"].to_string().contains("\"flin\""));
@@ -117,11 +124,13 @@ async fn objects(demo: &FlinCluster) -> Result<()> {
     ensure!(owner.kind == "FlinCluster" && owner.name == DEMO, "its owner is {owner:?}");
     let spec = set.spec;
     ensure!(spec.pod_management_policy.as_deref() == Some("Parallel"), "it is not Parallel");
+
     let headless = demo.namespace.api::<Service>().get(&format!("{DEMO}-nodes")).await?;
     let headless = headless.spec.context("a Service has a spec")?;
     ensure!(headless.cluster_ip.as_deref() == Some("None"), "{DEMO}-nodes is not headless");
-    let early = headless.publish_not_ready_addresses;
-    ensure!(early == Some(true), "{DEMO}-nodes hides nodes that are not ready");
+    let publishes_unready = headless.publish_not_ready_addresses;
+    ensure!(publishes_unready == Some(true), "{DEMO}-nodes hides nodes that are not ready");
+
     demo.namespace
         .api::<PodDisruptionBudget>()
         .get(DEMO)
@@ -146,27 +155,28 @@ async fn pods(demo: &FlinCluster) -> Result<()> {
         ensure!(context.run_as_non_root == Some(true), "{name} may run as root");
         for container in spec.containers {
             let context = container.security_context.unwrap_or_default();
-            let closed = context.read_only_root_filesystem == Some(true)
+            let is_restricted = context.read_only_root_filesystem == Some(true)
                 && context.allow_privilege_escalation == Some(false);
-            ensure!(closed, "{name} is not restricted: {context:?}");
+            ensure!(is_restricted, "{name} is not restricted: {context:?}");
         }
     }
+
     machines.sort();
     machines.dedup();
     ensure!(machines.len() == 3, "three nodes share the machines {machines:?}");
     Ok(())
 }
 
-/// `kubectl exec -n flin demo-0 -- flin cluster status`: it finds the address and the password by
-/// itself.
+/// Runs the equivalent of `kubectl exec -n flin demo-0 -- flin cluster status`, which must find the
+/// address and password automatically.
 async fn from_inside(demo: &FlinCluster) -> Result<()> {
-    let said = demo.flin(&["cluster", "status"]).await?;
-    let healthy = said.lines().any(|line| line.split_whitespace().eq(["Health", "healthy"]));
-    ensure!(healthy, "seen from inside it is not healthy:\n{said}");
+    let output = demo.flin(&["cluster", "status"]).await?;
+    let healthy = output.lines().any(|line| line.split_whitespace().eq(["Health", "healthy"]));
+    ensure!(healthy, "seen from inside it is not healthy:\n{output}");
     Ok(())
 }
 
-/// Every node knows the zone that its pod is in, and every partition has its replicas in three
+/// Checks that every node knows its pod's zone, and that every partition has replicas in three
 /// zones.
 async fn zones(demo: &FlinCluster) -> Result<()> {
     let members = demo.flin_json(&["cluster", "members"]).await?;
@@ -181,6 +191,7 @@ async fn zones(demo: &FlinCluster) -> Result<()> {
         ensure!(member["zone"] == *zone, "{name} runs in zone {zone} and says {}", member["zone"]);
         zone_of.insert(member["nodeId"].as_u64().context("a member has an id")?, zone);
     }
+
     let partitions = demo.flin_json(&["cluster", "partitions"]).await?;
     let partitions = partitions.as_array().context("a list of partitions")?;
     ensure!(partitions.len() == 64, "there are {} partitions", partitions.len());

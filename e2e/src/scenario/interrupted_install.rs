@@ -1,5 +1,5 @@
-//! The operator is killed twice while it creates a cluster. The next one continues with the same
-//! cluster.
+//! Kills the operator twice while it creates a cluster. Each replacement must continue with the
+//! same cluster.
 
 use std::time::Duration;
 
@@ -25,14 +25,17 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         });
         let id = id.await?;
         namespace.kill_operator().await.context("after the bootstrap was recorded")?;
+
         await_condition("pods are made", OPERATOR_TIMEOUT, async || {
             Ok(Poll::when(!cluster.pods().await?.is_empty(), "no pods"))
         })
         .await?;
         namespace.kill_operator().await.context("after pods were made")?;
+
         cluster.await_available().await?;
-        let now = bootstrap(&cluster).await?;
-        ensure!(now.as_ref() == Some(&id), "the cluster {id} became {now:?}");
+        let current_id = bootstrap(&cluster).await?;
+        ensure!(current_id.as_ref() == Some(&id), "the cluster {id} became {current_id:?}");
+
         let epoch_us = unix_us();
         let mut history = History::default();
         for verb in ["write", "read"] {

@@ -1,4 +1,5 @@
-//! The API server refuses every invalid spec, with a message that names the rule.
+//! Checks that the API server rejects every invalid spec with a message that names the violated
+//! rule.
 
 use anyhow::{Context, Result, bail, ensure};
 use kube::Api;
@@ -9,7 +10,7 @@ use serde_yaml::Deserializer;
 
 use crate::harness::{DEMO, DEMO_NAMESPACE, FlinCluster, Kubernetes, TestNamespace, flinclusters};
 
-/// The committed examples.
+/// The example manifests in the repository.
 const EXAMPLES: [(&str, &str); 6] = [
     ("examples/backup.yaml", include_str!("../../../examples/backup.yaml")),
     ("examples/flincluster.yaml", include_str!("../../../examples/flincluster.yaml")),
@@ -19,7 +20,8 @@ const EXAMPLES: [(&str, &str); 6] = [
     ("examples/user.yaml", include_str!("../../../examples/user.yaml")),
 ];
 
-/// Invalid new clusters: a JSON pointer, the value there, a part of the expected message.
+/// Returns the invalid specs for new clusters, each as a JSON pointer, the value to set there, and
+/// a substring of the expected message.
 fn creations() -> Vec<(&'static str, Value, &'static str)> {
     let long_name = "a-name-of-more-than-forty-characters-is-long";
     vec![
@@ -42,8 +44,8 @@ fn creations() -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
-/// Fields of the demo cluster that are immutable: a merge patch of its spec, a part of the expected
-/// message.
+/// Returns the forbidden changes to the demo cluster, each as a merge patch of its spec and a
+/// substring of the expected message.
 fn changes() -> Vec<(Value, &'static str)> {
     vec![
         (json!({"partitions": 128}), "partitions is fixed"),
@@ -61,12 +63,14 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let good = good();
     create(&namespace, &good).await.context("a spec that breaks no rule")?;
     let examples = examples(kubernetes).await?;
+
     let creations = creations();
     for (pointer, value, words) in &creations {
         let mut object = good.clone();
         put(&mut object, pointer, value.clone())?;
         expect(&format!("{pointer}: {value}"), create(&namespace, &object).await, words)?;
     }
+
     let demo = FlinCluster::named(&namespace, DEMO);
     let generation = demo.get().await?.metadata.generation;
     let changes = changes();
@@ -77,17 +81,18 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         expect(&format!("the change {spec}"), changed.map(drop), words)?;
     }
     ensure!(demo.get().await?.metadata.generation == generation, "the demo cluster was changed");
+
     let refused = creations.len() + changes.len();
     Ok(format!("{refused} specs refused with the reason, {examples} objects of the examples taken"))
 }
 
-/// Applies the examples as a dry run; returns the number of objects.
+/// Applies the examples as a dry run and returns the number of objects.
 async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
     let mut count = 0;
     for (file, text) in EXAMPLES {
         for document in Deserializer::from_str(text) {
             let object = Value::deserialize(document).with_context(|| format!("read {file}"))?;
-            // The cluster has no KEDA.
+            // KEDA is not installed in the cluster.
             if object["apiVersion"] == "keda.sh/v1alpha1" {
                 continue;
             }
@@ -98,7 +103,7 @@ async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
     Ok(count)
 }
 
-/// Applies an object of any kind, as `kubectl apply --server-side --dry-run=server` does.
+/// Applies an object of any kind, like `kubectl apply --server-side --dry-run=server`.
 async fn take(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
     let word = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
     let (version, kind) = word("/apiVersion").zip(word("/kind")).context("it names its kind")?;
@@ -109,11 +114,12 @@ async fn take(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
         Some(namespace) => Api::namespaced_with(client, namespace, &resource),
         None => Api::all_with(client, &resource),
     };
+
     let name = word("/metadata/name").context("it has a name")?;
-    // Forced, because another field manager has applied the example.
+    // Force the apply, because another field manager has already applied the example.
     let params = PatchParams { field_manager: Some("flin-e2e".to_owned()), ..dry_run() }.force();
-    let taken = api.patch(name, &params, &Patch::Apply(object)).await;
-    taken.map(drop).with_context(|| format!("{kind} {name}"))
+    let applied = api.patch(name, &params, &Patch::Apply(object)).await;
+    applied.map(drop).with_context(|| format!("{kind} {name}"))
 }
 
 fn good() -> Value {
@@ -125,7 +131,8 @@ fn good() -> Value {
     })
 }
 
-/// Sets the value at a pointer, whose last part may be new; null removes it.
+/// Sets the value at a JSON pointer, whose last segment need not exist yet. A null value removes
+/// the field.
 fn put(object: &mut Value, pointer: &str, value: Value) -> Result<()> {
     let (parent, field) = pointer.rsplit_once('/').context("a pointer has a slash")?;
     let parent = object.pointer_mut(parent).and_then(Value::as_object_mut);
@@ -137,7 +144,7 @@ fn put(object: &mut Value, pointer: &str, value: Value) -> Result<()> {
     Ok(())
 }
 
-/// Applies an object without keeping it.
+/// Applies an object as a dry run.
 async fn create(namespace: &TestNamespace, object: &Value) -> kube::Result<()> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let params = PatchParams { field_manager: Some("flin-e2e".to_owned()), ..dry_run() };
@@ -171,12 +178,12 @@ mod tests {
         let folder = std::path::Path::new(&package).join("../examples");
         let files = std::fs::read_dir(folder).expect("there are examples");
         let files = files.map(|file| file.expect("it can be read"));
-        // The folders have examples without Kubernetes.
+        // The subdirectories contain examples that do not use Kubernetes.
         let names = files.filter(|file| file.path().is_file()).map(|file| file.file_name());
-        let there: BTreeSet<_> =
+        let on_disk: BTreeSet<_> =
             names.map(|name| format!("examples/{}", name.to_string_lossy())).collect();
         let tried = EXAMPLES.iter().map(|(file, _)| (*file).to_owned());
-        assert_eq!(tried.collect::<BTreeSet<_>>(), there);
+        assert_eq!(tried.collect::<BTreeSet<_>>(), on_disk);
     }
 
     #[test]

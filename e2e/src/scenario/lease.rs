@@ -1,4 +1,5 @@
-//! The lease of the operator, with a rival whose clock is wrong, and without the API server.
+//! Tests the operator's lease against a rival with a skewed clock, and when the operator loses
+//! access to the API server.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::harness::{CHART, Kubernetes, OPERATOR_TIMEOUT, Release, TestNamespace
 const LEASE: &str = "flin-operator-skewed";
 const RIVAL: &str = "rival";
 const SKEW: SignedDuration = SignedDuration::from_hours(1);
-/// The rival renews the lease for longer than it is valid.
+/// The number of times that the rival renews the lease. Together, the renewals last longer than the
+/// lease duration.
 const RENEWALS: u32 = 24;
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 

@@ -1,4 +1,5 @@
-//! What 1,000 FlinClusters cost an operator. They have their objects, but hibernate.
+//! Measures what 1,000 FlinClusters cost an operator. The clusters have all their objects, but are
+//! hibernated.
 
 use std::time::Duration;
 
@@ -14,15 +15,16 @@ use crate::harness::{
     metric_value, with_namespace,
 };
 
-/// On two slow cores the API server needs eleven minutes for the objects alone.
+/// The scenario's time limit. On two slow cores, the API server needs 11 minutes just to create the
+/// objects.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
 const CLUSTERS: u64 = 1_000;
-/// How many are created at a time.
+/// The number of clusters that are created concurrently.
 const CONCURRENCY: usize = 8;
 const MEMORY_MIB_MAX: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// Quicker polls would take most of the API server's time from the operator.
+/// The polling interval. Polling faster would leave the API server little time for the operator.
 const INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_TIME: Duration = Duration::from_secs(60);
 const ALL_PASSES: &str = "flin_operator_reconcile_duration_seconds_count";
@@ -31,7 +33,7 @@ const QUICK_PASSES: &str = r#"flin_operator_reconcile_duration_seconds_bucket{le
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let scenario = async |namespace: &TestNamespace| {
         let release = Release(namespace);
-        // The limit catches peaks between measurements.
+        // The memory limit catches peaks that occur between measurements.
         let limit = format!("resources.limits.memory={MEMORY_MIB_MAX}Mi");
         release.install(CHART, &["operatorClass=many", "log.level=warn", &limit]).await?;
         create_clusters(namespace).await?;
@@ -57,8 +59,9 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// A cluster would form before it hibernates, unless its StatefulSet has no replicas. One whose pod
-/// is only refused is not at rest: each pass tries that pod again.
+/// Creates a hibernated cluster and scales its StatefulSet to 0, because the cluster would
+/// otherwise form before hibernating. Merely rejecting its pod is not enough to make the cluster
+/// idle, because every reconcile pass would retry that pod.
 async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()> {
     let name = format!("c{number}");
     let cluster = json!({
@@ -77,15 +80,17 @@ async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()>
     })
     .await?;
 
-    // All of them take many minutes, and a test without output counts as stuck.
+    // Print progress, because creating all clusters takes many minutes and a silent test is
+    // considered stuck.
     if number % 100 == 99 {
         println!("        the operator has created the objects of {} clusters", number + 1);
     }
     Ok(())
 }
 
-/// Kubernetes updates a few StatefulSets a second, and each causes a pass that reads everything.
-/// The clusters are at rest only after that.
+/// Waits until Kubernetes has processed all StatefulSets. It only updates a few per second, and
+/// each update triggers a reconcile pass that reads everything, so the clusters are not idle until
+/// then.
 async fn await_statefulsets(namespace: &TestNamespace) -> Result<()> {
     let last = format!("c{}", CLUSTERS - 1);
     await_condition("the last StatefulSet has a current status", TIMEOUT, async || {
@@ -96,7 +101,8 @@ async fn await_statefulsets(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// Lets the passes that follow the creation end, and measures as many as there are clusters.
+/// Waits for the reconcile passes triggered by the creation to finish, and then measures as many
+/// passes as there are clusters.
 async fn measure(release: &Release<'_>) -> Result<String> {
     let mut before = release.metrics().await?;
     loop {
@@ -127,13 +133,14 @@ fn writes(metrics: &str) -> u64 {
     series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
 
-/// The working set of the operator, from the kubelet.
+/// Returns the operator's working set as reported by the kubelet.
 async fn memory_bytes(release: &Release<'_>) -> Result<u64> {
     let pod = release.pod().await?;
     let uid = pod.uid();
     let container = pod.status.and_then(|status| status.container_statuses?.pop());
     let container = container.context("the operator has no container")?;
     ensure!(container.restart_count == 0, "the operator restarted: {:?}", container.last_state);
+
     let machine =
         pod.spec.and_then(|spec| spec.node_name).context("the operator has no machine")?;
     let path = format!("/api/v1/nodes/{machine}/proxy/stats/summary?only_cpu_and_memory=true");

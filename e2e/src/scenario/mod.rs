@@ -1,5 +1,5 @@
-//! The end-to-end scenarios: what users do with Flin in a real cluster, and what fails there. They
-//! run one after the other.
+//! The end-to-end scenarios, which cover what users do with Flin in a real cluster and the failures
+//! that happen there. Scenarios run one at a time.
 
 mod backup;
 mod bad_input;
@@ -45,25 +45,25 @@ use tokio::time::{Instant, timeout};
 use self::catalog::{SCENARIOS, Scenario, Tier};
 use crate::harness::{Kubernetes, Skipped, await_all_removed};
 
-/// Options of `run`.
+/// The options of `run`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only this scenario, of whichever tier; may be given several times.
+    /// Run only this scenario, regardless of its tier. Can be given multiple times.
     #[arg(long)]
     scenario: Vec<String>,
-    /// How much time there is.
+    /// The tier of scenarios to run, which determines how long the run takes.
     #[arg(long, value_enum, default_value = "default")]
     tier: Tier,
-    /// Lists the scenarios and does nothing.
+    /// List the scenarios without running them.
     #[arg(long)]
     list: bool,
-    /// Does not wait at the end until the namespaces of the scenarios are gone.
+    /// Do not wait for the scenarios' namespaces to be deleted at the end.
     #[arg(long)]
     no_wait: bool,
 }
 
 impl Options {
-    /// Whether to print the list only, which needs no cluster.
+    /// Returns whether to only list the scenarios, which does not require a cluster.
     pub(crate) fn is_list(&self) -> bool {
         self.list
     }
@@ -77,14 +77,16 @@ pub(crate) fn list() {
     }
 }
 
-/// Runs the chosen scenarios, all by default, one after the other, and prints the result of each.
+/// Runs the selected scenarios (by default, all scenarios of the tier) one at a time, and prints
+/// each result.
 ///
 /// # Errors
-/// When one failed, after all have run.
+/// Fails if any scenario failed, but only after all of them have run.
 pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
     let begin = Instant::now();
     let kubernetes = &Kubernetes { rest: options.tier.rest(), ..kubernetes.clone() };
     let chosen = chosen(&options.scenario, options.tier)?;
+
     let mut failed = Vec::new();
     let mut skipped = 0;
     for scenario in &chosen {
@@ -107,6 +109,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
             }
         }
     }
+
     if !kubernetes.keep
         && !options.no_wait
         && let Err(error) = await_all_removed(kubernetes).await
@@ -114,6 +117,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
         println!("FAILED  clean up\n{}", indented(&format!("{error:?}")));
         failed.push("clean up");
     }
+
     let all = chosen.len();
     let seconds = begin.elapsed().as_secs();
     if failed.is_empty() {

@@ -1,6 +1,7 @@
-//! More replicas than the disks hold are refused with the sizes. A node that cannot be scheduled is
-//! waited for, and the status says so. Clients are served all the time, and reverting the change
-//! restores the previous state.
+//! Checks that a request for more replicas than the disks can hold is rejected with a message that
+//! gives the sizes. Also checks that the operator waits for an unschedulable node and reports this
+//! in the status. Clients must be served throughout, and reverting the change must restore the
+//! previous state.
 
 use std::time::Duration;
 
@@ -14,16 +15,18 @@ use crate::harness::{
 
 const NODES: u32 = 3;
 const PARTITIONS: u32 = 6;
-/// The data: 2 MiB for each node, so that three replicas are 4 MiB more.
+/// The number of keys. They amount to 2 MiB per node, so going to three replicas adds 4 MiB per
+/// node.
 const KEYS: &str = "1500";
 const VALUE_BYTES: &str = "4096";
-/// The least data that each node reports when all is written.
+/// The minimum data size that each node reports once everything is written.
 const DATA_BYTES_MIN: u64 = 1 << 20;
-/// The class of the volumes, and the name of the file systems below them.
+/// The storage class of the volumes, which is also the name of their underlying file systems.
 const CLASS: &str = "e2e-no-room";
-/// A disk holds the log of a node and little else.
+/// The size of each disk, which is enough for a node's log and little else.
 const DISK_MIB: u32 = 128;
-/// A tenth is kept free, which leaves room for 1 MiB.
+/// The space left after filling a disk. Flin keeps 10% of a disk free, so this leaves about 1 MiB
+/// usable.
 const LEFT_MIB: u32 = 14;
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,12 +35,12 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-no-room", async |namespace| {
         let disks = SmallDisks::make(kubernetes, CLASS, DISK_MIB).await;
         let disks = disks.context("make small disks")?;
-        let tried = try_changes(namespace, &disks).await;
-        if tried.is_ok() || !kubernetes.keep {
+        let result = try_changes(namespace, &disks).await;
+        if result.is_ok() || !kubernetes.keep {
             let removed = disks.remove().await.context("remove the small disks");
-            return tried.and_then(|summary| removed.map(|()| summary));
+            return result.and_then(|summary| removed.map(|()| summary));
         }
-        tried
+        result
     })
     .await
 }
@@ -52,9 +55,11 @@ async fn try_changes(namespace: &TestNamespace, disks: &SmallDisks) -> Result<St
         },
     }));
     let cluster = FlinCluster::create_available(namespace, "cramped", spec).await?;
+
     write(&cluster).await.context("write")?;
     disks.fill(LEFT_MIB).await.context("fill the disks")?;
     await_known(&cluster).await?;
+
     let numbers = more_replicas(&cluster).await.context("replicationFactor 1 -> 3")?;
     one_node_too_many(&cluster).await.context("replicas 3 -> 4")?;
     cluster.delete().await?;
@@ -70,7 +75,8 @@ async fn write(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// Nodes measure their disks periodically; the operator asks them when it plans.
+/// Waits until every node reports its data size and disk usage. Nodes only measure their disks
+/// periodically, and the operator queries them when it plans a change.
 async fn await_known(cluster: &FlinCluster) -> Result<()> {
     await_condition("every node knows its data and its disk", TIMEOUT, async || {
         let members = cluster.flin_json(&["cluster", "members"]).await?;
@@ -85,38 +91,42 @@ async fn await_known(cluster: &FlinCluster) -> Result<()> {
     .await
 }
 
-/// The change is refused before anything moves. Returns the sizes in the message.
+/// Checks that raising the replication factor is rejected before anything moves. Returns the sizes
+/// from the message.
 async fn more_replicas(cluster: &FlinCluster) -> Result<String> {
     cluster.change(json!({"replicationFactor": 3})).await?;
-    let words = cluster.await_reason("Progressing", "False", "InsufficientCapacity").await?;
+    let message = cluster.await_reason("Progressing", "False", "InsufficientCapacity").await?;
     for part in ["spec.replicationFactor 3", "nothing was changed", "on 3 nodes cramped-"] {
-        ensure!(words.contains(part), "the refusal lacks {part:?}: {words}");
+        ensure!(message.contains(part), "the refusal lacks {part:?}: {message}");
     }
-    let numbers = numbers(&words).with_context(|| format!("no numbers in: {words}"))?;
+    let numbers = numbers(&message).with_context(|| format!("no numbers in: {message}"))?;
+
     let status = cluster.flin_json(&["cluster", "status"]).await?;
     ensure!(status["replicationFactor"] == 1, "the change was begun: {status}");
     ensure!(status["healthy"] == true, "it is not healthy any more: {status}");
     let object = cluster.get().await?.data;
     ensure!(is_available(&object), "the cluster is not available");
     ensure_only_disks_are_short(&object)?;
+
     cluster.change(json!({"replicationFactor": 1})).await?;
     cluster.await_reason("Progressing", "False", "Settled").await?;
     Ok(numbers)
 }
 
-/// There are as many volumes as machines, so a fourth node cannot be scheduled. That may change at
-/// any time, so it is not refused.
+/// Adds a fourth node, which cannot be scheduled because there is only one volume per worker. A
+/// volume could appear at any time, so the change is not rejected.
 async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
     cluster.scale(NODES + 1).await?;
     let what = "the status says that it waits for cramped-3, and why";
     let object = cluster.await_status(what, TIMEOUT, |object| {
         let progressing = condition(object, "Progressing");
-        let words = progressing["message"].as_str().unwrap_or_default();
-        progressing["reason"] == "Joining" && words.contains("cramped-3 waits: Unschedulable")
+        let message = progressing["message"].as_str().unwrap_or_default();
+        progressing["reason"] == "Joining" && message.contains("cramped-3 waits: Unschedulable")
     });
     let object = object.await?;
     ensure!(is_available(&object), "the cluster is not available");
     ensure_only_disks_are_short(&object).context("a node that never joined counts as missing")?;
+
     cluster.scale(NODES).await?;
     cluster.await_reason("Progressing", "False", "Settled").await?;
     await_condition("its pod is gone", TIMEOUT, async || {
@@ -126,7 +136,8 @@ async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
     .await
 }
 
-/// Missing nodes would be a reason of higher priority.
+/// Checks that nearly full disks are the reason for `Degraded`. This rules out missing nodes, which
+/// would take precedence as the reason.
 fn ensure_only_disks_are_short(object: &Value) -> Result<()> {
     let degraded = condition(object, "Degraded");
     ensure!(degraded["reason"] == "DisksNearlyFull", "it is degraded otherwise: {degraded}");
@@ -137,7 +148,8 @@ fn is_available(object: &Value) -> bool {
     condition(object, "Available")["status"] == "True"
 }
 
-/// `cramped-1 would have to take in 3.9 MiB and has room for 1.2 MiB`, out of the refusal.
+/// Extracts the sizes from a rejection message, for example `cramped-1 would have to take in 3.9
+/// MiB and has room for 1.2 MiB`.
 fn numbers(words: &str) -> Option<String> {
     let (_, from_node) = words.split_once(" nodes ")?;
     let (numbers, _) = from_node.split_once(" (")?;

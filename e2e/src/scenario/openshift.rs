@@ -1,6 +1,6 @@
-//! Flin under the rules of OpenShift, played by admission policies: pods get the ids of their
-//! namespace, those that name other ids are refused, and so are those that break the Pod Security
-//! Standard `restricted`.
+//! Runs Flin under OpenShift's rules, simulated by admission policies. Pods are assigned their
+//! namespace's ids. Pods that request other ids are rejected, as are pods that violate the
+//! `restricted` Pod Security Standard.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Namespace;
@@ -13,10 +13,10 @@ use crate::harness::{
     await_condition, small_spec_with, with_namespace,
 };
 
-/// The user and group id of the namespace.
+/// The namespace's user and group id.
 const ID: u32 = 1_000_680_000;
 const CRDS: &str = "apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-/// The resource by whose API group the operator recognizes OpenShift.
+/// The resource whose API group the operator uses to detect OpenShift.
 const CONSTRAINTS: &str = "securitycontextconstraints.security.openshift.io";
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -24,6 +24,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let owner = restrict(namespace).await?;
         assign_ids(namespace, &owner).await?;
         start_operator(namespace, &owner).await?;
+
         let cluster = json!({
             "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",
             "metadata": {"name": "restricted", "labels": {"flin.io/operator-class": "openshift"}},
@@ -32,9 +33,11 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         namespace.post("apis/flin.io/v1alpha1/{ns}/flinclusters", cluster).await?;
         let cluster = FlinCluster::named(namespace, "restricted");
         cluster.await_available().await?;
+
         cluster.flin(&["kv", "set", "greeting", "hello"]).await?;
         let found = cluster.flin(&["kv", "get", "greeting"]).await?;
         ensure!(found.trim() == "hello", "the key has the value {found:?}");
+
         for pod in cluster.pods().await?.into_iter().chain([Release(namespace).pod().await?]) {
             let user = &json!(pod.spec)["securityContext"]["runAsUser"];
             ensure!(*user == ID, "{} runs as {user}", pod.name_any());
@@ -44,8 +47,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Enforces the Pod Security Standard. Returns the reference to the namespace, for objects that are
-/// to go with it.
+/// Enforces the Pod Security Standard. Returns an owner reference to the namespace, for objects
+/// that should be deleted along with it.
 async fn restrict(namespace: &TestNamespace) -> Result<Value> {
     let labels =
         json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
@@ -67,12 +70,14 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
         "{ids}.?runAsUser.orValue(0) == {ID} && {ids}.?fsGroup.orValue(0) == {ID} && \
          object.spec.containers.all(one, one.?securityContext.?runAsUser.orValue({ID}) == {ID})"
     );
+
     let mutating = json!({
         "reinvocationPolicy": "Never",
         "mutations": [{"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": assigned}}],
     });
     let validating =
         json!({"validations": [{"expression": allowed, "message": "ids out of range"}]});
+
     let name = &namespace.name;
     let metadata = json!({"name": name, "ownerReferences": [owner]});
     for (kind, mut policy, binding) in [
@@ -91,6 +96,7 @@ async fn assign_ids(namespace: &TestNamespace, owner: &Value) -> Result<()> {
             namespace.post(&collection, json!({"metadata": metadata, "spec": spec})).await?;
         }
     }
+
     await_policies(namespace).await
 }
 
@@ -105,6 +111,7 @@ async fn await_policies(namespace: &TestNamespace) -> Result<()> {
         let result = namespace.post("api/v1/{ns}/pods?dryRun=All", pod).await;
         result.err().map(|error| format!("{error:#}"))
     };
+
     await_condition("only a pod with a fixed id is refused", OPERATOR_TIMEOUT, async || {
         let fixed = admit(Some(65_532)).await;
         let open = admit(None).await;
@@ -114,7 +121,8 @@ async fn await_policies(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// The API group exists only while this operator starts, so that no other takes kind for OpenShift.
+/// Starts an operator that detects OpenShift. The API group only exists while this operator starts,
+/// so that no other operator mistakes kind for OpenShift.
 async fn start_operator(namespace: &TestNamespace, owner: &Value) -> Result<()> {
     let (plural, group) = CONSTRAINTS.split_once('.').context("it has a group")?;
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
@@ -125,6 +133,7 @@ async fn start_operator(namespace: &TestNamespace, owner: &Value) -> Result<()> 
     });
     let metadata = json!({"name": CONSTRAINTS, "ownerReferences": [owner]});
     namespace.post(CRDS, json!({"metadata": metadata, "spec": spec})).await?;
+
     let release = Release(namespace);
     release.install(CHART, &["operatorClass=openshift"]).await?;
     release.await_leading(true, OPERATOR_TIMEOUT).await?;

@@ -1,6 +1,7 @@
-//! The operator exits at every failpoint between two of its steps: while a cluster is created,
-//! scaled up and down, and while its pods are restarted. The next operator continues to the same
-//! result, under load and with a checked status. Deleting a cluster has no steps.
+//! Makes the operator exit at every failpoint between two of its steps while a cluster is created,
+//! scaled up and down, and restarted pod by pod. The next operator must reach the same result,
+//! under load and with the status being checked. Deleting a cluster has no steps, so it is not
+//! covered.
 
 use std::time::Duration;
 
@@ -13,33 +14,35 @@ use crate::harness::{
 };
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
-/// Failpoints that are reached in one change. No more than three: Kubernetes restarts a container
-/// that ended without delay, the second time after 10 seconds, then after 20.
+/// The failpoints that are reached during one change. There are at most three, because Kubernetes
+/// restarts an exited container immediately the first time, but waits 10 seconds the second time
+/// and 20 seconds the third.
 type FailpointNames = &'static [&'static str];
 
-/// While a cluster is created, and another one.
+/// The failpoints for creating the first and the second cluster.
 const CREATIONS: [FailpointNames; 2] =
     [&["after-birth", "after-secret", "after-create"], &["after-formed", "after-confirm"]];
-/// While the cluster is scaled to so many nodes.
+/// The node counts to scale to, each with the failpoints for that change.
 const SCALES: [(u32, FailpointNames); 3] = [
     (5, &["after-grow"]),
     (4, &["after-drain-record", "after-drain-intent"]),
     (NODES, &["after-remove-record", "after-remove", "after-shrink"]),
 ];
-/// While the replication factor is reduced.
+/// The failpoints for reducing the replication factor.
 const FACTOR: FailpointNames = &["after-factor-record", "after-factor"];
-/// In a rollout that is reverted when the first pod has been chosen.
+/// The failpoints for a rollout that is reverted once its first pod has been chosen.
 const REVERTED: FailpointNames = &["after-pace", "after-turn-record", "after-release"];
-/// In a rollout; after-pace and after-template in one would make the status old for too long.
+/// The failpoints for a full rollout. `after-pace` is tested separately, because combining it with
+/// `after-template` would leave the status stale for too long.
 const ROLLOUT: FailpointNames = &["after-template", "after-stepdown", "after-delete-pod"];
 
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
-/// How long a change may take, the delays before a container is restarted included.
+/// How long a change may take, including container restart delays.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// How long all of it may take: less than a scenario may, so that there is time to restore the
-/// operator.
+/// The time limit for all steps together. It is shorter than the scenario's limit, to leave time
+/// for restoring the operator.
 const LONGEST: Duration = Duration::from_secs(780);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -53,6 +56,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             .await
         })
         .await?;
+
         with_namespace(kubernetes, "e2e-operator-steps", async |namespace| {
             let cluster = create(failpoints, namespace, CREATIONS[1]).await?;
             let ((), settled) = with_load(&cluster, &options(), async |loaded| {
@@ -89,7 +93,7 @@ async fn create(
     namespace: &TestNamespace,
     names: FailpointNames,
 ) -> Result<FlinCluster> {
-    let made = failpoints.ending_at(names, async || {
+    let created = failpoints.ending_at(names, async || {
         let spec = small_spec_with(json!({
             "replicas": NODES,
             "partitions": PARTITIONS,
@@ -101,12 +105,13 @@ async fn create(
             Ok(id.map_or(Poll::Pending("no cluster id in the status".to_owned()), Poll::Ready))
         })
         .await?;
+
         cluster.await_available().await?;
-        let now = cluster_id(&cluster).await?;
-        ensure!(now.as_ref() == Some(&id), "the cluster {id} became {now:?}");
+        let current_id = cluster_id(&cluster).await?;
+        ensure!(current_id.as_ref() == Some(&id), "the cluster {id} became {current_id:?}");
         Ok(cluster)
     });
-    made.await.context("create a cluster")
+    created.await.context("create a cluster")
 }
 
 async fn cluster_id(cluster: &FlinCluster) -> Result<Option<String>> {
@@ -127,34 +132,36 @@ async fn scale(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     Ok(())
 }
 
-/// Each partition gets one replica instead of three.
+/// Reduces the replication factor from three to one.
 async fn fewer_replicas(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     let done = failpoints.ending_at(FACTOR, async || {
         loaded.cluster.change(json!({"replicationFactor": 1})).await?;
-        let made = |observation: &Observation| {
-            let is_made =
+        let is_reduced = |observation: &Observation| {
+            let has_one_replica =
                 observation.cluster().is_some_and(|cluster| cluster.replication_factor == 1);
-            is_made && observation.is_settled(NODES)
+            has_one_replica && observation.is_settled(NODES)
         };
-        loaded.observer.until("each partition has one replica", TIMEOUT, made).await?;
+        loaded.observer.until("each partition has one replica", TIMEOUT, is_reduced).await?;
         Ok(())
     });
     done.await.context("one replica instead of three")
 }
 
-/// A rollout that is reverted before its first restart: no pod is replaced.
+/// Reverts a rollout before its first restart, and checks that no pod is replaced.
 async fn reverted(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
     let done = failpoints.ending_at(REVERTED, async || {
         loaded.cluster.change(json!({"config": {"logLevel": "warn"}})).await?;
-        // The operator has exited at this point; Kubernetes restarts it after ten seconds.
-        let is_turn =
+        // The operator has exited by the time this step is seen, and Kubernetes takes ten seconds
+        // to restart it.
+        let is_pod_chosen =
             |observation: &Observation| observation.word("/status/rollout/step") == "HandingOver";
-        loaded.observer.until("the first pod has been chosen", TIMEOUT, is_turn).await?;
+        loaded.observer.until("the first pod has been chosen", TIMEOUT, is_pod_chosen).await?;
         loaded.cluster.change(json!({"config": null})).await?;
         loaded.settled(NODES, TIMEOUT).await
     });
     done.await.context("a rollout that is reverted")?;
+
     let uids = loaded.observer.pods().uids;
     let untouched = uids.values().all(|uids| uids.len() == 1);
     ensure!(untouched, "a pod was restarted for nothing; uids by name: {uids:?}");

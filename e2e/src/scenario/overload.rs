@@ -1,6 +1,6 @@
-//! More load than a cluster with default settings can serve: thousands of connections, and at the
-//! same time the largest values from many clients. Clients that are told to retry do so; no
-//! acknowledged write is lost, and no node runs out of memory.
+//! Applies more load than a cluster with default settings can serve: thousands of connections,
+//! while many clients also write values of the maximum size. Clients retry when told to. No
+//! acknowledged write may be lost, and no node may run out of memory.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::traffic::recorder::unix_us;
 /// How long each Job may take.
 const TIMEOUT: Duration = Duration::from_secs(80);
 
-/// Clients with equal options.
+/// A group of clients with the same options.
 struct ClientGroup {
-    /// The prefix of their keys.
+    /// The group's name, which is also its key prefix.
     name: &'static str,
     connections: u32,
     keys: u32,
@@ -31,9 +31,10 @@ const LARGE: ClientGroup =
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-overload", async |namespace| {
-        // Memory, and everything that follows from it, is left to the defaults.
+        // Use the default memory size, and the defaults that are derived from it.
         let spec = json!({"replicas": 3, "partitions": 16, "storage": {"size": "2Gi"}});
         let cluster = FlinCluster::create_available(namespace, "crowded", spec).await?;
+
         let epoch_us = unix_us();
         let mut history = History::default();
         for verb in ["write", "read"] {
@@ -44,15 +45,17 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             history.extend(many.records);
             history.extend(large.records);
         }
-        let found = check(&history)?;
-        ensure!(found.is_clean(), "under overload: {found}");
+
+        let verdict = check(&history)?;
+        ensure!(verdict.is_clean(), "under overload: {verdict}");
         let keys = u64::from(MANY.keys + LARGE.keys);
-        ensure!(found.counts.keys_acknowledged == keys, "{} keys", found.counts.keys_acknowledged);
+        ensure!(verdict.counts.keys_acknowledged == keys, "{} keys", verdict.counts.keys_acknowledged);
         let restarts = restarts(&cluster).await?;
         ensure!(restarts == 0, "nodes ended {restarts} times");
+
         let peaks = cluster.metric_by_pod("flin_process_resident_peak_bytes").await?;
         let peak = peaks.into_values().max().unwrap_or_default() >> 20;
-        Ok(format!("{}; at most {peak} MiB in use", found.counts))
+        Ok(format!("{}; at most {peak} MiB in use", verdict.counts))
     })
     .await
 }
@@ -70,7 +73,7 @@ impl ClientGroup {
             ("keys", self.keys.to_string()),
             ("value-bytes", self.value_bytes.to_string()),
             ("epoch-us", epoch_us.to_string()),
-            // Slow is not refused.
+            // Use a long timeout so that slow requests are not treated as failures.
             ("request-timeout-ms", "30000".to_owned()),
             ("seconds-max", "70".to_owned()),
         ];

@@ -1,6 +1,6 @@
-//! Two of three nodes lose their volumes for good. The cluster is unavailable until somebody
-//! accepts the data loss with `flin cluster recover`; then the last node continues alone, the
-//! others join again, and every key that all three had is there.
+//! Two of three nodes permanently lose their volumes. The cluster is unavailable until an
+//! administrator accepts the data loss with `flin cluster recover`. The remaining node then
+//! continues alone, the other two rejoin, and every key that all three nodes had must still exist.
 
 use std::time::Duration;
 

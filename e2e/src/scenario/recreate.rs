@@ -1,4 +1,4 @@
-//! A FlinCluster is deleted and created again. The old volumes keep the new cluster from forming,
+//! Deletes a FlinCluster and creates it again. The old volumes prevent the new cluster from forming
 //! until it is told to adopt them.
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! An admission policy refuses each kind of object in turn, while a cluster forms, scales and
-//! restarts. The status names the cause, no node is lost, and the cluster goes on by itself
-//! afterwards.
+//! Uses an admission policy to reject each kind of object in turn while a cluster forms, scales and
+//! restarts. The status must name the cause, no node may be lost, and the cluster must resume
+//! automatically afterwards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,9 +16,10 @@ use crate::harness::{
     with_namespace,
 };
 
-/// The label of the namespace with the kind that is refused.
+/// The namespace label that holds the kind to reject.
 const LABEL: &str = "refused";
-/// The kinds that each step writes, in the order in which it needs them.
+/// The kinds that are written while a cluster forms, in the order in which they are needed. The
+/// lists below do the same for scaling and rollouts.
 const FORMING: [&str; 8] = [
     "secrets",
     "serviceaccounts",
@@ -27,14 +28,16 @@ const FORMING: [&str; 8] = [
     "statefulsets",
     "persistentvolumeclaims",
     "pods",
-    // It is created whatever else is refused, and changes once the cluster is formed.
+    // The budget is created regardless of what else is rejected, and is updated once the cluster
+    // has formed.
     "poddisruptionbudgets",
 ];
 const SCALING: [&str; 4] =
     ["poddisruptionbudgets", "statefulsets", "persistentvolumeclaims", "pods"];
-/// The budget changes only when the spec has passed its dry run and a pod is chosen.
+/// The kinds that a rollout writes. The budget only changes after the spec has passed its dry run
+/// and a pod has been chosen.
 const ROLLOUT: [&str; 4] = ["configmaps", "statefulsets", "pods", "poddisruptionbudgets"];
-/// How soon the status must name a refusal.
+/// The time within which the status must report a rejection.
 const NAMED: Duration = Duration::from_secs(30);
 const FINISHED: Duration = Duration::from_secs(180);
 
@@ -63,7 +66,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Refuses `kinds` one after the other, and then waits until the cluster is as its spec says.
+/// Rejects each of `kinds` in turn, and then waits until the cluster matches its spec.
 async fn in_turn(cluster: &FlinCluster, kinds: &[&str]) -> Result<()> {
     let before = pod_uids(cluster).await?;
     for kind in kinds {
@@ -89,7 +92,7 @@ async fn pod_uids(cluster: &FlinCluster) -> Result<BTreeSet<String>> {
     Ok(staying.filter_map(ResourceExt::uid).collect())
 }
 
-/// Returns once the API server refuses `kind`, and no other.
+/// Makes the API server reject `kind` and no other kind, and waits until that takes effect.
 async fn refuse(namespace: &TestNamespace, kind: &str) -> Result<()> {
     label(namespace, kind).await?;
     await_condition("the policy knows the label", NAMED, async || {
@@ -107,11 +110,13 @@ async fn label(namespace: &TestNamespace, kind: &str) -> Result<Namespace> {
     Ok(namespaces.patch(&namespace.name, &PatchParams::default(), &patch).await?)
 }
 
-/// The policy always refuses ResourceQuotas, whose refusal shows which label it has seen.
+/// Installs the admission policy. It always rejects ResourceQuotas, so that the rejection message
+/// for a probe shows which label value the policy has seen.
 async fn install_policy(namespace: &TestNamespace) -> Result<()> {
     let name = &namespace.name;
     let uid = label(namespace, "nothing").await?.uid();
     let owner = json!({"apiVersion": "v1", "kind": "Namespace", "name": name, "uid": uid});
+
     let refused = format!("namespaceObject.metadata.labels['{LABEL}']");
     let policy = json!({
         "matchConstraints": {
@@ -126,6 +131,7 @@ async fn install_policy(namespace: &TestNamespace) -> Result<()> {
         }],
     });
     let binding = json!({"policyName": name, "validationActions": ["Deny"]});
+
     for (plural, spec) in [("policies", policy), ("policybindings", binding)] {
         let collection =
             format!("apis/admissionregistration.k8s.io/v1/validatingadmission{plural}");

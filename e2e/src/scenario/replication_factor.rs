@@ -1,4 +1,4 @@
-//! More and fewer replicas of each partition, under load.
+//! Raises and lowers the replication factor under load.
 
 use std::time::Duration;
 
@@ -34,13 +34,13 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 async fn change_to(loaded: &LoadedCluster, factor: u32) -> Result<()> {
     loaded.cluster.change(json!({"replicationFactor": factor})).await?;
     let what = format!("there are {factor} replicas of each partition, and the status says so");
-    let made = |observation: &Observation| {
-        let is_made = observation.cluster().is_some_and(|cluster| {
+    let is_applied = |observation: &Observation| {
+        let has_replicas = observation.cluster().is_some_and(|cluster| {
             let held: u32 = cluster.members.iter().map(|member| member.replicas).sum();
             cluster.replication_factor == factor && held == factor * PARTITIONS
         });
-        is_made && observation.is_settled(NODES)
+        has_replicas && observation.is_settled(NODES)
     };
-    loaded.observer.until(&what, TIMEOUT, made).await?;
+    loaded.observer.until(&what, TIMEOUT, is_applied).await?;
     Ok(())
 }

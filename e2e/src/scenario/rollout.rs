@@ -1,5 +1,5 @@
-//! A change of the pods under load: one pod restarts at a time, and the rollout stops at the first
-//! one that does not become ready.
+//! Rolls out a pod change under load. Pods must restart one at a time, and the rollout must stop at
+//! the first pod that does not become ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,9 +15,9 @@ const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
 /// How long a rollout may take.
 const TIMEOUT: Duration = Duration::from_secs(240);
-/// How long the operator may take to give a pod up that does not come back.
+/// How long the operator may take to give up on a pod that does not come back.
 const GIVEN_UP: Duration = Duration::from_secs(180);
-/// An image that does not exist. No registry listens there, so the pull fails at once.
+/// An image that does not exist. No registry listens on that port, so the pull fails immediately.
 const BAD_IMAGE: &str = "localhost:1/flin-node:missing";
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -40,8 +40,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// A bad image stops the rollout at the first pod. A later change waits, and the status says so.
-/// Reverting the image ends it.
+/// Checks that a bad image blocks the rollout at the first pod, that a later change waits and the
+/// status reports this, and that reverting the image unblocks the rollout.
 async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
     loaded.cluster.change(json!({"image": BAD_IMAGE})).await?;
@@ -92,7 +92,8 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     Ok(())
 }
 
-/// Every partition answers and all but one pod are as they were.
+/// Checks that every partition responds and that exactly one pod was replaced. Returns the pod uids
+/// by name.
 async fn serving(loaded: &LoadedCluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let answers = |observation: &Observation| observation.probe.silent == 0;
     loaded.observer.until("every partition answers", TIMEOUT, answers).await?;

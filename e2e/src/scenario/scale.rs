@@ -1,4 +1,5 @@
-//! More and fewer nodes under load. Afterwards nothing writes to the API while the cluster is idle.
+//! Scales up and down under load, and then checks that nothing writes to the API while the cluster
+//! is idle.
 
 use std::time::Duration;
 
@@ -14,9 +15,9 @@ use crate::under_load::{LoadOptions, ScaleResult, summarize, with_load};
 const NAMESPACE: &str = "e2e-scale";
 const KEYS: u32 = 10_000;
 const PARTITIONS: u32 = 64;
-/// The numbers of nodes, one after the other; the first is what the cluster is made with.
+/// The sequence of node counts. The cluster is created with the first one.
 const NODES: [u32; 5] = [3, 5, 3, 4, 3];
-/// How long one change may take.
+/// How long each change may take.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -29,6 +30,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         }));
         let cluster = FlinCluster::create_available(namespace, "grown", spec).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);
+
         let loaded = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES[0], TIMEOUT).await?;
             let mut phases: Vec<ScaleResult> = Vec::new();
@@ -37,23 +39,26 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
                 let groups = loaded.observer.now().raft_groups();
                 ensure!((groups == 1) == (*nodes == 3), "{nodes} nodes have {groups} Raft groups");
             }
+
             let events = events_since(namespace, &cluster.name, 0).await?;
             for reason in ["RaftGroupsSplit", "RaftGroupsMerged"] {
                 ensure!(
-                    events.iter().any(|(told, _)| told == reason),
+                    events.iter().any(|(event_reason, _)| event_reason == reason),
                     "no event {reason}: {events:?}"
                 );
             }
-            // Reads and writes go on, and are no reason to write to the API.
-            let rest = IdleCheck::begin(kubernetes, &[NAMESPACE, OPERATOR_NAMESPACE]).await?;
-            Ok((phases, rest.end().await?))
+
+            // Client reads and writes continue, but must not cause any writes to the API.
+            let idle_check = IdleCheck::begin(kubernetes, &[NAMESPACE, OPERATOR_NAMESPACE]).await?;
+            Ok((phases, idle_check.end().await?))
         });
-        let ((phases, rested), settled) = loaded.await?;
+        let ((phases, idle_summary), settled) = loaded.await?;
+
         let stall = phases.iter().map(|phase| phase.impact.longest_ms()).max().unwrap_or(0);
         let moved: u64 = phases.iter().map(|phase| phase.replicas_moved).sum();
         let minimum: u64 = phases.iter().map(|phase| phase.replicas_minimum).sum();
         Ok(format!(
-            "{moved} replicas moved ({minimum} at least), longest stall {stall} ms; {}; {rested}",
+            "{moved} replicas moved ({minimum} at least), longest stall {stall} ms; {}; {idle_summary}",
             summarize(&settled)
         ))
     })

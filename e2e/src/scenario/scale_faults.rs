@@ -1,5 +1,6 @@
-//! Faults during a change of scale: the operator is killed at every step, nodes are killed while
-//! replicas move, and changes are reverted half way. Under load, and with a checked status.
+//! Injects faults while a cluster scales: the operator is killed at every step, nodes are killed
+//! while replicas move, and changes are reverted halfway. The cluster is under load and its status
+//! is checked throughout.
 
 use std::time::Duration;
 
@@ -13,15 +14,15 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 2_000;
 const PARTITIONS: u32 = 16;
-/// How long the next step of a change may take to begin, a new operator included.
+/// How long the next step of a change may take to begin, including the start of a new operator.
 const STEP: Duration = Duration::from_secs(150);
 /// How long a change may take.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-scale-faults", async |namespace| {
-        // With three zones a change has only one or two moves. Each takes seconds at this rate, so
-        // that it can be interrupted.
+        // With three zones, a change involves only one or two moves. This rate makes each move take
+        // several seconds, so that it can be interrupted.
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "1Gi", "onScaleDown": "Delete"},
@@ -50,7 +51,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Kills the operator at every step that the status shows; returns how often.
+/// Scales the cluster and kills the operator at every step that the status shows. Returns the
+/// number of kills.
 async fn scale_killing_operators(loaded: &LoadedCluster, nodes: u32) -> Result<u32> {
     loaded.cluster.scale(nodes).await?;
     let mut last = String::from("Idle");
@@ -66,12 +68,14 @@ async fn scale_killing_operators(loaded: &LoadedCluster, nodes: u32) -> Result<u
         loaded.cluster.namespace.kill_operator().await?;
         kills += 1;
     }
+
     ensure!(kills > 0, "the status showed no step");
     settled(loaded, nodes).await?;
     Ok(kills)
 }
 
-/// 4 -> 3, and back to 4 while the node is being emptied: it is filled again.
+/// Scales from 4 to 3 nodes, and back to 4 while the node is being drained. The node must be
+/// refilled.
 async fn revert_draining(loaded: &LoadedCluster) -> Result<()> {
     let pods = uids(loaded).await?;
     loaded.cluster.scale(3).await?;
@@ -82,7 +86,8 @@ async fn revert_draining(loaded: &LoadedCluster) -> Result<()> {
     Ok(())
 }
 
-/// 3 -> 5; the leader of the meta group is killed, then another node, then the change is reverted.
+/// Scales from 3 to 5 nodes, kills the meta group's leader and then another node, and finally
+/// reverts the change.
 async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.scale(5).await?;
     let observation = under_way(loaded, "Rebalancing").await?;
@@ -90,16 +95,18 @@ async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
         observation.cluster().map(|cluster| cluster.meta_leader.clone()).unwrap_or_default();
     ensure!(!leader.is_empty(), "the meta group has no leader: {}", observation.summary());
     kill(loaded, &leader).await?;
-    let led = |observation: &Observation| observation.is_moving() && observation.probe.silent == 0;
-    loaded.observer.until("moving goes on without the leader", OPERATOR_TIMEOUT, led).await?;
+
+    let has_resumed = |observation: &Observation| observation.is_moving() && observation.probe.silent == 0;
+    loaded.observer.until("moving goes on without the leader", OPERATOR_TIMEOUT, has_resumed).await?;
     let other = loaded.cluster.pods().await?.into_iter().filter_map(|pod| pod.metadata.name);
     let other = other.into_iter().find(|name| *name != leader).context("there are other pods")?;
     kill(loaded, &other).await?;
+
     loaded.cluster.scale(3).await?;
     settled(loaded, 3).await
 }
 
-/// Waits until replicas move in this step of a change.
+/// Waits until replicas are moving during the given step of a change.
 async fn under_way(loaded: &LoadedCluster, step: &str) -> Result<Observation> {
     let moving =
         |observation: &Observation| observation.scale_phase() == step && observation.is_moving();
@@ -111,7 +118,7 @@ async fn kill(loaded: &LoadedCluster, pod: &str) -> Result<()> {
     loaded.cluster.namespace.sigkill(std::slice::from_ref(&pod)).await
 }
 
-/// Waits until the cluster has settled, without leftovers of another change.
+/// Waits until the cluster has settled and nothing is left over from an earlier change.
 async fn settled(loaded: &LoadedCluster, nodes: u32) -> Result<()> {
     loaded.settled(nodes, TIMEOUT).await?;
     loaded.await_no_leftovers(nodes).await

@@ -1,7 +1,7 @@
-//! BullMQ and a cache of 2 GiB run together while the cluster goes from 3 nodes to 6 and back.
+//! Runs BullMQ alongside a 2 GiB cache while the cluster scales from 3 nodes to 6 and back.
 //!
-//! With the default key families, the cache spreads. Without families, BullMQ ties all partitions,
-//! which then stay on three nodes until their disks fill up.
+//! With the default key families, the cache spreads across the nodes. Without key families, BullMQ
+//! ties all partitions together, so they stay on three nodes until those nodes' disks fill up.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -23,23 +23,28 @@ use crate::under_load::{LoadOptions, LoadedCluster, with_load};
 /// How long each of the two scenarios may take.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
-/// The BullMQ program, whose packages must be in `NODE_PATH`. No image has Node.js.
+/// The BullMQ script, whose packages must be in `NODE_PATH`. It runs on the host because no image
+/// contains Node.js.
 const BULLMQ: &str = "e2e/frameworks/node/bullmq-steady.js";
 const CLIENT_KEYS: u32 = 5_000;
-/// The jobs run this long before the scale-up.
+/// How long the jobs run before the scale-up.
 const WARM_UP: Duration = Duration::from_secs(60);
-/// The layout is watched this long after each change.
+/// How long the layout is watched after each change.
 const REST: Duration = Duration::from_secs(45);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
 
-/// The storage class of the disks that fill up, and their size. Two are on each machine.
+/// The storage class of the disks that fill up. Each worker has two of them.
 const SMALL_CLASS: &str = "e2e-scale-tied";
+
+/// The size of each of those disks.
 const SMALL_DISK_MIB: u32 = 4_096;
-/// New data is written at 5 MiB a second, in steps of this length.
+/// The number of new keys per second, which amounts to 5 MiB/s.
 const GROWTH_PER_SECOND: u64 = (5 << 20) / VALUE_BYTES;
+
+/// The duration of each step in which new data is written.
 const GROWTH_STEP_SECONDS: u64 = 15;
 
-/// With the default key families.
+/// Runs the scenario with the default key families.
 pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
     for machine in Machine::workers(kubernetes).await? {
         machine.require_free_disk(FREE_DISK_GIB).await?;
@@ -48,16 +53,16 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-scale-jobs", async |namespace| {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
         scale_up_and_down(namespace, spec, async |_, seen| {
-            let said = seen.word("/status/raftGroups/lastScaleUp");
-            ensure!(said.contains("stores from 100% to 5"), "the cache did not spread: {said}");
-            Ok(said.to_owned())
+            let last_scale_up = seen.word("/status/raftGroups/lastScaleUp");
+            ensure!(last_scale_up.contains("stores from 100% to 5"), "the cache did not spread: {last_scale_up}");
+            Ok(last_scale_up.to_owned())
         })
         .await
     })
     .await
 }
 
-/// Without key families.
+/// Runs the scenario without key families.
 pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
     let mut disks = Vec::new();
     for name in ["e2e-scale-tied-1", "e2e-scale-tied-2"] {
@@ -83,8 +88,8 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
     result
 }
 
-/// Fills a cluster with these fields of a spec, and scales it under load. `on_six` checks it in
-/// between.
+/// Creates a cluster with the given spec fields, fills it, and scales it up and down under load.
+/// `on_six` checks the cluster while it has six nodes.
 async fn scale_up_and_down(
     namespace: &TestNamespace,
     mut fields: Value,
@@ -116,7 +121,7 @@ async fn scale_up_and_down(
     Ok(summary)
 }
 
-/// Scales the cluster, and checks that its layout stays as it is afterwards.
+/// Scales the cluster and checks that its layout is stable afterwards.
 async fn scale(loaded: &LoadedCluster, nodes: u32) -> Result<Observation> {
     loaded.cluster.scale(nodes).await?;
     loaded.settled(nodes, SETTLE_TIMEOUT).await?;
@@ -128,14 +133,15 @@ async fn scale(loaded: &LoadedCluster, nodes: u32) -> Result<Observation> {
     Ok(loaded.observer.now())
 }
 
-/// The numbers of all splits, merges and moves so far.
+/// Returns the total numbers of splits, merges and moves so far.
 async fn layout(cluster: &FlinCluster) -> Result<Value> {
     let status = cluster.flin_json(&["cluster", "status"]).await?;
     let groups = &status["raftGroups"];
     Ok(json!([groups["splits"], groups["merges"], status["rebalance"]["replicasMoved"]]))
 }
 
-/// Writes new keys until tied partitions have left their full disks. No write may be rejected.
+/// Writes new keys until tied partitions have been moved off their full disks. No write may be
+/// rejected.
 async fn grow_until_split(loaded: &LoadedCluster) -> Result<String> {
     let began = Instant::now();
     let keys = GROWTH_PER_SECOND * GROWTH_STEP_SECONDS;
@@ -166,7 +172,8 @@ fn reason(object: &Value) -> &Value {
     &condition(object, "Rebalancing")["reason"]
 }
 
-/// Runs BullMQ through the first node during `changes`, and adds its result to theirs.
+/// Runs BullMQ against the first node while `changes` runs, and appends BullMQ's result to the
+/// summary from `changes`.
 async fn with_bullmq(
     cluster: &FlinCluster,
     changes: impl Future<Output = Result<String>>,

@@ -1,8 +1,9 @@
-//! 3 -> 5 -> 3 nodes with 2 GiB, under load. In both directions the pod that receives a snapshot is
-//! deleted, and then a leader that sends one is killed.
+//! Scales a cluster with 2 GiB of data from 3 to 5 nodes and back, under load. In each direction,
+//! the scenario first deletes a pod that is receiving a snapshot and then kills a leader that is
+//! sending one.
 //!
-//! Until then replicas move slowly, so that each fault is certain to hit a transfer. The rest moves
-//! with the default settings.
+//! Moves are throttled until the faults have been injected, so that each fault is certain to hit a
+//! transfer. The remaining moves use the default settings.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -22,31 +23,34 @@ use crate::traffic::results::TransferInfo;
 use crate::traffic::{Note, OutputLine};
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
-/// How long the whole scenario may take. The clients end by themselves half an hour after they
-/// began.
+/// How long the whole scenario may take. The clients stop on their own half an hour after they
+/// start.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
 const DATA_BYTES: u64 = 2 << 30;
-/// All nodes share one disk. Their data takes about 10 GiB of it, and they keep another 10 free.
+/// The free disk space required. All nodes share one disk, where their data takes about 10 GiB and
+/// they keep another 10 GiB free.
 pub(super) const FREE_DISK_GIB: u64 = 25;
 pub(super) const VALUE_BYTES: u64 = 4_000;
 pub(super) const PARTITIONS: u32 = 64;
-/// The keys that the clients write and read meanwhile.
+/// The number of keys that the clients write and read during the scenario.
 const CLIENT_KEYS: u32 = 5_000;
-/// The rate of each sender until the faults are over. A group has at least a sixth of the data, so
-/// its transfer takes 40 s or more.
+/// The rate limit of each sender until the faults are over. A Raft group holds at least a sixth of
+/// the data, so transferring it takes at least 40 s.
 const SLOW_BYTES_PER_SECOND: u64 = 8 << 20;
-/// A transfer with so much left outlasts the start of the Job that kills its sender.
+/// The minimum number of bytes that a transfer must have left, so that it outlasts the startup of
+/// the Job that kills its sender.
 const BYTES_LEFT_MIN: u64 = 20 * SLOW_BYTES_PER_SECOND;
-/// The time in which a transfer must show progress. Leaders report once a second.
+/// The time within which a transfer must show progress. Leaders report once per second.
 const PROGRESS_TIME: Duration = Duration::from_secs(3);
 /// How long writing or reading all data may take.
 const BULK_TIMEOUT: Duration = Duration::from_secs(540);
-/// How long it may take until a snapshot is being sent, and until a pod runs again.
+/// How long to wait for a snapshot transfer to start, or for a pod to run again.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long a change may take after its faults.
+/// How long a change may take to finish after its faults.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
-/// `cargo xtask test` ends a program that prints nothing for ten minutes.
+/// The interval between progress messages. `cargo xtask test` kills a process that is silent for
+/// ten minutes.
 const PRINT_INTERVAL: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -55,7 +59,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     }
 
     with_namespace(kubernetes, "e2e-scale-large", async |namespace| {
-        // The volume follows docs/operate/sizing.md, and the memory is the default.
+        // The volume size follows docs/operate/sizing.md, and the memory limit is the default.
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "9Gi", "onScaleDown": "Delete"},
@@ -114,7 +118,7 @@ async fn scale_with_faults(loaded: &LoadedCluster, nodes: u32) -> Result<String>
     let begin_us = unix_us();
     let rate = SLOW_BYTES_PER_SECOND.to_string();
     cluster.change(json!({"rebalance": {"bytesPerSecond": rate}})).await?;
-    let is_slow = |seen: &Observation| seen.cluster().is_some_and(|it| it.bytes_per_second > 0);
+    let is_slow = |seen: &Observation| seen.cluster().is_some_and(|info| info.bytes_per_second > 0);
     loaded.observer.until("the nodes know the slow pace", FAULT_TIMEOUT, is_slow).await?;
     cluster.scale(nodes).await?;
 
@@ -136,7 +140,7 @@ enum Fault {
     KillLeader,
 }
 
-/// Ends one side of a transfer, and waits until its pod runs again.
+/// Kills one side of a transfer, and waits until the affected pod is running again.
 async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
     let cluster = &loaded.cluster;
     let namespace = &loaded.cluster.namespace;
@@ -162,24 +166,24 @@ async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
     ensure!(found.elapsed().as_secs() < seconds_left, "the fault may have missed the transfer");
 
     await_condition(&format!("{name} runs again"), FAULT_TIMEOUT, async || {
-        let now = running_container(&cluster.pod(name).await?);
-        Ok(Poll::when(now.is_some() && now != running_container(&pod), format!("{now:?}")))
+        let container_id = running_container(&cluster.pod(name).await?);
+        Ok(Poll::when(container_id.is_some() && container_id != running_container(&pod), format!("{container_id:?}")))
     })
     .await
 }
 
-/// Waits for a transfer that makes progress and is far from its end, while all groups can spare a
-/// replica.
+/// Waits for a transfer that is making progress and is far from finished, at a time when every Raft
+/// group can tolerate losing a replica.
 async fn await_transfer(loaded: &LoadedCluster) -> Result<TransferInfo> {
     let transfers = || {
         let probe = loaded.observer.now().probe;
-        let cluster = probe.cluster.filter(|it| probe.silent == 0 && it.under_replicated == 0);
+        let cluster = probe.cluster.filter(|info| probe.silent == 0 && info.under_replicated == 0);
         cluster.map(|cluster| cluster.transfers).unwrap_or_default()
     };
     await_condition("a snapshot is being sent", FAULT_TIMEOUT, async || {
         let before = transfers();
         sleep(PROGRESS_TIME).await;
-        let is_fit = |now: &TransferInfo| {
+        let is_suitable = |now: &TransferInfo| {
             let is_ahead_of = |old: &TransferInfo| {
                 (old.raft_group, &old.leader, &old.receiver)
                     == (now.raft_group, &now.leader, &now.receiver)
@@ -187,7 +191,7 @@ async fn await_transfer(loaded: &LoadedCluster) -> Result<TransferInfo> {
             };
             before.iter().any(is_ahead_of) && now.bytes_done + BYTES_LEFT_MIN <= now.bytes_total
         };
-        Ok(match transfers().into_iter().find(is_fit) {
+        Ok(match transfers().into_iter().find(is_suitable) {
             Some(transfer) => Poll::Ready(transfer),
             None => Poll::Pending(format!("{before:?}; {}", loaded.observer.now().probe.summary())),
         })
@@ -195,7 +199,7 @@ async fn await_transfer(loaded: &LoadedCluster) -> Result<TransferInfo> {
     .await
 }
 
-/// The id of the container of a node, while it runs.
+/// Returns the id of a node's container, if the container is running.
 fn running_container(pod: &Pod) -> Option<String> {
     let container = pod.status.as_ref()?.container_statuses.as_ref()?.first()?;
     container.state.as_ref()?.running.as_ref()?;

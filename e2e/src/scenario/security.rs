@@ -1,6 +1,6 @@
-//! TLS and users: who is refused, and that clients notice nothing while the CA and all passwords
-//! are replaced, or while a plain cluster becomes a closed one. The clients connect anew every
-//! second, with what their Secret holds then.
+//! Tests TLS and users. The scenarios check which clients are rejected, and that clients are
+//! unaffected while the CA and all passwords are replaced or while a plaintext cluster switches to
+//! requiring TLS. The clients reconnect every second, using the current contents of their Secret.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const NAME: &str = "closed";
 const NODE: &str = "closed-0";
 const OWN_SECRET: &str = "closed-tls";
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
-/// How long a step may take. A kubelet that misses a change of a Secret looks again within 90
+/// How long a step may take. A kubelet that misses a change to a Secret checks again within 90
 /// seconds.
 const TIMEOUT: Duration = Duration::from_secs(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,17 +52,19 @@ pub(super) async fn run_switch_on(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// The certificate comes from a Secret, as cert-manager writes it.
+/// Tests a certificate that is supplied in a Secret, in the format that cert-manager writes.
 pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-own-certificate", async |namespace| {
         let authority = |name| Authority::generate(name, valid_for(CERTIFICATE_LIFETIME));
         let first = authority("first")?;
         let second = authority("second")?;
         issue(namespace, &first).await?;
+
         let spec = small_spec_with(json!({"tls": {"mode": "Required", "secretName": OWN_SECRET}}));
         let mut cluster = FlinCluster::create(namespace, NAME, spec).await?;
         cluster.add_user().await?;
         cluster.await_available().await?;
+
         let load = unnoticed(cluster, async |loaded| {
             let cluster = &loaded.cluster;
             let old = cluster.user().credentials().await?;
@@ -79,8 +81,8 @@ pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<Strin
     .await
 }
 
-/// Writes the Secret of `spec.tls.secretName`, with the names that docs/operate/security.md asks
-/// for.
+/// Writes the Secret named by `spec.tls.secretName`, with a certificate for the names that
+/// docs/operate/security.md requires.
 async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
     let nodes = format!("{NAME}-nodes.{}.svc", namespace.name);
     let names = [
@@ -92,6 +94,7 @@ async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
         "localhost".to_owned(),
     ];
     let pem = authority.issue(&names, valid_for(CERTIFICATE_LIFETIME))?;
+
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": OWN_SECRET}, "type": "kubernetes.io/tls",
         "stringData": {"tls.crt": pem.certificate, "tls.key": pem.key, "ca.crt": pem.ca},
@@ -112,6 +115,7 @@ async fn unnoticed(
         loaded.settled(3, TIMEOUT).await?;
         let begin_us = unix_us();
         change(loaded).await?;
+
         let impact = loaded.impact(begin_us, after_reconnect_us()).await?;
         ensure!(impact.retries == 0 && impact.writes > 0, "clients noticed it: {impact}");
         let uids = loaded.observer.pods().uids;
@@ -145,12 +149,13 @@ async fn refusals(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// A user may do what its spec says, until it is deleted.
+/// Checks that a user has the permissions in its spec until the user is deleted.
 async fn rights(cluster: &FlinCluster) -> Result<()> {
     let user = FlinUser::named(&cluster.namespace, "reader");
     user.apply(json!({"cluster": NAME, "access": "read", "keys": ["shop:*"]})).await?;
     let credentials = user.credentials().await?;
     await_login(cluster, &credentials, "PONG").await?;
+
     let mut connection = cluster.namespace.connect(NODE, &credentials).await?;
     for (command, expected) in
         [("GET shop:1", "Ok(nil)"), ("SET shop:1 a", "NOPERM"), ("GET other", "NOPERM")]
@@ -158,6 +163,7 @@ async fn rights(cluster: &FlinCluster) -> Result<()> {
         let reply = call(&mut connection, command).await;
         ensure!(reply.contains(expected), "{command}: {reply}");
     }
+
     user.delete().await?;
     await_login(cluster, &credentials, "WRONGPASS").await?;
     let reply = call(&mut connection, "GET shop:1").await;
@@ -165,7 +171,8 @@ async fn rights(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// Replaces everything at once. The periods of grace end when the clients have the new Secret.
+/// Replaces the CA and all passwords at the same time. The grace periods are ended once the clients
+/// have the new Secret.
 async fn rotate(loaded: &LoadedCluster) -> Result<()> {
     let cluster = &loaded.cluster;
     let old = cluster.user().credentials().await?;
@@ -207,19 +214,21 @@ async fn change_password(cluster: &FlinCluster, password: Value) -> Result<()> {
     cluster.user().credentials().await.map(drop)
 }
 
-/// Waits until all clients have connected with the current password and CAs.
+/// Waits until all clients have reconnected with the current password and CAs.
 async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
     let cluster = &loaded.cluster;
     let pods = loaded.cluster.namespace.api::<Pod>();
     let ca = cluster.admin_credentials().await?.ca;
     let current = Credentials { ca, ..cluster.user().credentials().await? };
+
     for pod in pods.list(&ListParams::default().labels("batch.kubernetes.io/job-name")).await? {
         let name = pod.name_any();
         await_condition(&format!("{name} has the new Secret"), TIMEOUT, async || {
             if cluster.user().credentials().await? != current {
                 return Ok(Poll::Pending("the Secret has other CAs".to_owned()));
             }
-            // A change of the pod makes the kubelet update its files now.
+
+            // Changing the pod makes the kubelet refresh its mounted files immediately.
             let touch = json!({"metadata": {"annotations": {"touched": unix_us().to_string()}}});
             pods.patch(&name, &PatchParams::default(), &Patch::Merge(touch)).await?;
             let mounted =
@@ -228,15 +237,16 @@ async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
         })
         .await?;
     }
+
     loaded.impact(unix_us(), after_reconnect_us()).await.map(drop)
 }
 
-/// A moment by which every connection of now is replaced.
+/// Returns a time by which all current connections will have been replaced.
 fn after_reconnect_us() -> u64 {
     unix_us() + 2 * RECONNECT.as_secs() * 1_000_000
 }
 
-/// Waits until logging in and `PING` end with a reply or an error that has this text.
+/// Waits until logging in and sending `PING` yields a reply or an error that contains `expected`.
 async fn await_login(
     cluster: &FlinCluster,
     credentials: &Credentials,
@@ -252,7 +262,7 @@ async fn await_login(
     .await
 }
 
-/// The reply to a command, or why there is none.
+/// Sends a command and returns its reply or error as text.
 async fn call(connection: &mut Connection, command: &str) -> String {
     let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
     format!("{:?}", connection.call(&words, REQUEST_TIMEOUT).await)

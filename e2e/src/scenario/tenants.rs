@@ -1,5 +1,5 @@
-//! Teams that share a Kubernetes cluster: an operator with a class for two namespaces, and the
-//! rights of editors.
+//! Tests a Kubernetes cluster that is shared by several teams. It covers an operator with a class
+//! that watches two namespaces, and the permissions of editors.
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -20,7 +20,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// A queue without a cluster gets a status from the operator that manages it.
+/// Checks that an operator only manages resources of its class. This uses queues without a cluster,
+/// which only get a status from the operator that manages them.
 async fn classes(first: &TestNamespace, second: &TestNamespace) -> Result<()> {
     let queues = [(first, "unknown"), (first, "blue"), (second, "blue")];
     for (namespace, class) in queues {
@@ -31,6 +32,7 @@ async fn classes(first: &TestNamespace, second: &TestNamespace) -> Result<()> {
         });
         namespace.post("apis/flin.io/v1alpha1/{ns}/flinqueues", queue).await?;
     }
+
     let also_second = format!("watchNamespaces[0]={}", second.name);
     Release(first).install(CHART, &["operatorClass=blue", &also_second]).await?;
     await_condition("both queues of the class have a status", OPERATOR_TIMEOUT, async || {
@@ -38,6 +40,7 @@ async fn classes(first: &TestNamespace, second: &TestNamespace) -> Result<()> {
         Ok(Poll::when(seen == [true; 2], format!("{seen:?}")))
     })
     .await?;
+
     ensure!(!has_status(first, "unknown").await?, "an operator manages a queue of another class");
     stop_operator(first).await
 }
@@ -52,7 +55,8 @@ async fn stop_operator(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// Whether an operator has replaced the status that the API server gives every resource.
+/// Returns whether an operator has replaced the default status that the API server gives every
+/// resource.
 async fn has_status(namespace: &TestNamespace, queue: &str) -> Result<bool> {
     let path = format!("/apis/flin.io/v1alpha1/namespaces/{}/flinqueues/{queue}", namespace.name);
     let queue = namespace.kubernetes.get(&path, "application/json").await?;
@@ -67,6 +71,7 @@ async fn roles(namespace: &TestNamespace) -> Result<()> {
             "subjects": [{"kind": "User", "name": role}],
         });
         namespace.post("apis/rbac.authorization.k8s.io/v1/{ns}/rolebindings", binding).await?;
+
         let may = async |verb, subresource| {
             let review = json!({"spec": {"user": role, "resourceAttributes": {
                 "namespace": namespace.name, "group": "flin.io", "resource": "flinclusters",
@@ -76,12 +81,13 @@ async fn roles(namespace: &TestNamespace) -> Result<()> {
                 namespace.post("apis/authorization.k8s.io/v1/subjectaccessreviews", review);
             anyhow::Ok(review.await?["status"]["allowed"] == true)
         };
+
         await_condition(&format!("{role} has its rights"), OPERATOR_TIMEOUT, async || {
-            let rights =
+            let permissions =
                 [may("list", "").await?, may("create", "").await?, may("patch", "status").await?];
             Ok(Poll::when(
-                rights == [true, may_create, false],
-                format!("list, create, status: {rights:?}"),
+                permissions == [true, may_create, false],
+                format!("list, create, status: {permissions:?}"),
             ))
         })
         .await?;

@@ -1,4 +1,4 @@
-//! Clients inside Kubernetes that use the topology of the demo cluster to find the node of each
+//! Tests clients inside Kubernetes that use the demo cluster's topology to find the node for each
 //! key.
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::harness::{
 };
 use crate::traffic::Note;
 
-/// How many keys the clients write and read.
+/// The number of keys that the clients write and read.
 const KEYS: &str = "600";
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -25,6 +25,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             secret: Some(DEMO.to_owned()),
             ..JobOptions::default()
         };
+
         let output = namespace.run_job(options, Duration::from_secs(90)).await?;
         let output_lines: Vec<_> = output
             .notes

@@ -1,7 +1,7 @@
-//! Upgrades each release since 0.4.0 under load: halfway and back, then all the way.
+//! Upgrades from each release since 0.4.0 under load, first halfway and back, and then completely.
 //!
-//! If finalizing raises the feature level, the operator then rejects the release, and the cluster
-//! keeps serving. Otherwise the cluster goes back to the release once more.
+//! If finalizing raises the feature level, the operator must then reject the old release while the
+//! cluster keeps serving. Otherwise, the cluster is downgraded to the old release once more.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const NODES: u32 = 3;
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// How long a rollout may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// How long the operator may take to finalize the upgrade or to refuse an image.
+/// How long the operator may take to finalize the upgrade or reject an image.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -42,6 +42,7 @@ async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<S
         });
         let cluster =
             FlinCluster::create_available(namespace, "upgraded", small_spec_with(fields)).await?;
+
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (impact, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES, TIMEOUT).await?;
@@ -70,7 +71,7 @@ fn image(version: &str) -> String {
     format!("flin-node:{version}")
 }
 
-/// Begins the upgrade, and returns when the first node is upgraded and the second one is next.
+/// Starts the upgrade, and returns when the first node has been upgraded and the second is next.
 async fn half_way(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.change(json!({"image": image(CURRENT)})).await?;
     let second = format!("{}-{}", loaded.cluster.name, NODES - 2);
@@ -79,7 +80,8 @@ async fn half_way(loaded: &LoadedCluster) -> Result<()> {
     Ok(())
 }
 
-/// Sets the image of a version, and waits until every node runs it and all is well.
+/// Sets the image for a version, and waits until every node runs that version and the cluster has
+/// settled.
 async fn roll_out(loaded: &LoadedCluster, version: &str) -> Result<()> {
     loaded.cluster.change(json!({"image": image(version)})).await?;
     let runs = |observation: &Observation| {
@@ -89,19 +91,20 @@ async fn roll_out(loaded: &LoadedCluster, version: &str) -> Result<()> {
     Ok(())
 }
 
-/// The newest feature level that a node knows.
+/// Returns the highest feature level that any node supports.
 async fn known_level(cluster: &FlinCluster) -> Result<i64> {
     let members = cluster.flin_json(&["cluster", "members"]).await?;
     let levels = members.as_array().into_iter().flatten().map(|node| node["featureLevel"].as_i64());
     levels.flatten().max().with_context(|| format!("no node has a feature level: {members}"))
 }
 
-/// The feature level that is in force.
+/// Returns the feature level that is in effect.
 fn level(observation: &Observation) -> i64 {
     observation.object["status"]["upgrade"]["featureLevel"].as_i64().unwrap_or_default()
 }
 
-/// Nothing waits to be finalized, and asking for it does not close the way back.
+/// Checks that there is nothing to finalize, and that requesting finalization does not prevent a
+/// downgrade.
 async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<()> {
     let is_unchanged = |observation: &Observation| {
         level(observation) == release.level
@@ -128,7 +131,8 @@ async fn finalize(loaded: &LoadedCluster) -> Result<()> {
     Ok(())
 }
 
-/// The released version is refused with the oldest version that is possible, and no pod is touched.
+/// Checks that the released version is rejected with a message that names the oldest allowed
+/// version, and that no pod is touched.
 async fn refuse(loaded: &LoadedCluster, released: &str) -> Result<()> {
     loaded.observer.forget_pods();
     loaded.cluster.change(json!({"image": image(released)})).await?;
@@ -137,6 +141,7 @@ async fn refuse(loaded: &LoadedCluster, released: &str) -> Result<()> {
         message.contains(&image(released)) && message.contains("Set spec.image to version"),
         "the message does not say what to do: {message}"
     );
+
     let serves =
         |observation: &Observation| observation.is_settled(NODES) && observation.probe.silent == 0;
     loaded.observer.until("every partition answers", DECISION_TIMEOUT, serves).await?;

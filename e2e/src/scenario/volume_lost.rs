@@ -1,5 +1,5 @@
-//! A node loses its volume for good. It is replaced by a new node of the same name, which gets its
-//! replicas again.
+//! A node permanently loses its volume. It must be replaced by a new node with the same name, which
+//! receives the replicas again.
 
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let (result, settled) = with_load(&cluster, &options, async |loaded| {
             let before = loaded.settled(NODES, TIMEOUT).await?;
             let old = node_id(&before).with_context(|| format!("{VICTIM} is no member"))?;
+
             let claim = format!("data-{VICTIM}");
             let claims = namespace.api::<PersistentVolumeClaim>();
             let lost = claims.get(&claim).await?.metadata.uid;
@@ -32,11 +33,13 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             claims.delete(&claim, &DeleteParams::default()).await.context("delete the volume")?;
             let pods = namespace.api::<Pod>();
             pods.delete(VICTIM, &DeleteParams::default()).await.context("delete the pod")?;
+
             let replaced = |observation: &Observation| {
                 node_id(observation).is_some_and(|new| new != old) && observation.is_settled(NODES)
             };
             let what = "another node of that name holds its share";
             let after = loaded.observer.until(what, TIMEOUT, replaced).await?;
+
             ensure!(claims.get(&claim).await?.metadata.uid != lost, "the volume was not deleted");
             let new = node_id(&after).unwrap_or_default();
             ensure!(new > old, "node {old} was replaced by {new}: ids are never used again");
@@ -48,7 +51,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// The id of the only member of the victim's name.
+/// Returns the id of the member with the victim's name, provided that there is exactly one.
 fn node_id(observation: &Observation) -> Option<u64> {
     let members = &observation.cluster()?.members;
     let mut named = members.iter().filter(|member| member.name == VICTIM);

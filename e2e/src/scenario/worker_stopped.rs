@@ -1,6 +1,7 @@
-//! A machine with one of four nodes is stopped. After a while its replicas are restored on the
-//! others, and a fifth node gets its share. Then the lost node is deleted and comes back on another
-//! machine as a new one, and the fifth can go. Starting the machine again changes nothing.
+//! Stops a Kubernetes node that hosts one of four Flin nodes. After a while, the lost node's
+//! replicas are restored on the other nodes, and a fifth node receives its share. The lost node is
+//! then deleted and comes back as a new node on another worker, after which the fifth node can be
+//! removed. Restarting the stopped worker must change nothing.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 const KEYS: u32 = 2_000;
 const PARTITIONS: u32 = 8;
 const NODES: u32 = 4;
-/// How long a missing node is waited for until it is replaced.
+/// How long the cluster waits for a missing node before replacing it.
 const REPLACE_AFTER_SECONDS: u32 = 20;
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -36,37 +37,40 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let cluster = FlinCluster::create_available(namespace, "halved", spec).await?;
         let (victim, other) = choose(&cluster).await?;
         victim.clear().await.context("move everything else away")?;
+
         let options = LoadOptions {
             machine: Some(other.name.clone()),
             ..LoadOptions::modest(KEYS, PARTITIONS)
         };
-        let tried = with_load(&cluster, &options, async |loaded| off_and_on(loaded, &victim).await);
-        let tried = tried.await;
-        if tried.is_err() {
-            // The next scenario needs all machines.
+        let outcome = with_load(&cluster, &options, async |loaded| off_and_on(loaded, &victim).await);
+        let outcome = outcome.await;
+
+        if outcome.is_err() {
+            // The next scenario needs all workers.
             victim.start().await.ok();
         }
-        let (result, settled) = tried?;
+        let (result, settled) = outcome?;
         Ok(format!("{result}; {}", summarize(&settled)))
     })
     .await
 }
 
-/// The other remedy of docs/operate/troubleshooting.md, which keeps the volume. Those of kind
-/// cannot move, so the pod waits for its machine.
+/// Tests the other remedy in docs/operate/troubleshooting.md, which keeps the volume. Volumes in
+/// kind cannot move, so the new pod waits for its Kubernetes node to return.
 pub(super) async fn run_out_of_service(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-out-of-service", async |namespace| {
         let spec = small_spec_with(json!({"replicas": 3, "partitions": PARTITIONS}));
         let cluster = FlinCluster::create_available(namespace, "tainted", spec).await?;
         let (victim, other) = choose(&cluster).await?;
         victim.clear().await.context("move everything else away")?;
+
         let options =
             LoadOptions { machine: Some(other.name), ..LoadOptions::modest(KEYS, PARTITIONS) };
         let bring_back = async || {
             victim.set_out_of_service(false).await?;
             victim.start().await
         };
-        let tried = with_load(&cluster, &options, async |loaded| {
+        let outcome = with_load(&cluster, &options, async |loaded| {
             let before = loaded.settled(3, TIMEOUT).await?;
             let name = free_pod(&cluster, &victim).await?;
             bring_back().await?;
@@ -74,23 +78,26 @@ pub(super) async fn run_out_of_service(kubernetes: &Kubernetes) -> Result<String
             ensure!(node_id(&after, &name) == node_id(&before, &name), "{name} was replaced");
             Ok(name)
         });
-        let tried = tried.await;
-        if tried.is_err() {
+        let outcome = outcome.await;
+
+        if outcome.is_err() {
             bring_back().await.ok();
         }
-        let (name, settled) = tried?;
+        let (name, settled) = outcome?;
         Ok(format!("{name} got a new pod and kept its data; {}", summarize(&settled)))
     })
     .await
 }
 
-/// Stops and taints a machine, and waits until its pod has a successor. Returns its name.
+/// Stops and taints a Kubernetes node, and waits until its pod has been replaced. Returns the pod's
+/// name.
 async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
     let pods = cluster.pods().await?;
     let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine has a node")?;
     let name = pod.name_any();
+
     victim.stop().await?;
-    // As an administrator would, who learns of the machine from its status.
+    // Wait like an administrator would, who learns about the failure from the cluster's status.
     cluster
         .await_status("a node is missing", TIMEOUT, |object| object["status"]["readyReplicas"] == 2)
         .await?;
@@ -103,8 +110,8 @@ async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
     Ok(name)
 }
 
-/// A machine with one node of the cluster, and one with two: with three of four nodes left, every
-/// partition keeps a majority.
+/// Returns a worker that hosts exactly one of the cluster's nodes, and any other worker. Stopping
+/// the first takes down only one node, so every partition keeps a majority.
 async fn choose(cluster: &FlinCluster) -> Result<(Machine, Machine)> {
     let pods = cluster.pods().await?;
     let nodes = |machine: &Machine| pods.iter().filter(|pod| machine.hosts(pod)).count();
@@ -122,6 +129,7 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
     let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine has a node")?;
     let name = pod.metadata.name.clone().unwrap_or_default();
     let old = node_id(&before, &name).with_context(|| format!("{name} is no member"))?;
+
     let stopped_us = unix_us();
     victim.stop().await?;
     let is_restored = |observation: &Observation| {
@@ -139,8 +147,10 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
         "the cluster is not available: {}",
         observation.summary()
     );
+
     scale_up(loaded).await.context("one node more while one is away")?;
     scale_down_waits(loaded, &name).await.context("one node fewer while one is away")?;
+
     delete_node(loaded, &name).await.context("delete the node")?;
     let replaced = |observation: &Observation| {
         node_id(observation, &name).is_some_and(|new| new != old) && observation.is_settled(NODES)
@@ -151,6 +161,7 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
     ensure!(new > old, "node {old} was replaced by {new}: ids are never used again");
     let pod = loaded.cluster.pod(&name).await?;
     ensure!(!victim.hosts(&pod), "{name} is said to run on a machine that is off");
+
     victim.start().await?;
     loaded.settled(NODES, TIMEOUT).await.context("after the machine came back")?;
     Ok(format!(
@@ -160,27 +171,29 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
     ))
 }
 
-/// A scale-up does not wait for a lost node: it ends with replicas on the new one.
+/// Checks that a scale-up does not wait for a lost node, and that the new node ends up with
+/// replicas.
 async fn scale_up(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.scale(NODES + 1).await?;
     let added = format!("{}-{NODES}", loaded.cluster.name);
     let has_share = |observation: &Observation| {
         let has_replicas = observation.cluster().is_some_and(|cluster| {
-            cluster.balanced && cluster.members.iter().any(|it| it.name == added && it.replicas > 0)
+            cluster.balanced && cluster.members.iter().any(|member| member.name == added && member.replicas > 0)
         });
         has_replicas && observation.is_current() && observation.scale_phase() == "Idle"
     };
     loaded.observer.until(&format!("{added} holds its share"), TIMEOUT, has_share).await.map(drop)
 }
 
-/// Scaling down while `missing` is away waits, and the status says for which node.
+/// Checks that a scale-down waits while `missing` is unavailable, and that the status names that
+/// node.
 async fn scale_down_waits(loaded: &LoadedCluster, missing: &str) -> Result<()> {
     loaded.cluster.scale(NODES).await?;
     let parts = [format!("spec.replicas is {NODES}"), format!("waiting for {missing}")];
     let waits = |observation: &Observation| {
         let message = observation.message("Progressing");
-        let is_told = parts.iter().all(|part| message.contains(part));
-        observation.is_current() && observation.is("Progressing", "True") && is_told
+        let is_reported = parts.iter().all(|part| message.contains(part));
+        observation.is_current() && observation.is("Progressing", "True") && is_reported
     };
     let what = format!("it waits for {missing} and says so");
     let observation = loaded.observer.until(&what, TIMEOUT, waits).await?;
@@ -188,8 +201,9 @@ async fn scale_down_waits(loaded: &LoadedCluster, missing: &str) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a node whose machine never comes back, as docs/operate/troubleshooting.md describes. No
-/// kubelet confirms the end of the pod, and Kubernetes removes the claim once no pod uses it.
+/// Deletes a node whose Kubernetes node will never return, as described in
+/// docs/operate/troubleshooting.md. The pod is force-deleted because no kubelet can confirm that it
+/// has stopped. Kubernetes removes the claim once no pod uses it.
 async fn delete_node(loaded: &LoadedCluster, name: &str) -> Result<()> {
     let namespace = &loaded.cluster.namespace;
     let claims = namespace.api::<PersistentVolumeClaim>();
@@ -199,7 +213,7 @@ async fn delete_node(loaded: &LoadedCluster, name: &str) -> Result<()> {
     namespace.delete_by_force(std::slice::from_ref(&pod)).await
 }
 
-/// The id of the only member of that name.
+/// Returns the id of the member with this name, provided that there is exactly one.
 fn node_id(observation: &Observation, name: &str) -> Option<u64> {
     let members = &observation.cluster()?.members;
     let mut named = members.iter().filter(|member| member.name == name);

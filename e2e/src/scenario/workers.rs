@@ -1,5 +1,6 @@
-//! Queues, topics and transactions are used while nodes are added, removed and restarted: every
-//! message is acknowledged once or dead, and every entry and transaction is done once.
+//! Uses queues, topics and transactions while nodes are added, removed and restarted. Every message
+//! must be acknowledged once or become a dead letter, and every entry and transaction must be
+//! processed exactly once.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 32;
-/// The numbers of nodes, one after the other; the first is what the cluster is made with.
+/// The sequence of node counts. The cluster is created with the first one.
 const NODES: [u32; 5] = [3, 5, 3, 4, 3];
-/// How long one change may take.
+/// How long each change may take.
 const TIMEOUT: Duration = Duration::from_secs(150);
-/// How long the work may take, all changes included.
+/// How long the workers may run, including all changes.
 const WORK_MAX: Duration = Duration::from_secs(900);
-/// So many messages are processed before the first change.
+/// The number of messages processed before the first change.
 const WARM: u64 = 100;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -34,11 +35,12 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             "rebalance": {"maxMoves": 16},
         }));
         let cluster = FlinCluster::create_available(namespace, "working", spec).await?;
+
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (results, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES[0], TIMEOUT).await?;
             with_workers(loaded, async || {
-                // Left alone, the cluster would keep the keys of the transactions in one group.
+                // By default, the cluster would keep the transactions' keys in a single Raft group.
                 regroup(loaded, Some(PARTITIONS)).await?;
                 for nodes in &NODES[1..] {
                     loaded.scale_to(*nodes, TIMEOUT).await?;
@@ -54,7 +56,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Sets `spec.raftGroups` of three nodes, and waits until they have that number, or else one group.
+/// Sets `spec.raftGroups` on the three-node cluster and waits until the cluster has that many Raft
+/// groups, or one group if `count` is `None`.
 async fn regroup(loaded: &LoadedCluster, count: Option<u32>) -> Result<()> {
     loaded.cluster.change(json!({"raftGroups": count})).await?;
     let expected = u64::from(count.unwrap_or(1));
@@ -66,8 +69,8 @@ async fn regroup(loaded: &LoadedCluster, count: Option<u32>) -> Result<()> {
         .map(drop)
 }
 
-/// Runs `change` while queues, a topic and transactions are used. Returns the result of each, once
-/// it is complete and checked.
+/// Runs `change` while queues, a topic and transactions are in use. Returns the result of each
+/// workload once it has finished and been checked.
 async fn with_workers<T>(
     loaded: &LoadedCluster,
     change: impl AsyncFnOnce() -> Result<T>,
@@ -78,6 +81,7 @@ async fn with_workers<T>(
     let kinds = [("work", &any), ("share", &any), ("transact", &leader)];
     let jobs = try_join_all(kinds.map(|(kind, address)| begin(cluster, kind, address))).await?;
     let pods: Vec<_> = jobs.iter().map(|(job, _)| job.pod.clone()).collect();
+
     let changed = async {
         change().await?;
         for pod in &pods {
@@ -98,7 +102,7 @@ async fn with_workers<T>(
     results.collect::<Option<_>>().context("a kind of traffic has no result")
 }
 
-/// Starts traffic of one kind, and returns once it is running.
+/// Starts one kind of traffic and returns once it is running.
 async fn begin(cluster: &FlinCluster, kind: &str, address: &str) -> Result<(Job, Output)> {
     let args = ["traffic", kind, "--target", address].map(str::to_owned);
     let mut output = Output::default();

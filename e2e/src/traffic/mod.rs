@@ -1,6 +1,6 @@
-//! Traffic inside the cluster whose every operation is recorded. `flin-e2e traffic` runs in a pod
-//! beside the cluster under test and prints the records as lines, which the harness outside
-//! collects and gives to the checker.
+//! Generates traffic inside the cluster and records every operation. `flin-e2e traffic` runs in a
+//! pod alongside the cluster under test and prints one record per line. The harness collects the
+//! records from outside and passes them to the checker.
 
 pub(crate) mod note;
 mod read;
@@ -32,24 +32,25 @@ use crate::client::{Login, Mode, Target};
 pub(crate) enum Command {
     /// Writes keys until each is acknowledged, recording every attempt.
     Write(Options),
-    /// Reads every key once, trying until it is answered.
+    /// Reads every key once, retrying until the read succeeds.
     Read(Options),
-    /// Uses the topology of the cluster, with a Redis Cluster client and by hand.
+    /// Routes requests by the cluster's topology, both with a Redis Cluster client and manually.
     Route(Options),
-    /// Signals the processes of one pod. Needs the process namespace of the machine.
+    /// Signals the processes of one pod. Requires the PID namespace of the pod's Kubernetes node.
     Signal(signal::Options),
-    /// Measures the cluster until the process ends, and prints what it finds.
+    /// Measures the cluster and prints the results until the process is stopped.
     Watch(watch::Options),
     /// Pushes, takes and acknowledges messages until SIGTERM, drains the queues and checks the
     /// history.
     Work(work::Options),
-    /// Publishes entries that a consumer group processes until SIGTERM, and checks them.
+    /// Publishes entries and processes them with a consumer group until SIGTERM, and then checks
+    /// them.
     Share(share::Options),
-    /// Runs scripts over several partitions until SIGTERM, and checks their replies.
+    /// Runs scripts that span several partitions until SIGTERM, and checks their replies.
     Transact(TargetOptions),
 }
 
-/// Options of all recorded traffic: its target and its keys.
+/// The options shared by all recorded traffic: the target and the keys.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -58,29 +59,29 @@ pub(crate) struct Options {
     keys: KeyOptions,
 }
 
-/// The target of traffic.
+/// The options that select the target of the traffic.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TargetOptions {
-    /// `host:port` of the client Service, port 6380.
+    /// The `host:port` of the client Service (port 6380).
     #[arg(long)]
     pub(crate) target: String,
     #[command(flatten)]
     login: Login,
-    /// How requests find their node.
+    /// How requests are routed to nodes.
     #[arg(long, value_enum, default_value = "plain")]
     mode: Mode,
-    /// How long a request may go unanswered before its outcome counts as unknown.
+    /// How long to wait for a reply before a request's outcome counts as unknown, in milliseconds.
     #[arg(long, default_value_t = 3_000)]
     request_timeout_ms: u64,
 }
 
 impl TargetOptions {
-    /// The target in the mode of the options.
+    /// Returns the target in the configured mode.
     pub(crate) fn target(&self) -> Arc<Target> {
         self.in_mode(self.mode)
     }
 
-    /// The target in another mode.
+    /// Returns the target in the given mode.
     pub(crate) fn in_mode(&self, mode: Mode) -> Arc<Target> {
         Arc::new(Target {
             address: self.target.clone(),
@@ -91,37 +92,38 @@ impl TargetOptions {
     }
 }
 
-/// Which keys, and what they hold. Writers and readers of one history are given the same.
+/// The options that define the keys and their values. All writers and readers of one history must
+/// be given the same options.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct KeyOptions {
-    /// How many keys.
+    /// The number of keys.
     #[arg(long, default_value_t = 50_000)]
     pub(crate) keys: u32,
-    /// The prefix of the keys.
+    /// The key prefix.
     #[arg(long, default_value = "k")]
     pub(crate) prefix: String,
-    /// The size of each value.
+    /// The size of each value in bytes.
     #[arg(long, default_value_t = 256)]
     pub(crate) value_bytes: usize,
-    /// How many connections share the keys.
+    /// The number of connections that share the keys.
     #[arg(long, default_value_t = 32)]
     pub(crate) connections: u32,
-    /// How long the whole run may take.
+    /// The time limit for the whole run, in seconds.
     #[arg(long, default_value_t = 240)]
     pub(crate) seconds_max: u64,
-    /// The moment from which times are counted, in microseconds since 1970; the same for all pods
-    /// of one history.
+    /// The origin of all recorded times, in microseconds since the Unix epoch. All pods of one
+    /// history must use the same value.
     #[arg(long, default_value_t = 0)]
     pub(crate) epoch_us: u64,
 }
 
 impl KeyOptions {
-    /// The name of a key.
+    /// Returns the name of a key.
     pub(crate) fn name(&self, key: u32) -> String {
         format!("{}{key}", self.prefix)
     }
 
-    /// The keys that belong to one connection.
+    /// Returns the keys that belong to a connection.
     pub(crate) fn share(&self, connection: u32) -> impl Iterator<Item = u32> + use<> {
         (connection..self.keys).step_by(self.connections.max(1) as usize)
     }
@@ -130,13 +132,14 @@ impl KeyOptions {
 /// Runs one command and prints what it records.
 ///
 /// # Errors
-/// When the run could not be completed; what was recorded until then is printed all the same.
+/// Fails if the run cannot be completed. Everything recorded up to that point is still printed.
 pub(crate) async fn run(command: Command) -> Result<()> {
     // The default limit is too low for thousands of connections.
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit { current: limit.maximum, maximum: limit.maximum };
     setrlimit(Resource::Nofile, all).context("raise the limit of open files")?;
-    let done = match command {
+
+    let result = match command {
         Command::Write(options) => write::run(options).await,
         Command::Read(options) => read::run(options).await,
         Command::Route(options) => route::run(options).await,
@@ -146,7 +149,8 @@ pub(crate) async fn run(command: Command) -> Result<()> {
         Command::Share(options) => share::run(&options).await,
         Command::Transact(options) => transact::run(&options).await,
     };
-    if let Err(error) = done {
+
+    if let Err(error) = result {
         note::print(&Note::Problem { text: format!("{error:#}") });
         bail!(error);
     }

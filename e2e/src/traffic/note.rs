@@ -1,5 +1,5 @@
-//! The lines between a pod of ours and the harness: records of the history, and notes about the
-//! run.
+//! The lines that a test pod prints for the harness. Each line is a history record or a note about
+//! the run.
 
 use std::io::Write as _;
 
@@ -9,36 +9,37 @@ use serde::{Deserialize, Serialize};
 use super::results::{ProbeResult, QueueResult, TopicResult};
 use crate::load::report::{DurabilityResult, Outage, Run, Second};
 
-/// Output of a pod that is no part of the history.
+/// A line of pod output that is not part of the history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "note", rename_all = "snake_case")]
 pub(crate) enum Note {
-    /// How far a writer or reader is.
+    /// The progress of a writer or reader.
     Progress { done: u64 },
-    /// A routed client's findings, for people.
+    /// A human-readable result from a topology-aware client.
     Routed { text: String },
-    /// One process was sent a signal.
+    /// A process that was sent a signal.
     Signalled { pid: i32, program: String },
-    /// Measurements of `traffic watch`.
+    /// The measurements from `traffic watch`.
     ProbeResult(ProbeResult),
-    /// The result of `traffic work`, once all queues are drained and the history is correct.
+    /// The result of `traffic work`, printed once all queues are drained and the history is
+    /// verified.
     QueueResult(QueueResult),
-    /// The result of `traffic share`, once all entries are processed.
+    /// The result of `traffic share`, printed once all entries are processed.
     TopicResult(TopicResult),
     /// The result of `traffic transact`.
     Transactions { acknowledged: u64 },
     /// One measured run of the benchmark.
     Run(Run),
-    /// A second of sustained load.
+    /// The statistics for one second of sustained load.
     Second(Second),
-    /// Whether acknowledged writes were still there at the end.
+    /// The result of checking that all acknowledged writes were still present at the end.
     DurabilityResult(DurabilityResult),
-    /// Writes to every partition are running; faults may begin. Names the leader where only the
-    /// store knows.
+    /// A signal that writes to every partition are running, so faults may be injected. It names the
+    /// leader if the harness can only learn that from the store.
     Steady { leader: Option<String> },
-    /// How long writes were not possible.
+    /// The measurements of how long writes were unavailable.
     Outage(Outage),
-    /// Why the run could not be completed.
+    /// The reason why the run could not be completed.
     Problem { text: String },
     /// The last line of a complete run.
     Finished {},
@@ -49,12 +50,12 @@ pub(crate) enum Note {
 pub(crate) enum OutputLine {
     Record(Record),
     Note(Note),
-    /// Anything else, such as the message of a panic.
+    /// Any other output, such as a panic message.
     Other(String),
 }
 
 impl OutputLine {
-    /// Reads a line; whatever is neither record nor note is [`OutputLine::Other`].
+    /// Parses a line. Anything that is neither a record nor a note becomes [`OutputLine::Other`].
     pub(crate) fn parse(line: &str) -> Self {
         if line.starts_with("{\"note\"") {
             if let Ok(note) = serde_json::from_str(line) {
@@ -73,7 +74,8 @@ pub(crate) fn print(note: &Note) {
     print_line(&line);
 }
 
-/// Prints one line. A reader that went away is no reason to stop: the history would be lost.
+/// Prints one line. Write errors are ignored, because stopping when the reader goes away would lose
+/// the history.
 pub(crate) fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").and_then(|()| out.flush()).ok();

@@ -1,4 +1,4 @@
-//! The reader: every key once, trying until it is answered.
+//! The reader, which reads every key once and retries each read until it succeeds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,19 +13,20 @@ use super::recorder::{Clock, print_records, with_progress};
 use super::{KeyOptions, Options, Tagged};
 use crate::client::{Answer, Client, Reply as _, Topology, Value};
 
-/// How long to wait after a read that was not answered.
+/// How long to wait after a failed read.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Reads all keys over all connections and prints the history.
 ///
 /// # Errors
-/// When a key was not answered in the time given, or a read was refused.
+/// Fails if a key cannot be read within the time limit, or if a read is rejected.
 pub(super) async fn run(options: Options) -> Result<()> {
     let done = Arc::new(AtomicU64::new(0));
     let topology = Arc::new(Topology::default());
     let target = options.target.target();
     let clock = Clock::since(options.keys.epoch_us);
     let deadline = Instant::now() + Duration::from_secs(options.keys.seconds_max);
+
     let mut readers = JoinSet::new();
     for connection in 0..options.keys.connections {
         let mut client = Client::new(Arc::clone(&target), Arc::clone(&topology));
@@ -44,6 +45,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         });
     }
     let readers = with_progress(&done, readers.join_all()).await;
+
     let mut problems = Vec::new();
     for (records, problem) in readers {
         print_records(&records);

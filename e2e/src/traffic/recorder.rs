@@ -1,4 +1,4 @@
-//! The clock of a history and the lines it is printed in.
+//! Provides a history's clock and prints its records.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,8 +11,8 @@ use super::note::{self, Note};
 /// How often a run reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
-/// Microseconds since the epoch that all pods of one history were given. All pods share one
-/// machine, hence one clock.
+/// A clock that counts microseconds since the epoch shared by all pods of a history. The pods run
+/// on the same host, so they share a system clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     started: Instant,
@@ -20,24 +20,24 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock that counts from `epoch_us`, microseconds since 1970.
+    /// Creates a clock that counts from `epoch_us` (microseconds since the Unix epoch).
     pub(crate) fn since(epoch_us: u64) -> Self {
         Self { started: Instant::now(), offset_us: unix_us().saturating_sub(epoch_us) }
     }
 
-    /// The present moment.
+    /// Returns the current time on this clock.
     pub(crate) fn now_us(&self) -> u64 {
         self.offset_us + u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 }
 
-/// Microseconds since 1970.
+/// Returns the number of microseconds since the Unix epoch.
 pub(crate) fn unix_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Reports how many operations are done while `work` runs.
+/// Runs `work` while periodically reporting the number of completed operations.
 pub(crate) async fn with_progress<T>(done: &AtomicU64, work: impl Future<Output = T>) -> T {
     let report = async {
         loop {

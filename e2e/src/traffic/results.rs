@@ -1,38 +1,38 @@
-//! What the subcommands of `traffic` report to the harness.
+//! The results that the `traffic` subcommands report to the harness.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Measurements at one moment.
+/// The measurements taken at one point in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProbeResult {
-    /// When, microseconds since 1970.
+    /// The time of the measurement, in microseconds since the Unix epoch.
     pub(crate) at_us: u64,
-    /// Partitions that did not answer a read for three seconds.
+    /// The number of partitions that have not answered a read for three seconds.
     pub(crate) silent: u32,
-    /// The newest report of any node; none before the first one.
+    /// The latest report from any node, or `None` before the first report.
     pub(crate) cluster: Option<ClusterInfo>,
 }
 
-/// A cluster as one of its nodes reports it.
+/// The cluster state as reported by one of its nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterInfo {
     pub(crate) revision: u64,
     pub(crate) replication_factor: u32,
     pub(crate) under_replicated: u32,
-    /// The name of the node that leads the meta group; empty when unknown.
+    /// The name of the node that leads the meta group, or an empty string if it is unknown.
     pub(crate) meta_leader: String,
-    /// Moves under way.
+    /// The number of moves in progress.
     pub(crate) moving: u32,
     pub(crate) transfers: Vec<TransferInfo>,
-    /// The most that one node sends for moves; 0 is no limit.
+    /// The maximum rate at which a node sends data for moves, or 0 if there is no limit.
     pub(crate) bytes_per_second: u64,
     pub(crate) replicas_left: u32,
     pub(crate) replicas_moved: u64,
     pub(crate) bytes_moved: u64,
     pub(crate) balanced: bool,
-    /// Why nothing moves although something is left; empty otherwise.
+    /// The reason why the remaining moves are blocked, or an empty string if they are not.
     pub(crate) blocked: String,
     pub(crate) members: Vec<MemberInfo>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct ClusterInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TransferInfo {
     pub(crate) raft_group: u32,
-    /// The name of the node that sends, which leads the group.
+    /// The name of the sending node, which is the Raft group's leader.
     pub(crate) leader: String,
     pub(crate) receiver: String,
     pub(crate) bytes_done: u64,
@@ -54,36 +54,37 @@ pub(crate) struct MemberInfo {
     pub(crate) node_id: u64,
     pub(crate) name: String,
     pub(crate) zone: String,
-    /// `Serving`, `Draining`, `Lost` or `Replaced`.
+    /// The member's state: `Serving`, `Draining`, `Lost` or `Replaced`.
     pub(crate) state: String,
     pub(crate) replicas: u32,
     pub(crate) leaders: u32,
-    /// Replicas of any group, the meta group included.
+    /// The total number of replicas that the member holds, including its meta group replica.
     pub(crate) holds: u32,
 }
 
-/// The result of a correct history.
+/// The statistics of a queue run whose history is correct.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueResult {
     pub(crate) messages: u64,
     pub(crate) redeliveries: u64,
     pub(crate) dead: u64,
-    /// Requests that were never answered, or answered with an unknown outcome.
+    /// The number of requests that got no reply, or a reply with an unknown outcome.
     pub(crate) unknown: u64,
-    /// The longest from the first attempt to push a message until a worker had it, milliseconds.
+    /// The longest time from the first attempt to push a message until a worker received it, in
+    /// milliseconds.
     pub(crate) longest_wait_ms: u64,
 }
 
-/// The result of a correct run.
+/// The statistics of a correct topic run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicResult {
     pub(crate) entries: u64,
-    /// How many members there were, one after the other.
+    /// The total number of members that joined over the course of the run.
     pub(crate) members: u64,
 }
 
 impl ProbeResult {
-    /// A summary in one line.
+    /// Summarizes the measurements in one line.
     pub(crate) fn summary(&self) -> String {
         let Some(cluster) = &self.cluster else { return "no node answered".to_owned() };
         let members: Vec<_> = cluster

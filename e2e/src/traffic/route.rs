@@ -1,8 +1,11 @@
-//! Checks that clients that know the protocol of Redis Cluster can find the node of each key.
+//! Checks that clients that speak the Redis Cluster protocol can find the node for each key.
 //!
-//! Three things must be true inside the cluster: a Redis Cluster client finds every key; a client
-//! that uses `CLUSTER SLOTS` gets no `MOVED` while nothing moves; port 6384 of a node that does not
-//! lead a key redirects to the one that does, while port 6380 of any node serves every key.
+//! Three things must hold inside the cluster:
+//!
+//! - A Redis Cluster client finds every key.
+//! - A client that uses `CLUSTER SLOTS` gets no `MOVED` redirects while nothing is moving.
+//! - Port 6384 of a node that does not lead a key redirects to the key's leader, while port 6380 of
+//!   any node serves every key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +20,13 @@ use crate::client::{
     Answer, Client, Connection, Mode, Reply as _, SLOTS, Topology, Value, parse_slots, slot_of,
 };
 
-/// How long one request may take.
+/// The timeout for a single request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Checks the three things.
+/// Runs the three routing checks.
 ///
 /// # Errors
-/// The first that is not true.
+/// Returns the first check that fails.
 pub(super) async fn run(options: Options) -> Result<()> {
     let owners = owners(&options).await.context("ask for the topology")?;
     with_redis_cluster_client(&options).await.context("a Redis Cluster client")?;
@@ -31,13 +34,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
     check_ports(&options, &owners).await.context("the ports of each node")
 }
 
-/// The owners of all slots, checked to be complete: (first slot, last slot, address).
+/// Returns the slot ranges as (first slot, last slot, owner's address), after checking that they
+/// cover all slots.
 async fn owners(options: &Options) -> Result<Vec<(u16, u16, String)>> {
     let target = options.target.target();
     let mut connection = Connection::open(&target.address, &target.login.read()).await?;
     let answer = connection.call(&[b"CLUSTER", b"SLOTS"], TIMEOUT).await?;
     let mut ranges = parse_slots(&answer).map_err(anyhow::Error::msg)?;
     ranges.sort();
+
     let mut next = 0;
     for (first, last, address) in &ranges {
         ensure!(*first == next, "slot {next} has no owner, or two, in {ranges:?}");
@@ -57,6 +62,7 @@ async fn with_redis_cluster_client(options: &Options) -> Result<()> {
         .response_timeout(TIMEOUT)
         .retries(0);
     let mut connection = builder.build()?.get_async_connection().await.context("connect")?;
+
     for key in 0..options.keys.keys {
         let name = options.keys.name(key);
         let value = format!("by a cluster client {key}");
@@ -85,12 +91,14 @@ async fn without_redirections(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// On every node and for every key, port 6384 redirects to the owner and port 6380 answers.
+/// Checks, for every node and key, that port 6384 redirects to the key's owner and that port 6380
+/// serves the key.
 async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result<()> {
     let credentials = options.target.login.read();
     let mut nodes: Vec<&str> = owners.iter().map(|(_, _, address)| address.as_str()).collect();
     nodes.sort_unstable();
     nodes.dedup();
+
     let mut moved = 0;
     let mut answered = 0;
     for node in &nodes {
@@ -104,6 +112,7 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
             let owner = owners.iter().find(|(first, last, _)| (*first..=*last).contains(&slot));
             let owner =
                 owner.map(|(_, _, address)| address.as_str()).context("every slot is owned")?;
+
             let reply = routed.call(&request, TIMEOUT).await?;
             if owner == *node {
                 ensure!(
@@ -116,6 +125,7 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
                 ensure!(is_moved, "{node} said {reply:?} about {name}, not {expected:?}");
                 moved += 1;
             }
+
             let reply = proxied.call(&request, TIMEOUT).await?;
             ensure!(
                 matches!(reply, Value::BulkString(_)),
@@ -124,6 +134,7 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
             answered += 1;
         }
     }
+
     say(format!("{} nodes: 6384 moved {moved} requests, 6380 answered {answered}", nodes.len()));
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Publishers add numbered entries to a topic, and a consumer group processes them while members
-//! join and leave. In the end each entry must have been processed once, and those of each customer
-//! in their order.
+//! join and leave. At the end, each entry must have been processed exactly once, and each
+//! customer's entries must have been processed in order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,38 +26,41 @@ const TOPIC: &str = "e2e-orders";
 const GROUP: &str = "billing";
 const SHARDS: u32 = 12;
 const MEMBERS: usize = 3;
-/// Each has some customers of its own.
+/// The number of publishers. Each has its own subset of the customers.
 const PUBLISHERS: u64 = 4;
 const CUSTOMERS: u64 = 40;
-/// How many entries are published at once. Those that meet in a shard are compressed together.
+/// The number of entries published in one batch. Entries that land in the same shard are compressed
+/// together.
 const TOGETHER: u64 = 8;
-/// No session expires in a run, so a shard moves only after its member has released it. That makes
-/// the counts exact.
+/// The session timeout. No session expires during a run, so a shard only moves after its member has
+/// released it, which keeps the counts exact.
 const SESSION: Duration = Duration::from_secs(30);
-/// The time between two new members; the oldest one leaves each time.
+/// The interval at which a new member joins and the oldest member leaves.
 const TURN: Duration = Duration::from_secs(4);
-/// How long an entry may take to be published, and the last ones to be done.
+/// How long publishing an entry may take, and how long to wait for the last entries to be
+/// processed.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause before a request is repeated.
+/// The pause before a request is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Options of `traffic share`.
+/// The options of `traffic share`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: TargetOptions,
-    /// The pause of a publisher after each entry.
+    /// How long a publisher pauses per entry, in milliseconds.
     #[arg(long, default_value_t = 40)]
     think_ms: u64,
-    /// The end when there is no SIGTERM.
+    /// Stop after this many seconds if no SIGTERM arrives.
     #[arg(long, default_value_t = 900)]
     seconds_max: u64,
 }
 
-/// What publishers and members share.
+/// The state shared by publishers and members.
 #[derive(Default)]
 struct GroupState {
-    /// The numbers of entries in the order in which they were done, and who did them.
+    /// The entry numbers in the order in which they were processed, each with the member that
+    /// processed it.
     done: Mutex<Vec<(u64, u64)>>,
     count: AtomicU64,
     is_stopped: AtomicBool,
@@ -72,12 +75,14 @@ struct Member {
 /// Publishes and consumes until SIGTERM, waits until every entry is processed, and checks them.
 ///
 /// # Errors
-/// When something is refused or never answered, or an entry was not done once and in its order.
+/// Fails if a request is rejected or never answered, or if an entry was not processed exactly once
+/// and in order.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let client = options.target.target().library_client().await.context("connect")?;
     let topic = client.topic(TOPIC);
     topic.create(SHARDS, Retention::default()).await.context("create the topic")?;
+
     let state = Arc::<GroupState>::default();
     let stop = async {
         tokio::select! {
@@ -91,23 +96,26 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let publishing = try_join_all((0..PUBLISHERS).map(|n| publish(&topic, n, &state, think)));
     let working = rotate_members(&topic, &state);
     let all = async { futures::try_join!(stop, publishing, working) };
-    let ((), published, (members, left)) = with_progress(&state.count, all).await?;
+    let ((), published, (members, remaining)) = with_progress(&state.count, all).await?;
+
+    // Let the members finish the remaining entries before they leave.
     let published: u64 = published.into_iter().sum();
     let deadline = Instant::now() + TIMEOUT;
     while state.count.load(Ordering::Relaxed) < published && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
     }
-    for member in left {
+    for member in remaining {
         member.leave().await?;
     }
+
     let done = state.done.lock().unwrap_or_else(PoisonError::into_inner).clone();
     check(&done, published, members)?;
     note::print(&Note::TopicResult(TopicResult { entries: published, members }));
     Ok(())
 }
 
-/// Publishes entries to customers of its own, each again until there is an answer. Returns how
-/// many.
+/// Publishes entries for this publisher's customers, retrying each batch until it succeeds. Returns
+/// the number of entries published.
 async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration) -> Result<u64> {
     let producer = format!("shop-{number}");
     for count in (0..).step_by(TOGETHER as usize) {
@@ -118,6 +126,7 @@ async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration
             let entry = count * PUBLISHERS + number;
             ((entry % CUSTOMERS).to_string(), [("number", entry.to_string())])
         });
+
         let once = Once { producer: &producer, sequence: count + 1 };
         let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = topic.publish_all_once(once, entries.clone()).await {
@@ -132,7 +141,8 @@ async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration
     unreachable!("the numbers have no end")
 }
 
-/// Lets members join and leave until the end. Returns how many there were, and those that are left.
+/// Makes members join and leave until the run stops. Returns the total number of members, and the
+/// members that remain.
 async fn rotate_members(topic: &Topic, state: &Arc<GroupState>) -> Result<(u64, VecDeque<Member>)> {
     let mut members = VecDeque::new();
     let mut count = 0;
@@ -160,6 +170,7 @@ impl Member {
                 Err(error) => ensure!(Instant::now() < deadline, "no member can join: {error}"),
             }
         };
+
         let (leave, mut stop) = oneshot::channel();
         let state = Arc::clone(state);
         let task = tokio::spawn(async move {
@@ -175,7 +186,7 @@ impl Member {
                         state.note(std::str::from_utf8(number)?.parse()?, name);
                         delivery.done();
                     }
-                    // It was given back, and the answer to that was lost.
+                    // The shard was released, but the reply to the release was lost.
                     Err(Error::ShardLost { .. }) => {}
                     Err(error) => bail!("a member: {error}"),
                 }
@@ -186,7 +197,7 @@ impl Member {
     }
 
     async fn leave(self) -> Result<()> {
-        // A member that failed does not receive it, and its error is returned below.
+        // The send fails if the member has already failed. The member's error is returned below.
         let _ = self.leave.send(());
         self.task.await?
     }
@@ -199,8 +210,8 @@ impl GroupState {
     }
 }
 
-/// Whether each of the first numbers was done once, those of each customer in their order, and by
-/// several at the same time.
+/// Checks that every published entry was processed exactly once, that each customer's entries were
+/// processed in order, and that several members worked concurrently.
 fn check(done: &[(u64, u64)], published: u64, members: u64) -> Result<()> {
     let mut orders: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (number, _) in done {
@@ -212,7 +223,8 @@ fn check(done: &[(u64, u64)], published: u64, members: u64) -> Result<()> {
             bail!("customer {customer}: entry {} was done after entry {}", pair[1], pair[0]);
         }
     }
-    // In order, hence none twice.
+
+    // Each customer's numbers are strictly increasing, so there are no duplicates.
     ensure!(done.len() as u64 == published, "{} entries of {published} were done", done.len());
     let turns = done.windows(2).filter(|pair| pair[0].1 != pair[1].1).count();
     ensure!(turns as u64 > 2 * members, "{members} members worked one after the other");
@@ -223,7 +235,7 @@ fn check(done: &[(u64, u64)], published: u64, members: u64) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// Entries that two members did in turn.
+    /// Returns entries that were processed by two members alternately.
     fn by_two(numbers: &[u64]) -> Vec<(u64, u64)> {
         numbers.iter().copied().zip([1, 2].into_iter().cycle()).collect()
     }

@@ -1,9 +1,9 @@
-//! Signals the processes of a pod: `SIGKILL` to end them without notice, `SIGTERM` to end traffic
-//! of ours.
+//! Signals a pod's processes, with `SIGKILL` to kill them without warning or `SIGTERM` to stop the
+//! tests' own traffic.
 //!
-//! Deleting a pod, even by force, lets the kubelet send `SIGTERM` first. A pod of ours in the
-//! process namespace of the same machine and under the same user id may send `SIGKILL` without any
-//! privilege.
+//! Deleting a pod, even by force, makes the kubelet send `SIGTERM` first. In contrast, a test pod
+//! that shares the Kubernetes node's PID namespace and runs with the same user id can send
+//! `SIGKILL` without any privileges.
 
 use std::path::Path;
 
@@ -13,13 +13,13 @@ use rustix::process;
 
 use super::note::{self, Note};
 
-/// Options of `traffic signal`.
+/// The options of `traffic signal`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// The pod's uid, as Kubernetes names it.
+    /// The pod's Kubernetes uid.
     #[arg(long)]
     pod_uid: String,
-    /// Which signal.
+    /// The signal to send.
     #[arg(long, value_enum, default_value = "kill")]
     signal: Signal,
 }
@@ -30,12 +30,13 @@ enum Signal {
     Term,
 }
 
-/// Signals every process whose control group names the pod, except the sandbox.
+/// Signals every process whose cgroup name contains the pod's uid, except the sandbox.
 ///
 /// # Errors
-/// When there is none that may be signalled.
+/// Fails if no process could be signalled.
 pub(super) fn run(options: &Options) -> Result<()> {
-    // The systemd driver writes the uid with underscores, the cgroupfs driver as it is.
+    // The systemd cgroup driver writes the uid with underscores, while the cgroupfs driver leaves
+    // it unchanged.
     let names = [options.pod_uid.clone(), options.pod_uid.replace('-', "_")];
     let mut reached = 0;
     for entry in std::fs::read_dir("/proc").context("list the processes")? {
@@ -45,13 +46,15 @@ pub(super) fn run(options: &Options) -> Result<()> {
         let groups = std::fs::read_to_string(path.join("cgroup")).unwrap_or_default();
         let program = program(&path);
         if names.iter().any(|name| groups.contains(name.as_str())) && program != "pause" {
-            // A sandbox under another name and user is out of reach, and none of our business.
+            // A sandbox with a different name runs as another user and cannot be signalled, so
+            // ignore failures.
             if send(options.signal, pid).is_ok() {
                 note::print(&Note::Signalled { pid, program });
                 reached += 1;
             }
         }
     }
+
     ensure!(
         reached > 0,
         "no process here that may be signalled belongs to pod {}",

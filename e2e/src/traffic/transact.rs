@@ -1,5 +1,5 @@
-//! Scripts that increment counters in several partitions. The counters of a client must always be
-//! equal, and count each of its acknowledged scripts once.
+//! Runs scripts that increment counters in several partitions. A client's counters must always be
+//! equal, and must count each of its acknowledged scripts exactly once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,7 @@ const SCRIPT: &str = "return \
 /// Sends scripts until SIGTERM.
 ///
 /// # Errors
-/// When a script is refused, torn, lost or done twice.
+/// Fails if a script is rejected, partially applied, lost or applied twice.
 pub(super) async fn run(options: &TargetOptions) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let done = AtomicU64::new(0);
@@ -39,24 +39,26 @@ pub(super) async fn run(options: &TargetOptions) -> Result<()> {
 async fn count(mut client: Client, number: u32, done: &AtomicU64) -> Result<()> {
     let [a, b, c] = ["orders", "stock", "invoices"].map(|name| format!("e2e-{name}-{number}"));
     let words = ["EVAL", SCRIPT, "3", &a, &b, &c].map(str::as_bytes);
-    // A script with an unknown outcome may take effect at any later time.
+
+    // A script with an unknown outcome may take effect at any later time, so only an upper bound on
+    // the counters is known.
     let mut last = 0;
-    let mut most = 0;
+    let mut upper_bound = 0;
     loop {
         match client.attempt(a.as_bytes(), &words).await {
             Answer::Done(reply) => {
                 let counts: [u64; 3] = redis::from_redis_value(reply)?;
-                most += 1;
+                upper_bound += 1;
                 ensure!(counts == [counts[0]; 3], "a transaction is torn: {counts:?}");
                 ensure!(
-                    last < counts[0] && counts[0] <= most,
-                    "{a} is {} after {last}, and at most {most} scripts",
+                    last < counts[0] && counts[0] <= upper_bound,
+                    "{a} is {} after {last}, and at most {upper_bound} scripts",
                     counts[0]
                 );
                 last = counts[0];
                 done.fetch_add(1, Ordering::Relaxed);
             }
-            Answer::Unknown(_) => most += 1,
+            Answer::Unknown(_) => upper_bound += 1,
             Answer::NotDone(_) => {}
             Answer::Refused(why) => bail!("a script was refused: {why}"),
         }

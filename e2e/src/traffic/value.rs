@@ -1,17 +1,19 @@
-//! Values that identify their write: a short tag, repeated up to the size asked for. Histories hold
-//! only the tag, but a change of any byte is detected.
+//! Values that identify the write that produced them. Each value is a short tag, repeated up to the
+//! requested size. Histories only store the tag, but a change to any byte is still detected.
 
-/// What a read saw, as the history names it.
+/// The conversions between values and the tags that represent them in a history.
 pub(crate) struct Tagged;
 
 impl Tagged {
-    /// The value of `bytes` bytes (or as many as the tag needs) that `tag` stands for.
+    /// Returns the value that `tag` stands for. It is `bytes` bytes long, or longer if the tag
+    /// needs more space.
     pub(crate) fn expand(tag: &str, bytes: usize) -> Vec<u8> {
         let unit = format!("{tag}|");
         unit.bytes().cycle().take(bytes.max(unit.len())).collect()
     }
 
-    /// The tag that stands for `value`, or a description that is no tag when it was altered.
+    /// Returns the tag that stands for `value`. If the value was altered, returns a description
+    /// that matches no tag.
     pub(crate) fn recognize(value: &[u8], bytes: usize) -> String {
         let tag = value.split(|byte| *byte == b'|').next().unwrap_or_default();
         match std::str::from_utf8(tag) {

@@ -1,5 +1,5 @@
-//! Measures what the status of a FlinCluster is compared with: what the nodes report over gRPC, and
-//! whether every partition answers reads.
+//! Takes the measurements that a FlinCluster's status is compared with: the state that the nodes
+//! report over gRPC, and whether every partition answers reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,64 +20,66 @@ use super::recorder::unix_us;
 use super::results::{ClusterInfo, MemberInfo, ProbeResult, TransferInfo};
 use crate::client::{Answer, Client, Login, Mode, Topology, keys_of_partitions};
 
-/// How often a node is asked.
+/// How often a node is queried.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
-/// Results are printed when they change, and this often when they do not.
+/// The interval at which unchanged results are printed. Changes are printed immediately.
 const PRINT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long one call may take.
+/// The timeout for a single call.
 const CALL: Duration = Duration::from_secs(2);
-/// A partition without an answer for this long counts as silent, microseconds.
+/// The time without a reply after which a partition counts as silent, in microseconds.
 const SILENCE_US: u64 = 3_000_000;
 
-/// Options of `traffic watch`.
+/// The options of `traffic watch`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: TargetOptions,
-    /// `host:port` of the client Service, port 6381.
+    /// The `host:port` of the client Service's admin port (6381).
     #[arg(long)]
     admin: String,
-    /// How many partitions the cluster has.
+    /// The number of partitions in the cluster.
     #[arg(long)]
     partitions: u16,
-    /// How often each partition is read.
+    /// The interval between reads of each partition, in milliseconds.
     #[arg(long, default_value_t = 500)]
     probe_ms: u64,
 }
 
-/// Measures until the process is ended.
+/// Measures until the process is stopped.
 ///
 /// # Errors
-/// When the address is invalid.
+/// Fails if the address is invalid.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let answered = (0..options.partitions).map(|_| AtomicU64::new(unix_us())).collect::<Vec<_>>();
     let answered = Arc::new(answered);
     let mut probes = JoinSet::new();
-    let every = Duration::from_millis(options.probe_ms);
-    for (at, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate() {
+    let interval = Duration::from_millis(options.probe_ms);
+    for (partition, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate() {
         let target = options.target.in_mode(Mode::Plain);
         let client = Client::new(target, Arc::new(Topology::default()));
-        probes.spawn(probe(client, key, every, Arc::clone(&answered), at));
+        probes.spawn(probe(client, key, interval, Arc::clone(&answered), partition));
     }
-    let mut asker = AdminConnection::new(options)?;
+
+    let mut admin = AdminConnection::new(options)?;
     let mut last = ProbeResult::default();
     loop {
-        let cluster = asker.ask().await.or_else(|| last.cluster.clone());
+        let cluster = admin.ask().await.or_else(|| last.cluster.clone());
         let now_us = unix_us();
         let is_silent =
             |last: &&AtomicU64| now_us.saturating_sub(last.load(Ordering::Relaxed)) > SILENCE_US;
         let silent = answered.iter().filter(is_silent).count();
-        let facts = ProbeResult { at_us: now_us, silent: u32::try_from(silent)?, cluster };
+        let current = ProbeResult { at_us: now_us, silent: u32::try_from(silent)?, cluster };
+
         let since = Duration::from_micros(now_us.saturating_sub(last.at_us));
-        if since >= PRINT_INTERVAL || last != (ProbeResult { at_us: last.at_us, ..facts.clone() }) {
-            note::print(&Note::ProbeResult(facts.clone()));
-            last = facts;
+        if since >= PRINT_INTERVAL || last != (ProbeResult { at_us: last.at_us, ..current.clone() }) {
+            note::print(&Note::ProbeResult(current.clone()));
+            last = current;
         }
         tokio::time::sleep(ASK_INTERVAL).await;
     }
 }
 
-/// Reads one key without end and notes when it was last answered.
+/// Reads one key indefinitely and records when a read last succeeded.
 async fn probe(
     mut client: Client,
     key: String,
@@ -93,12 +95,12 @@ async fn probe(
     }
 }
 
-/// A connection to whichever node the Service chose, made again when it breaks.
+/// A connection to whichever node the Service picked. It is reestablished if it breaks.
 struct AdminConnection {
     endpoint: Endpoint,
     login: Login,
     connection: Option<AdminClient<Channel>>,
-    /// The newest revision so far: nodes learn of changes one after the other.
+    /// The highest revision seen so far. Nodes learn about changes at different times.
     revision: u64,
 }
 
@@ -108,8 +110,8 @@ impl AdminConnection {
         Ok(Self { endpoint, login: options.target.login.clone(), connection: None, revision: 0 })
     }
 
-    /// The report of a node; none when it does not answer or the report is older than an earlier
-    /// one.
+    /// Returns a node's report, or `None` if the node does not respond or its report is older than
+    /// a previous one.
     async fn ask(&mut self) -> Option<ClusterInfo> {
         let credentials = self.login.read();
         let mut admin = match self.connection.take() {
@@ -121,13 +123,15 @@ impl AdminConnection {
                 )
             }
         };
+
         let mut request = tonic::Request::new(GetClusterRequest {});
         request.metadata_mut().insert("authorization", credentials.authorization().parse().ok()?);
         let cluster = admin.get_cluster(request).await.ok()?.into_inner();
         if cluster.revision < self.revision {
-            // Another node may know more: the connection is not kept.
+            // Drop the connection, because another node may be more up to date.
             return None;
         }
+
         self.connection = Some(admin);
         self.revision = cluster.revision;
         Some(ClusterInfo::from(cluster))
@@ -142,6 +146,7 @@ impl From<Cluster> for ClusterInfo {
             member.map(|member| member.name.clone()).unwrap_or_default()
         };
         let meta_leader = name(cluster.meta_leader);
+
         let transfers: Vec<_> = rebalance
             .transfers
             .iter()
@@ -153,6 +158,7 @@ impl From<Cluster> for ClusterInfo {
                 bytes_total: transfer.bytes_total,
             })
             .collect();
+
         let mut members: Vec<_> = cluster
             .members
             .into_iter()
@@ -168,6 +174,7 @@ impl From<Cluster> for ClusterInfo {
             })
             .collect();
         members.sort_by(|a, b| (&a.name, a.node_id).cmp(&(&b.name, b.node_id)));
+
         Self {
             revision: cluster.revision,
             replication_factor: cluster.replication_factor,

@@ -1,4 +1,4 @@
-//! The writer: every key until it is acknowledged, every attempt recorded.
+//! The writer, which writes every key until the write is acknowledged and records every attempt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,26 +13,27 @@ use super::recorder::{Clock, print_records, with_progress};
 use super::{KeyOptions, Options, Tagged};
 use crate::client::{Answer, Client, Topology};
 
-/// How long to wait after an attempt that was surely not done.
+/// How long to wait after an attempt that definitely failed.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Every so many keys, one written before is overwritten: a lost overwrite brings an old value
-/// back.
+/// The number of keys between overwrites of an earlier key. A lost overwrite shows up as an old
+/// value.
 const OVERWRITE_EVERY: usize = 10;
-/// Every so many keys, one written before is removed: a lost removal brings it back.
+/// The number of keys between removals of an earlier key. A lost removal makes the key reappear.
 const REMOVE_EVERY: usize = 25;
-/// Overwrites and removals concern the key that was written so many keys before.
+/// How many keys back the target of an overwrite or removal was written.
 const LOOK_BACK: usize = 7;
 
 /// Writes all keys from all connections and prints the history.
 ///
 /// # Errors
-/// When a key was not acknowledged in the time given, or a write was refused.
+/// Fails if a key is not acknowledged within the time limit, or if a write is rejected.
 pub(super) async fn run(options: Options) -> Result<()> {
     let done = Arc::new(AtomicU64::new(0));
     let topology = Arc::new(Topology::default());
     let target = options.target.target();
     let clock = Clock::since(options.keys.epoch_us);
     let deadline = Instant::now() + Duration::from_secs(options.keys.seconds_max);
+
     let mut writers = JoinSet::new();
     for connection in 0..options.keys.connections {
         let client = Client::new(Arc::clone(&target), Arc::clone(&topology));
@@ -42,6 +43,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         writers.spawn(writer.run(connection));
     }
     let writers = with_progress(&done, writers.join_all()).await;
+
     let mut problems = Vec::new();
     for (records, problem) in writers {
         print_records(&records);
@@ -53,7 +55,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 }
 
-/// One connection and the keys that only it writes, one after the other.
+/// A connection that sequentially writes its own share of the keys.
 struct Writer {
     client: Client,
     keys: KeyOptions,
@@ -72,21 +74,23 @@ impl Writer {
     async fn write_all(&mut self, connection: u32) -> Result<(), String> {
         let share: Vec<u32> = self.keys.share(connection).collect();
         let mut versions = vec![0_u32; share.len()];
-        for (at, key) in share.iter().enumerate() {
-            self.until_acknowledged(*key, &mut versions[at], false).await?;
+        for (index, key) in share.iter().enumerate() {
+            self.until_acknowledged(*key, &mut versions[index], false).await?;
             self.done.fetch_add(1, Ordering::Relaxed);
-            let Some(earlier) = at.checked_sub(LOOK_BACK) else { continue };
-            if at % OVERWRITE_EVERY == 0 {
+
+            let Some(earlier) = index.checked_sub(LOOK_BACK) else { continue };
+            if index % OVERWRITE_EVERY == 0 {
                 self.until_acknowledged(share[earlier], &mut versions[earlier], false).await?;
             }
-            if at % REMOVE_EVERY == 1 {
+            if index % REMOVE_EVERY == 1 {
                 self.until_acknowledged(share[earlier], &mut versions[earlier], true).await?;
             }
         }
         Ok(())
     }
 
-    /// Writes a new value in each attempt, so that the history can tell them apart.
+    /// Writes or removes a key until an attempt is acknowledged. Each attempt writes a new value,
+    /// so that the history can tell the attempts apart.
     async fn until_acknowledged(
         &mut self,
         key: u32,
@@ -126,6 +130,7 @@ impl Writer {
             None => self.client.attempt(name.as_bytes(), &[b"DEL", name.as_bytes()]).await,
         };
         let to = self.clock.now_us();
+
         let (outcome, why) = match answer {
             Answer::Done(_) => (Outcome::Acknowledged, String::new()),
             Answer::Unknown(why) => (Outcome::Unknown, why),

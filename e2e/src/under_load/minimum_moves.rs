@@ -1,28 +1,30 @@
-//! The fewest moves of replicas for a change of scale, to compare the balancer with.
+//! Computes the minimum number of replica moves for a scaling operation, as a baseline for the
+//! balancer.
 
-/// What a node holds before a change.
+/// The replicas that a node holds before a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NodeReplicas {
-    /// Whether the node stays.
+    /// Whether the node remains in the cluster.
     pub(super) stays: bool,
-    /// Replicas of partitions.
+    /// The number of partition replicas.
     pub(super) replicas: u32,
-    /// Replicas of the meta group: none or one.
+    /// The number of meta group replicas, which is 0 or 1.
     pub(super) meta: u32,
 }
 
-/// The fewest moves after which `nodes` nodes hold all replicas of partitions, each within one of
-/// the others, and no removed node holds one of the meta group.
+/// Returns the minimum number of moves needed so that `nodes` nodes hold all partition replicas,
+/// their replica counts differ by at most one, and no removed node holds a meta group replica.
 pub(super) fn minimum_moves(held: &[NodeReplicas], nodes: u32) -> u64 {
     let total: u32 = held.iter().map(|held| held.replicas).sum();
     let mut staying: Vec<u32> =
         held.iter().filter(|held| held.stays).map(|held| held.replicas).collect();
     staying.resize(nodes as usize, 0);
     staying.sort_unstable_by(|a, b| b.cmp(a));
-    // The fullest nodes keep the one replica more that some must have.
+
+    // If the replicas do not divide evenly, the fullest nodes keep the extra ones.
     let share = total / nodes.max(1);
-    let more = total % nodes.max(1);
-    let shares = (0..nodes).map(|at| share + u32::from(at < more));
+    let extra = total % nodes.max(1);
+    let shares = (0..nodes).map(|rank| share + u32::from(rank < extra));
     let added = staying.iter().zip(shares).map(|(has, share)| share.saturating_sub(*has));
     let meta = held.iter().filter(|held| !held.stays).map(|held| held.meta);
     added.chain(meta).map(u64::from).sum()

@@ -1,5 +1,5 @@
-//! A cluster under load: clients read and write without a pause and check what they read, a watcher
-//! checks the status, and meanwhile the scenario changes or breaks something.
+//! Runs a scenario against a cluster under load. Clients continuously read and write and check what
+//! they read, and a watcher checks the status, while the scenario changes or breaks something.
 
 mod minimum_moves;
 mod rollout;
@@ -21,30 +21,30 @@ use crate::harness::{
 use crate::load::report::{DurabilityResult, Second};
 use crate::traffic::{Note, OutputLine};
 
-/// How long the load may run, its beginning and its end included.
+/// How long the load may run, including its setup and final check.
 const LOAD_MAX: Duration = Duration::from_secs(2_400);
-/// How long the load's report may lag behind.
+/// How far the load's reports may lag behind.
 const REPORT_LAG: Duration = Duration::from_secs(30);
 
-/// Options of the load and of the watcher.
+/// The options for the load and the watcher.
 #[derive(Debug, Clone)]
 pub(crate) struct LoadOptions {
     pub(crate) keys: u32,
     pub(crate) value_bytes: u32,
-    /// Connections, half of them of each kind.
+    /// The number of connections. Half are routed and half are proxied.
     pub(crate) connections: u32,
-    /// The pause of each between two requests, milliseconds.
+    /// How long each connection pauses between requests, in milliseconds.
     pub(crate) think_ms: u32,
-    /// How many partitions the cluster has.
+    /// The number of partitions in the cluster.
     pub(crate) partitions: u32,
-    /// How often each partition is probed, milliseconds.
+    /// The interval between probes of each partition, in milliseconds.
     pub(crate) probe_ms: u64,
-    /// The machine that the clients run on; any when absent.
+    /// The Kubernetes node that the clients run on, or `None` for any node.
     pub(crate) machine: Option<String>,
 }
 
 impl LoadOptions {
-    /// A load that leaves processor time for the scenario.
+    /// Returns a load that leaves enough CPU time for the scenario.
     pub(crate) fn modest(keys: u32, partitions: u32) -> Self {
         Self {
             keys,
@@ -58,7 +58,7 @@ impl LoadOptions {
     }
 }
 
-/// A cluster under load, watched.
+/// A cluster that is under load and being watched.
 pub(crate) struct LoadedCluster {
     pub(crate) cluster: FlinCluster,
     pub(crate) observer: Observer,
@@ -67,12 +67,12 @@ pub(crate) struct LoadedCluster {
     partitions: u32,
 }
 
-/// Runs `body` while the cluster is under load and watched; then ends the load, which reads
-/// everything back.
+/// Runs `body` while the cluster is under load and being watched. Then stops the load, which reads
+/// all keys back.
 ///
 /// # Errors
-/// Those of `body`; leftover objects or replicas; the first wrong status; a read of a wrong value;
-/// an acknowledged write that was missing at the end.
+/// Fails if `body` fails, objects or replicas are left over, the status is incorrect, a read
+/// returns a wrong value, or an acknowledged write is missing at the end.
 pub(crate) async fn with_load<T>(
     cluster: &FlinCluster,
     options: &LoadOptions,
@@ -81,6 +81,7 @@ pub(crate) async fn with_load<T>(
     let mut load = start_load(cluster, options).await.context("start the load")?;
     let steady = |note: &Note| matches!(note, Note::Steady { .. });
     load.until(&mut Output::default(), steady).await.context("write every key once")?;
+
     let watching = WatchOptions {
         partitions: options.partitions,
         probe_ms: options.probe_ms,
@@ -94,11 +95,12 @@ pub(crate) async fn with_load<T>(
         load_pod: load.pod.clone(),
         partitions: options.partitions,
     };
+
     let work = async {
-        let first = |observation: &Observation| {
+        let is_observed = |observation: &Observation| {
             observation.cluster().is_some() && !observation.object.is_null()
         };
-        loaded.observer.until("the cluster is observed", REPORT_LAG, first).await?;
+        loaded.observer.until("the cluster is observed", REPORT_LAG, is_observed).await?;
         let value = body(&loaded).await?;
         loaded.await_clean().await?;
         let load = cluster.pod(&loaded.load_pod).await?;
@@ -111,6 +113,7 @@ pub(crate) async fn with_load<T>(
             error.context(format!("at that moment: {}", loaded.observer.now().summary()))
         })
     };
+
     let watched = async {
         let ended: Result<Infallible> = watch.run(&loaded.observer).await;
         ended.map(|never| match never {})
@@ -119,6 +122,7 @@ pub(crate) async fn with_load<T>(
         done = work => done?,
         wrong = watched => return wrong,
     };
+
     ensure!(settled.lost == 0, "{}", settled.verdict);
     Ok((value, settled))
 }
@@ -139,15 +143,15 @@ async fn start_load(cluster: &FlinCluster, options: &LoadOptions) -> Result<Job>
     cluster.namespace.start_job(job, LOAD_MAX).await
 }
 
-/// Follows the load to its end.
+/// Collects the load's output until the load finishes.
 async fn collect(mut load: Job, seconds: &RefCell<Vec<Second>>) -> Result<DurabilityResult> {
-    let mut settled = None;
+    let mut durability = None;
     while let Some(line) = load.next().await? {
         match line {
             OutputLine::Note(Note::Second(second)) => seconds.borrow_mut().push(second),
-            OutputLine::Note(Note::DurabilityResult(verdict)) => settled = Some(verdict),
+            OutputLine::Note(Note::DurabilityResult(verdict)) => durability = Some(verdict),
             OutputLine::Note(Note::Finished {}) => {
-                return settled.context("the load reported no result");
+                return durability.context("the load reported no result");
             }
             OutputLine::Note(Note::Problem { text }) => bail!("the load: {text}"),
             OutputLine::Other(text) => eprintln!("    load: {text}"),
@@ -158,11 +162,11 @@ async fn collect(mut load: Job, seconds: &RefCell<Vec<Second>>) -> Result<Durabi
 }
 
 impl LoadedCluster {
-    /// What clients noticed between two moments, in microseconds since 1970. Waits until the load
-    /// has reported them.
+    /// Returns the impact on clients between two times (in microseconds since the Unix epoch),
+    /// waiting until the load has reported that period.
     ///
     /// # Errors
-    /// When the load stops reporting.
+    /// Fails if the load stops reporting.
     pub(crate) async fn impact(&self, from_us: u64, to_us: u64) -> Result<Impact> {
         await_condition("the load has reported", REPORT_LAG, async || {
             let last = self.seconds.borrow().last().map_or(0, |second| second.at_us);
@@ -176,7 +180,7 @@ impl LoadedCluster {
     }
 }
 
-/// The result of a load in one line.
+/// Summarizes the result of a load in one line.
 pub(crate) fn summarize(settled: &DurabilityResult) -> String {
     let DurabilityResult { acknowledged, maybe, lost, .. } = settled;
     format!("{acknowledged} writes acknowledged, {maybe} unknown, {lost} lost")

@@ -1,4 +1,4 @@
-//! Restarts every pod, one after the other.
+//! Restarts every pod, one at a time.
 
 use std::time::Duration;
 
@@ -9,11 +9,12 @@ use super::{Impact, LoadedCluster};
 use crate::traffic::recorder::unix_us;
 
 impl LoadedCluster {
-    /// Changes what runs in the pods of a settled cluster under load, and waits for the end of it.
+    /// Changes the pod configuration of a settled cluster under load, and waits for the rollout to
+    /// finish.
     ///
     /// # Errors
-    /// When it does not end, was not reported, or a pod was replaced more than once or at the same
-    /// time as another.
+    /// Fails if the rollout does not finish or is not reported in the status, or if a pod was
+    /// replaced more than once or at the same time as another pod.
     pub(crate) async fn restart_all(&self, nodes: u32, timeout: Duration) -> Result<Impact> {
         let begin_us = unix_us();
         self.observer.forget_pods();
@@ -22,6 +23,7 @@ impl LoadedCluster {
             .until("the rollout begins", timeout, |s| s.rollout_phase() == "Rolling")
             .await?;
         self.settled(nodes, timeout).await?;
+
         self.check_restarted_once(nodes)?;
         let phases = self.observer.phases_since(begin_us);
         let shown = phases.iter().any(|phases| phases.phase == "RollingOut");
@@ -29,11 +31,11 @@ impl LoadedCluster {
         self.impact(begin_us, unix_us()).await
     }
 
-    /// Checks that each pod was replaced once since [`Observer::forget_pods`], and no two at the
-    /// same time.
+    /// Checks that each pod was replaced exactly once since [`Observer::forget_pods`], and that no
+    /// two pods were replaced at the same time.
     ///
     /// # Errors
-    /// When it was otherwise.
+    /// Fails if either check does not hold.
     pub(crate) fn check_restarted_once(&self, nodes: u32) -> Result<()> {
         let pods = self.observer.pods();
         ensure!(pods.uids.len() == nodes as usize, "there were other pods: {:?}", pods.uids);

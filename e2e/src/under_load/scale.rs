@@ -1,5 +1,5 @@
-//! One change of the number of nodes, until the cluster has settled: whether it went as it should,
-//! and what clients noticed.
+//! Changes the number of nodes and waits for the cluster to settle. Checks that the change went as
+//! expected, and measures its impact on clients.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
@@ -21,73 +21,82 @@ use crate::load::report::Second;
 use crate::traffic::recorder::unix_us;
 use crate::traffic::results::{ClusterInfo, MemberInfo};
 
-/// How long the load runs undisturbed before a change, to compare with.
+/// How long the load runs undisturbed before a change, to provide a baseline.
 const BEFORE: Duration = Duration::from_secs(4);
-/// How long volumes may take to go after their pods.
+/// How long volumes may take to be deleted after their pods.
 const VOLUMES_GO: Duration = Duration::from_secs(30);
-/// How long a node may take to let a replica go that was moved elsewhere.
+/// How long a node may take to drop a replica that was moved elsewhere.
 const ORPHANS_GO: Duration = Duration::from_secs(30);
-/// How long the last event may follow the status.
+/// How far the last event may lag behind the status.
 const EVENTS_LAG: Duration = Duration::from_secs(10);
 
-/// A change of the number of nodes that came to its end.
+/// The result of a completed scaling operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ScaleResult {
     pub(crate) from: u32,
     pub(crate) to: u32,
-    /// From the change of the spec to a settled status.
+    /// The time from the spec change until the status had settled.
     pub(crate) seconds: f64,
     pub(crate) replicas_moved: u64,
-    /// The fewest with which it could have been done.
+    /// The minimum number of replica moves that the change required.
     pub(crate) replicas_minimum: u64,
     pub(crate) bytes_moved: u64,
-    /// Keys and values that nodes sent each other in snapshots.
+    /// The size of the keys and values that nodes sent each other in snapshots.
     pub(crate) bytes_sent: u64,
-    /// The fewest replicas, times the live data of a replica on average.
+    /// The minimum number of moves, multiplied by the average size of a replica's live data.
     pub(crate) bytes_minimum: u64,
     pub(crate) impact: Impact,
 }
 
-/// What clients noticed.
+/// The impact of a change on clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Impact {
-    /// The longest that a writer that routes itself was without an acknowledgement, milliseconds.
+    /// The longest time that a topology-aware writer went without an acknowledgement, in
+    /// milliseconds.
     pub(crate) longest_routed_ms: u64,
-    /// The longest that a writer that knows only the Service was, milliseconds.
+    /// The longest time that a writer that only knows the Service went without an acknowledgement,
+    /// in milliseconds.
     pub(crate) longest_proxied_ms: u64,
-    /// Acknowledged writes in a second: on average before, if the load ran then, on average
-    /// meanwhile, and in the worst second.
+    /// The average number of acknowledged writes per second before the change, if the load was
+    /// running then.
     pub(crate) writes_before: Option<u64>,
+    /// The average number of acknowledged writes per second during the change.
     pub(crate) writes: u64,
+    /// The number of acknowledged writes in the worst second.
     pub(crate) writes_lowest: u64,
-    /// Attempts that had to be repeated.
+    /// The number of attempts that had to be retried.
     pub(crate) retries: u64,
-    /// Those of them by clients that know only the Service. Their programs see an error; libraries
-    /// for Redis Cluster retry.
+    /// The number of those retries that were made by clients that only know the Service.
+    /// Applications that use such clients see an error, whereas Redis Cluster libraries retry
+    /// automatically.
     #[serde(default)]
     pub(crate) proxied_retries: u64,
 }
 
 impl LoadedCluster {
-    /// Changes the number of nodes of a settled cluster under load and waits for the end of it.
+    /// Changes the number of nodes in a settled cluster under load, and waits for the change to
+    /// finish.
     ///
     /// # Errors
-    /// When it does not come to an end, moved too much, left something behind, or was not reported.
+    /// Fails if the change does not finish, moves too many replicas, leaves something behind, or is
+    /// not reported.
     pub(crate) async fn scale_to(&self, to: u32, timeout: Duration) -> Result<ScaleResult> {
         sleep(BEFORE).await;
         let before = self.observer.now();
+
         let mut sent = SnapshotTraffic::begin(&self.cluster).await?;
         let begin_us = unix_us();
         self.cluster.scale(to).await?;
         let after = sent.count_during(self.settled(to, timeout)).await?;
         let end_us = unix_us();
+
         let (old, new) = before.cluster().zip(after.cluster()).context("the cluster was seen")?;
         let from = u32::try_from(old.members.len())?;
         self.check_reported(begin_us, from, to).await?;
         self.await_no_leftovers(to).await?;
 
         let minimum = self.minimum_moves(old, new)?;
-        let phase = ScaleResult {
+        let result = ScaleResult {
             from,
             to,
             seconds: Duration::from_micros(end_us - begin_us).as_secs_f64(),
@@ -98,17 +107,18 @@ impl LoadedCluster {
             bytes_minimum: minimum * self.replica_bytes(new).await?,
             impact: self.impact(begin_us, end_us).await?,
         };
-        println!("    {phase}");
-        let moved = phase.replicas_moved;
+        println!("    {result}");
+
+        let moved = result.replicas_moved;
         ensure!(
             moved * 10 <= minimum * 11,
             "{moved} replicas were moved, {minimum} would have done"
         );
-        Ok(phase)
+        Ok(result)
     }
 
-    /// The fewest moves from `old` to the nodes of `new`. With a zone for each replica, this also
-    /// checks that each zone has every partition once.
+    /// Returns the minimum number of moves from `old` to the nodes in `new`. If there is one zone
+    /// per replica, this also checks that each zone holds every partition exactly once.
     fn minimum_moves(&self, old: &ClusterInfo, new: &ClusterInfo) -> Result<u64> {
         let to = u32::try_from(new.members.len())?;
         let zones: BTreeSet<_> = new.members.iter().map(|member| &member.zone).collect();
@@ -117,34 +127,35 @@ impl LoadedCluster {
         }
 
         let in_zone = |zone: &String| {
-            let is_there = |member: &&MemberInfo| member.zone == *zone;
-            let loads: Vec<_> = new.members.iter().filter(is_there).map(|it| it.replicas).collect();
+            let is_in_zone = |member: &&MemberInfo| member.zone == *zone;
+            let loads: Vec<_> = new.members.iter().filter(is_in_zone).map(|member| member.replicas).collect();
             let all: u32 = loads.iter().sum();
             ensure!(all == self.partitions, "zone {zone} holds {all} replicas: {loads:?}");
             Ok(minimum_moves(
-                &held(old.members.iter().filter(is_there), to)?,
+                &held(old.members.iter().filter(is_in_zone), to)?,
                 u32::try_from(loads.len())?,
             ))
         };
         zones.into_iter().map(in_zone).sum()
     }
 
-    /// The live data of a replica of a partition, on average.
+    /// Returns the average size of a partition replica's live data.
     async fn replica_bytes(&self, now: &ClusterInfo) -> Result<u64> {
         let replicas = u64::from(self.partitions * now.replication_factor).max(1);
         Ok(self.cluster.metric("flin_data_bytes").await? / replicas)
     }
 
-    /// Waits until there are so many nodes, replicas are balanced, and the status says so.
+    /// Waits until the cluster has `nodes` nodes, its replicas are balanced, and the status reports
+    /// this.
     ///
     /// # Errors
-    /// When that does not come about.
+    /// Fails if the cluster does not settle in time.
     pub(crate) async fn settled(&self, nodes: u32, timeout: Duration) -> Result<Observation> {
         let what = format!("{nodes} nodes are there and in balance, and the status says so");
         self.observer.until(&what, timeout, |observation| observation.is_settled(nodes)).await
     }
 
-    /// Checks that the status showed the steps, and that there is an event for each.
+    /// Checks that the status showed each step, and that the expected events were emitted.
     async fn check_reported(&self, begin_us: u64, from: u32, to: u32) -> Result<()> {
         let (steps, expected_events): (&[&str], &[&str]) = if to > from {
             let expected_events =
@@ -155,46 +166,50 @@ impl LoadedCluster {
                 &["ScaleDownStarted", "Drained", "NodeRemoved", "ScaleDownFinished"];
             (&["Draining", "Removing", "Shrinking"], expected_events)
         };
+
         let phases = self.observer.phases_since(begin_us);
         let is_shown = PhaseChange::has_scale_phases(&phases, steps)
             && phases.iter().any(|phases| phases.phase == "Scaling");
         ensure!(is_shown, "{from} -> {to} was to show Scaling and {steps:?}; it showed {phases:?}");
+
         await_condition(
             &format!("there are the events {expected_events:?}"),
             EVENTS_LAG,
             async || {
                 let namespace = &self.cluster.namespace;
                 let events = events_since(namespace, &self.cluster.name, begin_us).await?;
-                let is_told = |part: &&str| events.iter().any(|(reason, _)| reason == part);
-                Ok(Poll::when(expected_events.iter().all(is_told), format!("{events:?}")))
+                let was_emitted = |part: &&str| events.iter().any(|(reason, _)| reason == part);
+                Ok(Poll::when(expected_events.iter().all(was_emitted), format!("{events:?}")))
             },
         )
         .await
     }
 
-    /// As [`LoadedCluster::await_no_leftovers`], for the number of nodes in the spec.
+    /// Works like [`LoadedCluster::await_no_leftovers`], using the number of nodes in the spec.
     ///
     /// # Errors
-    /// When something stays.
+    /// Fails if anything is left over.
     pub(super) async fn await_clean(&self) -> Result<()> {
         let nodes = self.cluster.get().await?.data["spec"]["replicas"].as_u64();
         self.await_no_leftovers(u32::try_from(nodes.context("spec.replicas")?)?).await
     }
 
-    /// Waits until pods, volumes and replicas are those of `nodes` nodes; there is one Secret.
+    /// Waits until only the pods, volumes and replicas of `nodes` nodes remain, and checks that
+    /// there are no extra Secrets.
     ///
     /// # Errors
-    /// When something stays.
+    /// Fails if anything is left over.
     pub(crate) async fn await_no_leftovers(&self, nodes: u32) -> Result<()> {
         await_condition("pods and volumes are gone with their nodes", VOLUMES_GO, async || {
             let pods = self.cluster.pods().await?.len();
             let volumes = self.count::<PersistentVolumeClaim>().await?;
-            let fit = (pods, volumes) == (nodes as usize, nodes as usize);
-            Ok(Poll::when(fit, format!("{pods} pods and {volumes} volumes")))
+            let is_expected = (pods, volumes) == (nodes as usize, nodes as usize);
+            Ok(Poll::when(is_expected, format!("{pods} pods and {volumes} volumes")))
         })
         .await?;
-        let now = self.observer.now();
-        let factor = now.cluster().context("no node has answered yet")?.replication_factor;
+
+        let observation = self.observer.now();
+        let factor = observation.cluster().context("no node has answered yet")?.replication_factor;
         // The meta group has as many replicas as each partition.
         let wanted = u64::from((self.partitions + 1) * factor);
         await_condition(
@@ -206,10 +221,12 @@ impl LoadedCluster {
             },
         )
         .await?;
+
         let has_own_certificate =
             self.cluster.get().await?.data["spec"]["tls"]["secretName"].is_string();
         let secrets = self.count::<Secret>().await? - usize::from(has_own_certificate);
-        // Passwords, internal state, CAs, and the users for metrics and for the load.
+        // The expected Secrets hold the passwords, the internal state, the CAs, the metrics user
+        // and the load's user.
         ensure!(secrets <= 5, "there are {secrets} Secrets, not 5");
         Ok(())
     }
@@ -226,7 +243,8 @@ impl LoadedCluster {
     }
 }
 
-/// What each node holds when `to` are to stay: those of the lowest ordinals.
+/// Returns the replicas that each node holds, marking the `to` nodes with the lowest ordinals as
+/// staying.
 fn held<'a>(members: impl Iterator<Item = &'a MemberInfo>, to: u32) -> Result<Vec<NodeReplicas>> {
     let held = members.map(|member| {
         let ordinal = member.name.rsplit('-').next().and_then(|ordinal| ordinal.parse().ok());
@@ -238,10 +256,11 @@ fn held<'a>(members: impl Iterator<Item = &'a MemberInfo>, to: u32) -> Result<Ve
 }
 
 impl Impact {
-    /// Sums up the seconds between two moments, and compares with those just before.
+    /// Aggregates the per-second statistics between two times, and compares them with the seconds
+    /// just before.
     pub(super) fn of(seconds: &[Second], from_us: u64, to_us: u64) -> Self {
         let before_us = from_us.saturating_sub(BEFORE.as_micros().try_into().unwrap_or(u64::MAX));
-        // A second that began before and ended after a moment belongs to what came after it.
+        // A second that straddles a boundary counts towards the later period.
         let within = |from: u64, to: u64| {
             seconds.iter().filter(move |second| second.at_us > from && second.at_us <= to)
         };
@@ -250,6 +269,7 @@ impl Impact {
             writes.checked_div(within(from, to).count() as u64)
         };
         let most = |of: fn(&Second) -> u64| within(from_us, to_us).map(of).max().unwrap_or(0);
+
         Self {
             longest_routed_ms: most(|second| second.routed_ms),
             longest_proxied_ms: most(|second| second.proxied_ms),
@@ -261,14 +281,14 @@ impl Impact {
         }
     }
 
-    /// The longest that any writer was without an acknowledgement, milliseconds.
+    /// Returns the longest time that any writer went without an acknowledgement, in milliseconds.
     pub(crate) fn longest_ms(&self) -> u64 {
         self.longest_routed_ms.max(self.longest_proxied_ms)
     }
 }
 
 impl ScaleResult {
-    /// How many times the fewest bytes were sent; none when nothing had to be.
+    /// Returns the ratio of the bytes sent to the minimum, or `None` if nothing had to be sent.
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
     pub(crate) fn bytes_ratio(&self) -> Option<f64> {
         (self.bytes_minimum > 0).then(|| self.bytes_sent as f64 / self.bytes_minimum as f64)
@@ -290,7 +310,7 @@ impl fmt::Display for ScaleResult {
 
 impl fmt::Display for Impact {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let before = self.writes_before.map_or(String::new(), |it| format!(" ({it} before)"));
+        let before = self.writes_before.map_or(String::new(), |writes| format!(" ({writes} before)"));
         write!(
             out,
             "longest stall {} ms routed, {} ms proxied; {} writes/s{before}, {} in the worst \
@@ -305,7 +325,7 @@ impl fmt::Display for Impact {
     }
 }
 
-/// Bytes as MiB.
+/// Converts bytes to MiB.
 #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
 pub(crate) fn mib(bytes: u64) -> f64 {
     bytes as f64 / 1_048_576.0

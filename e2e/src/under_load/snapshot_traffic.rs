@@ -1,4 +1,4 @@
-//! How many bytes of keys and values nodes send each other in snapshots.
+//! Counts the bytes of keys and values that nodes send each other in snapshots.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,12 +8,13 @@ use tokio::time::sleep;
 
 use crate::harness::FlinCluster;
 
-/// How often the metric is read. A node that is removed exists for longer than that after its last
-/// snapshot.
+/// How often the metric is read. A node that is being removed stays around for longer than this
+/// after sending its last snapshot.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const METRIC: &str = "flin_snapshot_bytes_sent_total";
 
-/// What each pod has sent, by its uid: the count is lost with the pod.
+/// The bytes that each pod has sent. They are tracked by pod uid because a pod's counter is lost
+/// along with the pod.
 pub(super) struct SnapshotTraffic {
     cluster: FlinCluster,
     before: BTreeMap<String, u64>,
@@ -21,19 +22,19 @@ pub(super) struct SnapshotTraffic {
 }
 
 impl SnapshotTraffic {
-    /// Begins to count.
+    /// Starts counting.
     ///
     /// # Errors
-    /// When a node does not return the metric.
+    /// Fails if a node does not return the metric.
     pub(super) async fn begin(cluster: &FlinCluster) -> Result<Self> {
         let before = cluster.metric_by_pod(METRIC).await?;
         Ok(Self { cluster: cluster.clone(), last: before.clone(), before })
     }
 
-    /// Counts while `work` lasts; returns what came of it.
+    /// Keeps counting while `work` runs, and returns its result.
     ///
     /// # Errors
-    /// Those of `work`, and when a node does not return the metric at the end.
+    /// Fails if `work` fails, or if a node does not return the metric at the end.
     pub(super) async fn count_during<T>(
         &mut self,
         work: impl Future<Output = Result<T>>,
@@ -41,12 +42,14 @@ impl SnapshotTraffic {
         let ask = async {
             loop {
                 sleep(ASK_EVERY).await;
-                // Pods that start or end do not answer; the next read will do.
-                if let Ok(now) = self.cluster.metric_by_pod(METRIC).await {
-                    self.last.extend(now);
+                // Pods that are starting or stopping do not respond. The next read makes up for a
+                // failure.
+                if let Ok(sent) = self.cluster.metric_by_pod(METRIC).await {
+                    self.last.extend(sent);
                 }
             }
         };
+
         let done = tokio::select! {
             done = work => done?,
             never = ask => never,
@@ -55,7 +58,7 @@ impl SnapshotTraffic {
         Ok(done)
     }
 
-    /// How many bytes were sent since the beginning.
+    /// Returns the number of bytes sent since counting started.
     pub(super) fn bytes(&self) -> u64 {
         let before = |pod: &String| self.before.get(pod).copied().unwrap_or(0);
         self.last.iter().map(|(pod, sent)| sent.saturating_sub(before(pod))).sum()

@@ -1,9 +1,9 @@
-//! The defects of a node in words, each with its remedy.
+//! Describes a node's defects in human-readable form, each with its remedy.
 
 use flin_proto::admin::Defect;
 use flin_proto::peer::Defects;
 
-/// Describes the `defects` of the node called `name`, the worst first.
+/// Describes the `defects` of the node called `name`, most severe first.
 pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
     let Defects { damage, differs, clock_skew_ms, time_ahead_ms } = defects;
     let mut described = Vec::new();
@@ -31,15 +31,16 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
         add("TimeAhead", problem, "correct the clocks, then run `flin cluster reset-time`");
     }
     if *clock_skew_ms != 0 {
-        let off = roughly(clock_skew_ms.unsigned_abs());
+        let skew = roughly(clock_skew_ms.unsigned_abs());
         let side = if *clock_skew_ms > 0 { "ahead of" } else { "behind" };
-        let problem = format!("the clock of {name} is {off} {side} those of the other nodes");
+        let problem = format!("the clock of {name} is {skew} {side} those of the other nodes");
         add("ClockSkew", problem, "correct it");
     }
     described
 }
 
-/// The operator writes the status whenever a message changes, so this changes seldom.
+/// Formats a duration coarsely. The operator rewrites the status whenever a message changes, so the
+/// text should change rarely.
 fn roughly(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let (unit_ms, unit) =
@@ -61,9 +62,9 @@ mod tests {
             time_ahead_ms: 86_399_000,
         };
         let described = describe("n1", &all);
-        let reasons: Vec<_> = described.iter().map(|it| it.reason.as_str()).collect();
+        let reasons: Vec<_> = described.iter().map(|defect| defect.reason.as_str()).collect();
         assert_eq!(reasons, ["ReplicaDiffers", "DataDamaged", "TimeAhead", "ClockSkew"]);
-        assert!(described.iter().all(|it| it.message.contains("n1")), "{described:?}");
+        assert!(described.iter().all(|defect| defect.message.contains("n1")), "{described:?}");
         assert!(described[2].message.contains("about 24 hours ahead"), "{described:?}");
         assert!(described[3].message.contains("about 90 seconds behind"), "{described:?}");
     }

@@ -1,5 +1,5 @@
-//! The cluster as this node sees it: the cluster state, and the latest reports of leaders and
-//! nodes.
+//! Reports on the cluster as this node sees it, based on the cluster state and the latest reports
+//! from leaders and nodes.
 
 use flin_data::slot::slots_of;
 use flin_groups::membership::rebalance::{
@@ -19,7 +19,7 @@ use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId};
 use super::defects::describe;
 use crate::cluster::has_leader;
 
-/// The sources of a report about the cluster at one moment.
+/// The inputs for a report on the cluster at one point in time.
 #[derive(Clone, Copy)]
 pub(super) struct Overview<'a> {
     pub(super) cluster_view: &'a ClusterView,
@@ -28,7 +28,7 @@ pub(super) struct Overview<'a> {
 }
 
 impl Overview<'_> {
-    /// The cluster with all its members.
+    /// Returns a report on the cluster and all of its members.
     pub(super) fn cluster(&self, metrics: &RebalanceMetrics, role: &str) -> Cluster {
         let state = self.state;
         let meta = self.cluster_view.leadership(GroupId::META);
@@ -55,7 +55,11 @@ impl Overview<'_> {
             raft_groups: state.data_groups().map(|group| self.raft_group(group)).collect(),
             fixed_raft_groups: state.raft_groups.map_or(0, u32::from),
             wanted_raft_groups: plan.groups_wanted,
-            handovers: state.handovers.iter().map(|(id, it)| self.handover(*id, it)).collect(),
+            handovers: state
+                .handovers
+                .iter()
+                .map(|(id, handover)| self.handover(*id, handover))
+                .collect(),
             splits: state.regrouped.splits,
             merges: state.regrouped.merges,
             last_scale_up: describe_scale_up(state, &plan, &usage).unwrap_or_default(),
@@ -72,12 +76,12 @@ impl Overview<'_> {
         }
     }
 
-    /// Every partition, in order.
+    /// Returns a report on every partition, in order.
     pub(super) fn partitions(&self) -> Vec<Partition> {
         (0..self.state.partitions).map(|partition| self.partition(PartitionId(partition))).collect()
     }
 
-    /// How many partitions have no leader that was heard of lately.
+    /// Returns the number of partitions that have no leader with a recent report.
     pub(super) fn leaderless(&self) -> u32 {
         self.count_partitions(|group| !self.is_led(&self.cluster_view.leadership(group)))
     }
@@ -94,6 +98,7 @@ impl Overview<'_> {
         let alive = self.cluster_view.is_alive(node, self.now_ms);
         let load = self.cluster_view.load(node).filter(|_| alive).unwrap_or_default();
         let defects = alive.then(|| self.cluster_view.defects_of(node));
+
         Member {
             node_id: node.0,
             name: member.name.clone(),
@@ -119,7 +124,7 @@ impl Overview<'_> {
             commands_per_second: load.commands_per_second,
             p99_us: load.p99_us,
             connections: load.connections,
-            defects: defects.map_or_else(Vec::new, |it| describe(&member.name, &it)),
+            defects: defects.map_or_else(Vec::new, |found| describe(&member.name, &found)),
         }
     }
 
@@ -130,6 +135,7 @@ impl Overview<'_> {
         let led = self.is_led(&known);
         let job = self.state.jobs.get(&group);
         let node = |end: Option<flin_meta::Placement>| end.map_or(0, |placement| placement.node.0);
+
         Partition {
             partition: u32::from(partition.0),
             first_slot: u32::from(slots.start),
@@ -152,7 +158,12 @@ impl Overview<'_> {
         let led = self.is_led(&known);
         RaftGroup {
             id: group.0.into(),
-            partitions: self.state.partitions_of(group).iter().map(|it| it.0.into()).collect(),
+            partitions: self
+                .state
+                .partitions_of(group)
+                .iter()
+                .map(|partition| partition.0.into())
+                .collect(),
             nodes: self.state.replicas_of(group).iter().map(|placed| placed.node.0).collect(),
             leader: known.leader.filter(|_| led).map_or(0, |node| node.0),
             healthy: if led { known.healthy } else { 0 },
@@ -165,7 +176,7 @@ impl Overview<'_> {
             id: id.0,
             source: handover.source.0.into(),
             target: handover.target.0.into(),
-            partitions: handover.partitions.iter().map(|it| it.0.into()).collect(),
+            partitions: handover.partitions.iter().map(|partition| partition.0.into()).collect(),
             is_merge: self.state.is_merge(handover),
         }
     }
@@ -187,7 +198,10 @@ impl Overview<'_> {
             replicas_moved: state.moved.replicas,
             bytes_moved: state.moved.bytes,
             seconds_left: progress.seconds_left,
-            blocked: plan.blocked.as_ref().map_or(String::new(), |why| state.with_node_names(why)),
+            blocked: plan
+                .blocked
+                .as_ref()
+                .map_or(String::new(), |reason| state.with_node_names(reason)),
             handovers_left: plan.handovers_left,
             balanced: plan.balanced,
             stalled: describe_stalls(&progress.stalls),
@@ -195,7 +209,7 @@ impl Overview<'_> {
         }
     }
 
-    /// How many partitions the groups have for which `counts` holds.
+    /// Returns the total number of partitions in the Raft groups that satisfy `counts`.
     fn count_partitions(&self, counts: impl Fn(GroupId) -> bool) -> u32 {
         let groups = self.state.data_groups().filter(|group| counts(*group));
         count(groups.flat_map(|group| self.state.partitions_of(group)))
@@ -205,8 +219,8 @@ impl Overview<'_> {
         has_leader(known, self.now_ms)
     }
 
-    /// Whether a group has at least as many voters as the replication factor, all alive and caught
-    /// up.
+    /// Returns whether a Raft group has at least as many live, caught-up voters as the replication
+    /// factor.
     fn is_full(&self, group: GroupId) -> bool {
         let known = self.cluster_view.leadership(group);
         let wanted = u32::from(self.state.replication_factor);
@@ -232,7 +246,7 @@ mod tests {
 
     const NOW_MS: u64 = 100_000;
 
-    /// Four nodes, 8 partitions of 3 replicas.
+    /// Returns a cluster state with four nodes and 8 partitions, each with 3 replicas.
     fn state() -> ClusterState {
         let member = |id: u64| GenesisMember {
             name: format!("n{id}"),
@@ -253,8 +267,8 @@ mod tests {
         LedGroup { group, term: 6, healthy: 3, replicas: 3, bytes: 100, ..Default::default() }
     }
 
-    /// The view of node 1 in a cluster whose groups are all led as they should be, but for what
-    /// `change` says of one.
+    /// Returns node 1's view of a cluster in which every Raft group is healthy and led by its
+    /// preferred leader. `change` can modify each group's report.
     fn cluster_view(state: &ClusterState, change: impl Fn(&mut LedGroup)) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
         cluster_view.set_cluster(Arc::new(state.clone()));
@@ -310,11 +324,13 @@ mod tests {
     fn replica_that_moves_counts_on_both_nodes_until_the_move_is_done() {
         let mut state = state();
         let group = GroupId(3);
-        let there: Vec<_> = state.replicas_of(group).to_vec();
-        let free = (1..=4).map(NodeId).find(|node| there.iter().all(|p| p.node != *node)).unwrap();
+        let placements: Vec<_> = state.replicas_of(group).to_vec();
+        let free =
+            (1..=4).map(NodeId).find(|node| placements.iter().all(|p| p.node != *node)).unwrap();
         let before = cluster(&cluster_view(&state, |_| {}), &state, NOW_MS);
+
         let add = Some(Placement { replica: ReplicaId(999), node: free });
-        state.jobs.insert(group, Job { id: 1, add, remove: Some(there[0]), undo: false });
+        state.jobs.insert(group, Job { id: 1, add, remove: Some(placements[0]), undo: false });
         let cluster_view = cluster_view(&state, |_| {});
         let after = cluster(&cluster_view, &state, NOW_MS);
 
@@ -324,12 +340,12 @@ mod tests {
         };
         let (replicas, holds, data_bytes) = of(&before, free);
         assert_eq!(of(&after, free), (replicas, holds + 1, data_bytes));
-        assert_eq!(of(&after, there[0].node), of(&before, there[0].node));
+        assert_eq!(of(&after, placements[0].node), of(&before, placements[0].node));
         assert_eq!(after.rebalance.unwrap().moving, 1);
         let partitions =
             Overview { cluster_view: &cluster_view, state: &state, now_ms: NOW_MS }.partitions();
         let moving = &partitions[2];
-        assert_eq!((moving.adding, moving.removing), (free.0, there[0].node.0));
+        assert_eq!((moving.adding, moving.removing), (free.0, placements[0].node.0));
         assert_eq!((moving.bytes, moving.healthy, moving.nodes.len()), (100, 3, 3));
         assert_eq!((partitions[0].adding, partitions[0].removing), (0, 0));
     }
@@ -338,6 +354,7 @@ mod tests {
     fn members_are_described_with_what_they_hold() {
         let mut state = state();
         state.members.get_mut(&NodeId(2)).unwrap().state = MemberState::Draining;
+
         let cluster_view = cluster_view(&state, |_| {});
         let report = LeaderReport {
             node_id: 2,
@@ -347,6 +364,7 @@ mod tests {
             ..Default::default()
         };
         cluster_view.apply_report(&report, NOW_MS);
+
         let cluster = cluster(&cluster_view, &state, NOW_MS);
         let member = &cluster.members[1];
         assert_eq!((member.state(), member.zone.as_str()), (State::Draining, "z2"));

@@ -1,4 +1,4 @@
-//! The users as this node knows them: those of the cluster state, and the built-in ones.
+//! This node's view of the users, which includes those in the cluster state and the built-in users.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,27 +9,28 @@ use tracing::error;
 
 use crate::settings::{Secret, Secrets};
 
-/// The user of clients that give no name.
+/// The user for clients that do not supply a user name.
 pub(crate) const DEFAULT_USER: &str = "default";
 const OPERATOR_USER: &str = "flin-operator";
 const METRICS_USER: &str = "flin-metrics";
 
-/// The users that nobody can change, and that are not listed.
+/// The users that cannot be changed and are not listed.
 pub(super) const RESERVED_USERS: [&str; 2] = [OPERATOR_USER, METRICS_USER];
 
-/// A user with its name.
+/// A user together with its name.
 #[derive(Debug)]
 pub(crate) struct Account {
     pub(crate) name: String,
     pub(crate) user: User,
-    /// What it was made from; `None` for a built-in user that was never changed.
+    /// The stored user that this account was built from. `None` for a built-in user that has never
+    /// been changed.
     stored: Option<StoredUser>,
     /// The password that [`PasswordHash::EXTERNAL`] stands for.
     secret: Option<Secret>,
 }
 
 impl Account {
-    /// `None` if the user is neither stored nor built in.
+    /// Builds the account called `name`. Returns `None` if the user is neither stored nor built in.
     pub(super) fn new(name: &str, stored: Option<&StoredUser>, secrets: &Secrets) -> Option<Self> {
         const EVERYTHING: &[&str] = &["on", "nopass", "~*", "&*", "+@all"];
         let (rules, secret): (&[&str], _) = match name {
@@ -39,6 +40,7 @@ impl Account {
             _ if stored.is_some() => (&[], None),
             _ => return None,
         };
+
         let parsed = match stored {
             Some(stored) => User::default().with(&stored.rules),
             None => User::default().with(rules),
@@ -51,19 +53,20 @@ impl Account {
             );
             User::default()
         });
-        // No rule opens a node that has a password file.
+
+        // If the node has a password file, no rule can make the user passwordless.
         if secret.is_some() && !user.needs_password() {
             user.add_password(PasswordHash::EXTERNAL);
         }
         Some(Account { name: name.to_owned(), user, stored: stored.cloned(), secret })
     }
 
-    /// Who manages it; empty if nobody does.
+    /// Returns the user's manager, or an empty string if the user is unmanaged.
     pub(crate) fn managed_by(&self) -> &str {
         self.stored.as_ref().map_or("", |stored| &stored.managed_by)
     }
 
-    /// Whether `password` is valid: by the rules of the user, or by its file.
+    /// Returns whether `password` is valid according to the user's rules or its password file.
     pub(super) fn accepts(&self, password: PasswordHash) -> bool {
         let is_in_file = |secret: &Secret| secret.matches_digest(password.as_bytes());
         self.user.accepts(password)
@@ -77,19 +80,19 @@ impl Account {
 pub(super) struct Accounts {
     revision: u64,
     pub(super) by_name: BTreeMap<String, Arc<Account>>,
-    /// Whether the node may have missed changes.
+    /// Whether the node may have missed changes to users.
     pub(super) is_stale: bool,
 }
 
 impl Accounts {
-    /// The built-in users.
+    /// Creates the accounts for the built-in users.
     pub(super) fn new(secrets: &Secrets) -> Self {
         let mut accounts = Accounts { revision: 0, by_name: BTreeMap::new(), is_stale: true };
         accounts.update(&BTreeMap::new(), secrets);
         accounts
     }
 
-    /// Takes the users of `state` if it is newer; returns whether any has changed.
+    /// Adopts the users in `state` if it is newer. Returns whether any user changed.
     pub(super) fn advance(&mut self, state: &ClusterState, secrets: &Secrets) -> bool {
         if state.revision <= self.revision {
             return false;
@@ -112,8 +115,8 @@ impl Accounts {
         unchanged < count.max(self.by_name.len())
     }
 
-    /// Whether `name` must wait until the node is up to date. Built-in users need not: they repair
-    /// the cluster.
+    /// Returns whether `name` is locked out until the node is up to date. Built-in users are
+    /// exempt, because they are needed to repair the cluster.
     pub(super) fn is_suspended(&self, name: &str) -> bool {
         self.is_stale
             && name != DEFAULT_USER

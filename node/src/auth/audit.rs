@@ -1,8 +1,8 @@
-//! The audit log: one JSON object a line, on standard output.
+//! The audit log, which writes one JSON object per line to standard output.
 //!
-//! Requests never wait for it. Within an interval, repetitions of an event are counted instead of
-//! written, and each kind of event has a limit of its own, so that a flood of refusals cannot hide
-//! the change of a user.
+//! Requests never wait for the log. Within each interval, repeats of an event are counted rather
+//! than written. Each kind of event has its own limit, so that a flood of denials cannot hide a
+//! change to a user.
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -20,13 +20,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The most different events of one kind in an interval.
+/// The maximum number of distinct events of one kind per interval.
 const EVENTS_MAX: usize = 1_000;
 
-/// Where a request comes from.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client {
-    /// `resp`, `grpc` or `http`.
+    /// The protocol: `resp`, `grpc` or `http`.
     pub(crate) protocol: &'static str,
     pub(crate) address: SocketAddr,
 }
@@ -41,7 +41,7 @@ pub(super) enum Kind {
     UserChanged,
 }
 
-/// Something that a client did.
+/// An action that a client performed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Event {
     audit: Kind,
@@ -55,7 +55,8 @@ pub(super) struct Event {
 }
 
 impl Event {
-    /// Neither `action` nor `detail` may contain a password, its hash, or a value.
+    /// Creates an event. Neither `action` nor `detail` may contain a password, a password hash or a
+    /// value.
     pub(super) fn new(kind: Kind, user: &str, client: Client, action: &str, detail: &str) -> Self {
         Event {
             audit: kind,
@@ -68,28 +69,29 @@ impl Event {
     }
 }
 
-/// Collects events until [`AuditLog::write`] writes them.
+/// A log that buffers events until [`AuditLog::write`] writes them out.
 #[derive(Debug)]
 pub(super) struct AuditLog {
-    /// Whether a kind is recorded.
+    /// A predicate that selects the kinds of events to record.
     filter: fn(Kind) -> bool,
     buffer: Mutex<Buffer>,
     filled: Notify,
     dropped: Counter,
 }
 
-/// It is bounded even if the output blocks, because only the writer ends an interval.
+/// The events of the current interval. The buffer stays bounded even if the output blocks, because
+/// only the writer ends an interval.
 #[derive(Debug, Default)]
 struct Buffer {
     lines: String,
-    /// The events of this interval, and how often each came again.
+    /// The events seen in this interval, each with its number of repeats.
     repetitions: HashMap<Event, u64>,
-    /// How many events of this interval were not repetitions.
+    /// The number of events of each kind in this interval, excluding repeats.
     counts: HashMap<Kind, usize>,
 }
 
 impl AuditLog {
-    /// `level` is the setting `audit_log`.
+    /// Creates an audit log. `level` is the value of the `audit_log` setting.
     pub(super) fn new(level: &str, dropped: Counter) -> Self {
         let filter = match level {
             "off" => |_| false,
@@ -113,7 +115,7 @@ impl AuditLog {
         }
     }
 
-    /// Writes the lines as they come, and the last ones at `stop`.
+    /// Writes lines as they arrive, and flushes the remaining lines when `stop` is cancelled.
     pub(super) async fn write(&self, stop: CancellationToken) {
         let mut ends = interval_at(Instant::now() + INTERVAL, INTERVAL);
         loop {
@@ -138,7 +140,7 @@ impl AuditLog {
 }
 
 impl Buffer {
-    /// Returns false if there were too many of its kind.
+    /// Adds an event. Returns false if its kind has exceeded the limit for this interval.
     fn insert(&mut self, event: Event) -> bool {
         let count = self.counts.entry(event.audit).or_default();
         *count += 1;
@@ -146,7 +148,7 @@ impl Buffer {
             return false;
         }
         self.push_line(&event, 1);
-        // The order of changes matters.
+        // Never coalesce user changes, because their order matters.
         if event.audit != Kind::UserChanged {
             self.repetitions.insert(event, 0);
         }

@@ -1,4 +1,4 @@
-//! What all ports of a node share about users.
+//! The authentication state that all of a node's ports share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,15 +17,15 @@ use super::refusals::{Refusal, RefusalLog, RequestContext};
 use super::store::UserStore;
 use crate::settings::{Secret, Secrets};
 
-/// The users of a node, and its records of what they do.
+/// A node's users, and its records of their activity.
 pub struct Auth {
     pub(super) secrets: Secrets,
     pub(super) accounts: watch::Sender<Accounts>,
-    /// The revision of `accounts`, to read without a lock.
+    /// A copy of the revision of `accounts` that can be read without locking.
     revision: AtomicU64,
-    /// Set once the node has opened its data.
+    /// The user store, which is set once the node has opened its data.
     pub(super) store: OnceLock<Arc<UserStore>>,
-    /// Cancelled when clients need not wait any more.
+    /// A token that is cancelled once clients no longer need to wait for startup.
     pub(super) started: CancellationToken,
     pub(super) audit: AuditLog,
     pub(super) metrics: AuthMetrics,
@@ -33,11 +33,12 @@ pub struct Auth {
 }
 
 impl Auth {
-    /// How long clients and readiness wait for the latest users. Without the meta group a node
-    /// still serves the built-in ones.
+    /// How long clients and the readiness check wait for the latest users. If the meta group is
+    /// unavailable, the node still serves the built-in users.
     pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-    /// Has only the built-in users until it [follows](super::follow()) the cluster.
+    /// Creates an `Auth` that knows only the built-in users until it [follows](super::follow()) the
+    /// cluster.
     pub(crate) fn new(secrets: Secrets, audit_level: &str, metrics: AuthMetrics) -> Arc<Self> {
         let accounts = Accounts::new(&secrets);
         Arc::new(Auth {
@@ -52,7 +53,8 @@ impl Auth {
         })
     }
 
-    /// For a port without a node behind it: the default user with this password, and no audit log.
+    /// Creates an `Auth` for a port that has no node behind it. It has only the default user, with
+    /// the given password, and no audit log.
     pub fn standalone(client_password: Option<Secret>) -> Arc<Self> {
         let secrets = Secrets { client_password, ..Secrets::default() };
         let auth = Auth::new(secrets, "off", AuthMetrics::default());
@@ -61,13 +63,12 @@ impl Auth {
         auth
     }
 
-    /// Writes the audit log until `stop`.
+    /// Writes the audit log until `stop` is cancelled.
     pub(crate) async fn write_audit_log(self: Arc<Self>, stop: CancellationToken) {
         self.audit.write(stop).await;
     }
 
-    /// Returns once a node that has just started has caught up with the users, or has tried for
-    /// long enough.
+    /// Waits until a newly started node has caught up with the users, or has timed out trying.
     pub(crate) async fn started(&self) {
         self.started.cancelled().await;
     }
@@ -77,7 +78,7 @@ impl Auth {
         self.refresh();
     }
 
-    /// Takes the users of `state` if it is newer. Otherwise it only reads one number.
+    /// Adopts the users in `state` if it is newer. Otherwise, the call costs only one atomic load.
     pub(crate) fn observe(&self, state: Option<&ClusterState>) {
         let is_newer =
             |state: &&ClusterState| state.revision > self.revision.load(Ordering::Acquire);
@@ -86,7 +87,7 @@ impl Auth {
         self.revision.fetch_max(state.revision, Ordering::Release);
     }
 
-    /// Takes the users of the latest state that the node knows.
+    /// Adopts the users from the latest cluster state that this node knows.
     pub(super) fn refresh(&self) {
         self.observe(self.store.get().and_then(|store| store.state()).as_deref());
     }
@@ -96,38 +97,42 @@ impl Auth {
         self.accounts.send_modify(|accounts| accounts.is_stale = is_stale);
     }
 
-    /// Whether the node may have missed changes of users.
+    /// Returns whether the node may have missed changes to users.
     pub(crate) fn is_stale(&self) -> bool {
         self.accounts.borrow().is_stale
     }
 
-    /// Returns once the node is not stale, or after [`Auth::CATCH_UP_TIMEOUT`].
+    /// Waits until the node's users are up to date, for at most [`Auth::CATCH_UP_TIMEOUT`].
     pub(super) async fn caught_up(&self) {
         let mut accounts = self.accounts.subscribe();
-        let _ = timeout(Self::CATCH_UP_TIMEOUT, accounts.wait_for(|it| !it.is_stale)).await;
+        let _ =
+            timeout(Self::CATCH_UP_TIMEOUT, accounts.wait_for(|current| !current.is_stale)).await;
     }
 
-    /// Has an item whenever logins may have ended or have other rights.
+    /// Returns a stream that yields whenever logins may have been revoked or had their permissions
+    /// changed.
     pub(crate) fn changes(&self) -> impl Stream<Item = ()> + use<> {
         stream::unfold(self.accounts.subscribe(), |mut accounts| async move {
             accounts.changed().await.ok().map(|()| ((), accounts))
         })
     }
 
-    /// The user called `name`.
+    /// Returns the account of the user called `name`.
     pub(crate) fn account(&self, name: &[u8]) -> Option<Arc<Account>> {
         self.accounts.borrow().by_name.get(str::from_utf8(name).ok()?).cloned()
     }
 
-    /// The users that can be changed, ordered by name.
+    /// Returns the users that can be changed, ordered by name.
     pub(crate) fn list(&self) -> Vec<Arc<Account>> {
         let is_listed = |account: &&Arc<Account>| !RESERVED_USERS.contains(&account.name.as_str());
         self.accounts.borrow().by_name.values().filter(is_listed).cloned().collect()
     }
 
     pub(super) fn record_refused_login(&self, name: &[u8], client: Client, why: &str) {
-        // A name that is no user's may be a password in the wrong place.
-        let user = self.account(name).map_or_else(|| "(unknown)".to_owned(), |it| it.name.clone());
+        // Do not log an unknown name, because it may be a password entered in the wrong field.
+        let user = self
+            .account(name)
+            .map_or_else(|| "(unknown)".to_owned(), |account| account.name.clone());
         self.audit.record(Event::new(Kind::LoginRefused, &user, client, "", why));
         let reason = "auth";
         let context = RequestContext::TopLevel;

@@ -1,5 +1,5 @@
-//! Changes of users. The node applies the rules, and the meta group stores the result unless the
-//! user has changed meanwhile.
+//! Edits users. The node applies the rules, and the meta group stores the result unless the user
+//! has changed in the meantime.
 
 use std::sync::Arc;
 
@@ -16,24 +16,24 @@ use super::audit::Kind;
 use super::login::Login;
 use super::store::UserStore;
 
-/// An older node would drop a user with one of these rules.
+/// The rules that require feature level 4. An older node would drop a user that has any of them.
 const COMMANDS_OF_LEVEL_4: [&str; 6] =
     ["+q.list", "-q.list", "+q.remove", "-q.remove", "+t.list", "-t.list"];
 
 const NAME_BYTES_MAX: usize = 256;
-/// How often a change is made again because another one came first.
+/// The maximum number of attempts at an edit that keeps conflicting with concurrent edits.
 const ATTEMPTS_MAX: usize = 32;
 
-/// What to do with a user.
+/// A change to a user.
 pub(crate) enum Edit {
-    /// Applies rules, to a new user if there is none.
+    /// Applies rules to a user, creating the user if it does not exist.
     Set(Vec<Bytes>),
-    /// Applies rules to a user that exists.
+    /// Applies rules to an existing user.
     Update(Vec<Bytes>),
     Delete,
 }
 
-/// Why a user was not changed.
+/// The reason that a user was not changed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(
@@ -60,8 +60,8 @@ pub(crate) struct Edited {
 }
 
 impl Login {
-    /// Changes a user in the whole cluster for `manager`, which may be empty. The caller has
-    /// checked the right to.
+    /// Changes a user cluster-wide on behalf of `manager`, which may be empty. The caller must
+    /// already have checked the client's permission to do so.
     pub(crate) async fn edit_user(
         &self,
         name: &[u8],
@@ -71,7 +71,8 @@ impl Login {
         let name = parse_name(name)?;
         for _ in 0..ATTEMPTS_MAX {
             if let Some(edited) = self.try_edit(name, manager, edit).await? {
-                // A node that has just started would refuse the login that comes next.
+                // Wait until the users are current, because a newly started node would otherwise
+                // reject the client's next login.
                 self.auth.caught_up().await;
                 return Ok(edited);
             }
@@ -79,7 +80,7 @@ impl Login {
         Err(RequestError::TryLater(Rejected::UserChanged.to_string()).into())
     }
 
-    /// `None` if another change came first.
+    /// Makes one attempt at the edit. Returns `None` if a concurrent change won the race.
     async fn try_edit(
         &self,
         name: &str,
@@ -90,21 +91,25 @@ impl Login {
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;
+
         let mut rules = user.iter().flat_map(|user| &user.rules);
         if !state.allows(FeatureLevel::FOURTH)
             && rules.any(|rule| COMMANDS_OF_LEVEL_4.iter().any(|name| rule.contains(name)))
         {
             return Err(RequestError::Refused(Refusal::NeedsUpgrade.to_string()).into());
         }
+
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
-        // Also a change without effect is committed: this node's state may be old.
+        // Commit the change even if it appears to have no effect, because this node's state may be
+        // stale.
         let change = Change::SetUser { name: name.to_owned(), expected: expected.cloned(), user };
         let committed = store.commit(change, edited.has_changed).await;
         if committed == Err(RequestError::Refused(Rejected::UserChanged.to_string())) {
             store.fetch().await;
             return Ok(None);
         }
+
         match &committed {
             Ok(()) if edited.has_changed => self.record_change(name, &edited, ""),
             Err(RequestError::Unknown(_)) => {
@@ -139,7 +144,7 @@ impl Login {
 }
 
 impl Edit {
-    /// What is stored afterwards.
+    /// Returns the user to store after this edit, or `None` if the user is deleted.
     fn apply(
         &self,
         name: &str,
@@ -151,6 +156,7 @@ impl Edit {
         if !owner.is_empty() && owner != manager && !takes_over {
             return Err(EditError::Managed { name: name.to_owned(), manager: owner.to_owned() });
         }
+
         let user = match (self, current) {
             (Edit::Delete, _) => return Ok(None),
             (Edit::Update(_), None) => return Err(EditError::NotFound(name.to_owned())),
@@ -162,7 +168,7 @@ impl Edit {
 }
 
 fn parse_name(name: &[u8]) -> Result<&str, EditError> {
-    let is_visible = |name: &str| !name.contains(|it: char| it.is_whitespace() || it.is_control());
+    let is_visible = |name: &str| !name.contains(|c: char| c.is_whitespace() || c.is_control());
     match str::from_utf8(name) {
         Ok(name) if RESERVED_USERS.contains(&name) => Err(EditError::Reserved(name.to_owned())),
         Ok(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) && is_visible(name) => Ok(name),

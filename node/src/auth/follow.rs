@@ -1,4 +1,4 @@
-//! Keeps the users of a node up to date, and suspends them while it cannot.
+//! Keeps a node's users up to date, and suspends them while that is not possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,13 @@ use super::authenticator::Auth;
 use super::store::UserStore;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// A node is cut off after this many checks in a row. Counting them ignores a pause of the process.
+/// The number of consecutive failed checks after which a node considers itself cut off. Counting
+/// checks instead of measuring time means that a process pause is ignored.
 const MISSED_CHECKS_MAX: u32 = 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Gives `auth` the users that the node knew last, and returns the task that follows them for ever.
+/// Initializes `auth` with the node's last known users, and returns a task that keeps them up to
+/// date indefinitely.
 pub(crate) fn follow(auth: Arc<Auth>, store: UserStore) -> impl Future<Output = ()> {
     let store = Arc::new(store);
     auth.attach(store.clone());
@@ -37,7 +39,7 @@ async fn follow_states(auth: &Auth, store: &UserStore) {
     }
 }
 
-/// Has all logins checked again when the password of a file has expired.
+/// Forces all logins to be checked again when a password from a file expires.
 async fn follow_secrets(auth: &Auth) {
     let mut known = Vec::new();
     loop {
@@ -57,6 +59,7 @@ async fn follow_contact(auth: &Auth, store: &UserStore) {
         }
         auth.set_stale(false);
         info!("the users are up to date");
+
         let mut missed = 0;
         while missed < MISSED_CHECKS_MAX {
             sleep(CHECK_INTERVAL).await;

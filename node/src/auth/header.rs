@@ -1,4 +1,4 @@
-//! The header `authorization` of gRPC and HTTP.
+//! Authenticates gRPC and HTTP requests by their `authorization` header.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::login::{Login, LoginError};
 const HOW: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and \
     user:password in base64";
 
-/// Why a request has no login.
+/// The reason that a request could not be authenticated.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeaderError {
     #[error("no password: {HOW}")]
@@ -28,7 +28,7 @@ pub(crate) enum HeaderError {
 }
 
 impl Login {
-    /// Checks the credentials of a request, and records a refusal.
+    /// Authenticates a request from its headers, and records the attempt if it is rejected.
     pub(crate) fn from_headers(
         auth: &Arc<Auth>,
         headers: &HeaderMap,
@@ -39,11 +39,14 @@ impl Login {
             let login = Login::new(auth, DEFAULT_USER.as_bytes(), token, client);
             return login.map_err(|_| HeaderError::WrongToken);
         }
-        if let Some(Ok(pair)) = after_scheme(header, "basic ").map(|it| BASE64_STANDARD.decode(it))
+
+        if let Some(Ok(pair)) =
+            after_scheme(header, "basic ").map(|encoded| BASE64_STANDARD.decode(encoded))
             && let Some(colon) = pair.iter().position(|byte| *byte == b':')
         {
             return Ok(Login::new(auth, &pair[..colon], &pair[colon + 1..], client)?);
         }
+
         Login::anonymous(auth, client).ok_or_else(|| {
             auth.record_refused_login(b"", client, "no credentials");
             if header.is_empty() { HeaderError::Missing } else { HeaderError::Malformed }
@@ -51,7 +54,8 @@ impl Login {
     }
 }
 
-/// The scheme's name is not case sensitive (RFC 9110, section 11.1).
+/// Returns the part of `header` that follows `scheme`. The scheme name is case-insensitive (RFC
+/// 9110, section 11.1).
 fn after_scheme<'a>(header: &'a [u8], scheme: &str) -> Option<&'a [u8]> {
     let (given, rest) = header.split_at_checked(scheme.len())?;
     given.eq_ignore_ascii_case(scheme.as_bytes()).then(|| rest.trim_ascii())
@@ -71,6 +75,7 @@ mod tests {
             let client = Client { protocol: "grpc", address: ([127, 0, 0, 1], 1).into() };
             Login::from_headers(&auth, &headers, client).err()
         };
+
         let basic = |pair| format!("Basic {}", BASE64_STANDARD.encode(pair));
         for (header, expected) in [
             ("Bearer a:b", None),

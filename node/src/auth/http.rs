@@ -1,4 +1,4 @@
-//! Credentials on the HTTP port.
+//! Authentication on the HTTP port.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::login::{Login, LoginError};
 use super::refusals::RequestContext;
 use crate::listener::Origin;
 
-/// A kubelet has no credentials.
+/// The paths that need no authentication, because the kubelet has no credentials.
 const OPEN_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
-/// Makes all other `routes` ask for a user who may run `INFO`.
+/// Requires a user who may run `INFO` for all `routes` except the health checks.
 pub(crate) fn guard(routes: Router, auth: Arc<Auth>) -> Router {
     routes.layer(from_fn_with_state(auth, authorize))
 }
@@ -32,12 +32,14 @@ async fn authorize(
     if OPEN_PATHS.contains(&request.uri().path()) {
         return next.run(request).await;
     }
+
     let client = Client { protocol: "http", address: origin.address };
     let login = match Login::from_headers(&auth, request.headers(), client) {
         Ok(login) => login,
         Err(error) => return refusal(&error),
     };
     login.record_login();
+
     match login.authorize_action("info", &["info".into()], RequestContext::TopLevel) {
         Ok(()) => next.run(request).await,
         Err(denied) => (StatusCode::FORBIDDEN, format!("{denied}\n")).into_response(),

@@ -1,4 +1,4 @@
-//! A client that has proved who it is.
+//! Authenticated clients and their permission checks.
 
 use std::sync::Arc;
 
@@ -13,18 +13,19 @@ use super::audit::{Client, Event, Kind};
 use super::authenticator::Auth;
 use super::refusals::{Refusal, RequestContext};
 
-/// A client's user, with the rights that it had at the last [`Login::renew`].
+/// A client's authenticated user, with the permissions that it had at the last [`Login::renew`].
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) auth: Arc<Auth>,
     accounts: watch::Receiver<Accounts>,
     account: Arc<Account>,
-    /// The login ends when the user does not accept this any more.
+    /// The hash of the client's password. The login ends when the user no longer accepts this
+    /// password.
     password: PasswordHash,
     client: Client,
 }
 
-/// Why a client cannot log in, or is not logged in any more.
+/// The reason that a client cannot log in, or is no longer logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LoginError {
     #[error("wrong password, or the user does not exist or is off")]
@@ -35,7 +36,7 @@ pub(crate) enum LoginError {
     Stale,
 }
 
-/// A request that its user has no right to.
+/// A request that the user does not have permission to make.
 #[derive(Debug, thiserror::Error)]
 #[error("User {user} has {denial}")]
 pub(crate) struct Denied {
@@ -44,27 +45,28 @@ pub(crate) struct Denied {
 }
 
 impl Login {
-    /// Checks a name and a password, and records a refusal.
+    /// Authenticates a user name and password, and records the attempt if it is rejected.
     pub(crate) fn new(
         auth: &Arc<Auth>,
         name: &[u8],
         password: &[u8],
         client: Client,
     ) -> Result<Self, LoginError> {
-        // Before the user is looked up, so that the time tells little about which users exist.
+        // Hash the password before looking up the user, so that timing reveals little about which
+        // users exist.
         let password = PasswordHash::of(password);
         Login::resume(auth, str::from_utf8(name).unwrap_or_default(), password, client)
             .inspect_err(|error| auth.record_refused_login(name, client, &error.to_string()))
     }
 
-    /// The default user, if it needs no password.
+    /// Logs in as the default user, if that user needs no password.
     pub(crate) fn anonymous(auth: &Arc<Auth>, client: Client) -> Option<Self> {
         let login = Login::resume(auth, DEFAULT_USER, PasswordHash::of(b""), client).ok();
         login.filter(|login| !login.account.user.needs_password())
     }
 
-    /// Logs in with the hash of a password that a client has shown. A client must never choose the
-    /// hash itself.
+    /// Logs in with the hash of a password that the client has presented. The client must never be
+    /// able to supply the hash directly.
     pub(crate) fn resume(
         auth: &Arc<Auth>,
         name: &str,
@@ -84,11 +86,12 @@ impl Login {
         &self.account.name
     }
 
-    /// Takes the latest rights of the user; returns whether they may have changed. If not, it only
-    /// reads one number.
+    /// Picks up the user's latest permissions, and returns whether they may have changed. If they
+    /// have not, the call costs only one atomic load.
     ///
     /// # Errors
-    /// If the user is deleted, off or suspended, or the password was removed.
+    /// Fails if the user has been deleted, disabled or suspended, or if the password has been
+    /// removed.
     pub(crate) fn renew(&mut self) -> Result<bool, LoginError> {
         if !self.accounts.has_changed().unwrap_or(true) {
             return Ok(false);
@@ -102,13 +105,13 @@ impl Login {
         Ok(true)
     }
 
-    /// Returns once [`Login::renew`] has something to do.
+    /// Waits until [`Login::renew`] has a change to pick up.
     pub(crate) async fn outdated(&self) {
         // The sender lives as long as `auth`.
         let _ = self.accounts.clone().changed().await;
     }
 
-    /// Returns once the login has ended, or `request` is not allowed any more.
+    /// Waits until the login has ended or `request` is no longer allowed.
     pub(crate) async fn revoked(&self, request: &[Bytes]) {
         let mut login = self.clone();
         while login.renew().is_ok() && login.allows(request) {
@@ -116,17 +119,19 @@ impl Login {
         }
     }
 
-    /// Whether the user may send `request`, which begins with the name of a command.
+    /// Returns whether the user may send `request`, whose first element is a command name.
     pub(crate) fn allows(&self, request: &[Bytes]) -> bool {
         self.account.user.check(request).is_ok()
     }
 
-    /// Its rights, for requests that cover keys or channels without naming them.
+    /// Returns the user's permissions, for checking requests that access keys or channels without
+    /// naming them.
     pub(crate) fn user(&self) -> &User {
         &self.account.user
     }
 
-    /// Checks a request of `command`, and records it if it is refused or administers something.
+    /// Authorizes a request for `command`. Records the request in the audit log if it is denied or
+    /// is an administrative command.
     #[inline]
     pub(crate) fn authorize(
         &self,
@@ -136,14 +141,16 @@ impl Login {
     ) -> Result<(), Denied> {
         self.authorize_action(command.name, request, context)?;
         if (is_administration(command) || !command.subcommands.is_empty())
-            && let Some(info) = CommandInfo::of(request).filter(|it| is_administration(it.command))
+            && let Some(info) =
+                CommandInfo::of(request).filter(|found| is_administration(found.command))
         {
             self.record_administration(&info.name, "");
         }
         Ok(())
     }
 
-    /// Checks an `action` that needs the same rights as `request`, and records a refusal.
+    /// Authorizes an `action` that needs the same permissions as `request`, and records it if it is
+    /// denied.
     #[inline]
     pub(crate) fn authorize_action(
         &self,
@@ -165,7 +172,8 @@ impl Login {
         Denied { user, denial }
     }
 
-    /// Counts the login and writes it to the audit log, unless the node is open to everybody.
+    /// Counts the login and writes it to the audit log, unless it is the default user and needs no
+    /// password.
     pub(crate) fn record_login(&self) {
         if self.name() == DEFAULT_USER && !self.account.user.needs_password() {
             return;
@@ -201,8 +209,8 @@ fn find(accounts: &Accounts, name: &str) -> Result<Arc<Account>, LoginError> {
     accounts.by_name.get(name).cloned().ok_or(LoginError::Refused)
 }
 
-/// Commands for administrators, and writes that name no key, such as `FLUSHALL` and
-/// `FUNCTION LOAD`.
+/// Returns whether `command` is an admin command or a write that names no key, such as `FLUSHALL`
+/// or `FUNCTION LOAD`.
 fn is_administration(command: &Command) -> bool {
     matches!(command.scope, Scope::Connection | Scope::Cluster)
         && (command.has(Flag::Admin) || command.has(Flag::Write))

@@ -1,10 +1,10 @@
-//! The counters of logins and refusals.
+//! Metrics for logins and denials.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-/// The counters of all ports.
+/// The authentication counters, shared by all ports.
 #[derive(Clone, Debug, Default)]
 pub struct AuthMetrics {
     pub(super) logins: Counter,
@@ -13,7 +13,7 @@ pub struct AuthMetrics {
 }
 
 impl AuthMetrics {
-    /// Adds them to `registry`, all at zero.
+    /// Registers the counters with `registry`, all starting at zero.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = AuthMetrics::default();
         for reason in ["auth", "command", "key", "channel"] {

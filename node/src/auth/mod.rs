@@ -1,7 +1,8 @@
-//! Authentication and authorization for all ports (ADR 40).
+//! Authentication and authorization for all ports (see docs/internals/access.md).
 //!
-//! Users are a part of the cluster state ([`store`]). Each node parses them into [`accounts`]. A
-//! connection or call has a [`Login`], which checks its requests and reports to the [`audit`] log.
+//! Users are part of the cluster state ([`store`]), and each node parses them into [`accounts`].
+//! Every connection or call has a [`Login`], which checks its requests and reports to the [`audit`]
+//! log.
 
 mod accounts;
 mod audit;

@@ -1,4 +1,4 @@
-//! The latest refusals of this node, for `ACL LOG`.
+//! Keeps this node's most recent denials for `ACL LOG`.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -9,10 +9,10 @@ use flin_storage::mutex::lock;
 use super::audit::Client;
 
 const ENTRIES_MAX: usize = 128;
-/// Equal refusals that follow each other within this time are one entry, as in Redis.
+/// The time window within which identical denials are merged into one entry, as in Redis.
 const GROUPING_MS: i64 = 60_000;
 
-/// How a client has sent a request.
+/// The context in which a client sent a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestContext {
     TopLevel,
@@ -20,29 +20,29 @@ pub(crate) enum RequestContext {
     Script,
 }
 
-/// A refused login or request.
+/// A denied login or request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// `auth`, `command`, `key` or `channel`.
+    /// The reason for the denial: `auth`, `command`, `key` or `channel`.
     pub(crate) reason: &'static str,
     pub(crate) context: RequestContext,
     pub(crate) object: String,
     pub(crate) user: String,
 }
 
-/// Equal refusals.
+/// A log entry that groups identical denials.
 #[derive(Clone, Debug)]
 pub(crate) struct LoggedRefusal {
     pub(crate) refusal: Refusal,
     pub(crate) id: i64,
     pub(crate) count: i64,
-    /// That of the last one.
+    /// The client of the most recent denial.
     pub(crate) client: Client,
     pub(crate) first_ms: i64,
     pub(crate) last_ms: i64,
 }
 
-/// A bounded list of refusals.
+/// A bounded list of denials.
 #[derive(Debug, Default)]
 pub(crate) struct RefusalLog(Mutex<Entries>);
 
@@ -56,6 +56,7 @@ impl RefusalLog {
     pub(super) fn record(&self, refusal: Refusal, client: Client) {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let Entries { latest_first, next_id } = &mut *lock(&self.0);
+
         let is_same = |entry: &LoggedRefusal| {
             entry.refusal == refusal && now_ms - entry.last_ms < GROUPING_MS
         };
@@ -63,6 +64,7 @@ impl RefusalLog {
         let (id, count, first_ms) = earlier
             .map_or((*next_id, 1, now_ms), |entry| (entry.id, entry.count + 1, entry.first_ms));
         *next_id = (id + 1).max(*next_id);
+
         latest_first.push_front(LoggedRefusal {
             refusal,
             id,
@@ -74,8 +76,8 @@ impl RefusalLog {
         latest_first.truncate(ENTRIES_MAX);
     }
 
-    /// Those that `reader` may see. Names are shortened and cleaned here, so no pattern but one for
-    /// all is sure to match them.
+    /// Returns up to `count` of the latest entries that `reader` may see. Key and channel names are
+    /// truncated and sanitized in this log, so only a match-all pattern is certain to cover them.
     pub(crate) fn latest(&self, reader: &User, count: usize) -> Vec<LoggedRefusal> {
         let is_visible = |entry: &&LoggedRefusal| match entry.refusal.reason {
             "key" => reader.sees_all_under(b""),

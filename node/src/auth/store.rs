@@ -1,4 +1,4 @@
-//! The users in the cluster state: reading the latest ones, and changing them.
+//! Reads and changes the users in the cluster state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use crate::cluster::has_leader;
 use crate::transport::peers::Peers;
 
-/// How long another node may take to send its state, or to learn of a change.
+/// How long another node may take to send its state or to learn of a change.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// This node's access to the cluster state.
+/// This node's handle for reading and changing the cluster state.
 pub(crate) struct UserStore {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) router: Router,
@@ -28,13 +28,13 @@ pub(crate) struct UserStore {
 }
 
 impl UserStore {
-    /// The latest state that this node knows.
+    /// Returns the latest cluster state that this node knows.
     pub(super) fn state(&self) -> Option<Arc<ClusterState>> {
         self.cluster_view.topology().cluster.clone()
     }
 
-    /// Commits `change`. Unless it has no effect, waits until the nodes that are up have it, so
-    /// that a client's next request finds it on any of them.
+    /// Commits `change`. If it has an effect, also waits until all live nodes have received it, so
+    /// that a client's next request sees the change on any node.
     pub(super) async fn commit(
         &self,
         change: Change,
@@ -49,34 +49,36 @@ impl UserStore {
         Ok(())
     }
 
-    /// Whether this node would hear of changes.
+    /// Returns whether this node is connected well enough to learn of changes.
     pub(super) fn is_connected(&self) -> bool {
         let (up, majority) = self.members_up();
         up.len() >= majority || self.meta_leader().is_some()
     }
 
-    /// Gets the state of the meta group's leader, or else those of a majority of the members;
-    /// returns whether that worked.
+    /// Fetches the cluster state from the meta group's leader or, if there is no leader, from a
+    /// majority of the members. Returns whether that succeeded.
     pub(super) async fn fetch(&self) -> bool {
         let (nodes, needed) =
-            self.meta_leader().map_or_else(|| self.members_up(), |it| (vec![it], 1));
+            self.meta_leader().map_or_else(|| self.members_up(), |leader| (vec![leader], 1));
         self.fetch_from(nodes, 0).await >= needed
     }
 
-    /// Gets every change of the users that was committed before the call; returns whether that
-    /// worked.
+    /// Fetches every change to users that was committed before this call. Returns whether that
+    /// succeeded.
     ///
-    /// Nodes that have just started may not have applied their logs yet, even a majority of them or
-    /// a leader. So only the state of a leader counts, after it has applied a change without
-    /// effect.
+    /// Newly started nodes may not have applied their logs yet, and that can include a majority of
+    /// the nodes or even a leader. This therefore trusts only the leader's state, and only after
+    /// the leader has applied a no-op change.
     pub(super) async fn catch_up(&self) -> bool {
         if !self.fetch().await {
             return false;
         }
+
         let Some(state) = self.state() else { return false };
         if state.users.is_empty() {
             return true;
         }
+
         let known = || self.cluster_view.leadership(GroupId::META);
         let (Some(leader), term) = (known().leader, known().term) else { return false };
         let barrier = Change::ConfirmFormed { cluster_id: state.cluster_id };
@@ -90,18 +92,19 @@ impl UserStore {
         known.leader.filter(|_| has_leader(&known, self.clock.monotonic_ms()))
     }
 
-    /// The members that have reported lately, and how many are a majority of all.
+    /// Returns the members that have reported recently, and the size of a majority of all members.
     fn members_up(&self) -> (Vec<NodeId>, usize) {
         let state = self.state();
         let now_ms = self.clock.monotonic_ms();
         let members = state.iter().flat_map(|state| &state.members);
-        let nodes =
-            members.filter(|(_, it)| it.state != MemberState::Replaced).map(|(node, _)| *node);
+        let nodes = members
+            .filter(|(_, member)| member.state != MemberState::Replaced)
+            .map(|(node, _)| *node);
         let majority = nodes.clone().count() / 2 + 1;
         (nodes.filter(|node| self.cluster_view.is_alive(*node, now_ms)).collect(), majority)
     }
 
-    /// Returns how many of `nodes` had at least `revision` in time.
+    /// Returns the number of `nodes` that reached at least `revision` before the timeout.
     async fn fetch_from(&self, nodes: Vec<NodeId>, revision: u64) -> usize {
         let fetch = |node| timeout(PEER_TIMEOUT, self.follow_until(node, revision));
         join_all(nodes.into_iter().map(fetch)).await.into_iter().flatten().flatten().count()

@@ -1,5 +1,5 @@
-//! The snapshots that backups are reading. Each has a thread that holds a view of the engine and
-//! reads a page ahead.
+//! Tracks the snapshots that backups are reading. Each snapshot has a thread that holds a view of
+//! the engine and reads one page ahead.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -18,15 +18,17 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tracing::warn;
 
-/// A view keeps old files of the engine on the disk, so one that nobody reads is closed.
+/// How long a snapshot can go unread before it is closed. An open view keeps the engine's old files
+/// on disk.
 const IDLE_TIME: Duration = Duration::from_secs(120);
-/// With more, the one that was not read for the longest time is closed.
+/// The maximum number of open snapshots. Beyond this limit, the least recently read snapshot is
+/// closed.
 const CURSORS_MAX: usize = 18;
 
-/// The pages of a snapshot, then `None` if it is complete.
+/// A channel that yields a snapshot's pages, followed by `None` once the snapshot is complete.
 pub(super) type Pages = mpsc::Receiver<Option<Bytes>>;
 
-/// The open snapshots of a node.
+/// A node's open snapshots.
 pub(super) struct Cursors {
     open: Mutex<VecDeque<(u64, Pages)>>,
     tasks: TaskTracker,
@@ -38,7 +40,7 @@ impl Cursors {
         Cursors { open: Mutex::default(), tasks, stop }
     }
 
-    /// Begins a snapshot.
+    /// Starts reading a snapshot of `partition`.
     pub fn begin(&self, engine: Arc<dyn Engine>, partition: PartitionId) -> Pages {
         let (sender, pages) = mpsc::channel(1);
         let stop = self.stop.clone();
@@ -56,8 +58,8 @@ impl Cursors {
         pages
     }
 
-    /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can
-    /// be skipped.
+    /// Stores the unread rest of a snapshot and returns a cursor id. The id is valid for only one
+    /// page, so that no page can be skipped.
     pub fn keep(&self, pages: Pages) -> u64 {
         let mut open = lock(&self.open);
         let id = rand::random();
@@ -81,13 +83,14 @@ pub(super) fn closed() -> Status {
     )
 }
 
-/// Calls `send` until it returns false.
+/// Passes the partition's snapshot to `send` page by page, stopping early if `send` returns false.
 fn read(
     view: &dyn Reader,
     partition: PartitionId,
     send: impl Fn(Option<Bytes>) -> bool,
 ) -> engine::Result<()> {
-    // A replica that has discarded its data still has the records of its partitions.
+    // A replica that has discarded its data still has its partitions' records, so check for that
+    // case explicitly.
     let groups = GroupState::load_separate(view)?;
     let is_discarded = groups.iter().any(|(_, group)| {
         group.needed_snapshot.is_some() && group.ownership.partitions.contains(&partition)

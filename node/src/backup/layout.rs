@@ -1,4 +1,4 @@
-//! Gives a standby or a restored cluster the key families and the ties of its source.
+//! Copies a source cluster's key families and ties to a standby or a restored cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use super::replica::unavailable;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Changes the layout in the cluster state.
+/// A handle for changing the layout in the cluster state.
 pub(super) struct Layout {
     pub(super) router: Router,
     pub(super) cluster_view: Arc<ClusterView>,
-    /// Whether the setting `key_families` names the families of this cluster.
+    /// Whether this cluster's key families are fixed by the `key_families` setting.
     pub(super) has_fixed_families: bool,
 }
 
@@ -32,8 +32,8 @@ impl Layout {
         !self.has_fixed_families && state.allows(FeatureLevel::FIFTH)
     }
 
-    /// Replaces the key families. The caller has checked that no partition has keys or serves
-    /// clients.
+    /// Replaces the key families. The caller must have checked that no partition holds keys or
+    /// serves clients.
     pub(super) async fn set_families(&self, families: &KeyFamilies) -> Result<(), Status> {
         let change = Change::SetKeyFamilies { families: families.clone(), is_standby: true };
         self.router.change(change).await.map_err(unavailable)?;
@@ -41,8 +41,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Returns once every member has stored `families`. A member that is down could otherwise come
-    /// back after a promotion, and send keys to the partitions of the old families.
+    /// Waits until every member has stored `families`. Otherwise, a member that is down could come
+    /// back after a promotion and route keys according to the old families.
     pub(super) async fn confirm_families(&self, families: &KeyFamilies) -> Result<(), Status> {
         let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
         let mut revision = None;
@@ -74,7 +74,7 @@ impl Layout {
         }
     }
 
-    /// The name of a member that may not have stored the state of this `revision`.
+    /// Returns the name of a member that may not have stored `revision` of the cluster state.
     fn member_behind(&self, state: &ClusterState, revision: u64) -> Option<String> {
         let mut members = state.members.iter();
         let behind = members.find(|(node, member)| {
@@ -84,7 +84,7 @@ impl Layout {
         behind.map(|(_, member)| member.name.clone())
     }
 
-    /// Ties the partitions that hold the keys of the tied partitions of `source`.
+    /// Ties together the partitions that hold the keys of the `source` cluster's tied partitions.
     pub(super) async fn adopt_ties(
         &self,
         state: &ClusterState,
@@ -95,6 +95,7 @@ impl Layout {
             return Ok(());
         }
 
+        // If the layouts differ, those keys could be in any partition, so tie all partitions.
         let is_alike = source.partitions == u32::from(state.partitions)
             && source.key_families == state.key_families.patterns();
         let is_tied = |id: &u16| !is_alike || source.tied_partitions.contains(&u32::from(*id));

@@ -1,8 +1,8 @@
-//! What a node does for `flin backup` (`backup.proto`, ADR-0042). It only answers calls: no write
-//! and no compaction of the log waits for a backup.
+//! The node's side of `flin backup` (see `backup.proto` and docs/internals/backup-design.md). The
+//! node only responds to calls, so neither writes nor log compaction ever wait for a backup.
 //!
-//! [`service`] takes the calls of the program, and [`relay`] brings them to a node with a
-//! [`replica`] of the partition, which keeps its open snapshots in [`cursors`].
+//! [`service`] receives the tool's calls, and [`relay`] forwards them to a node that has a
+//! [`replica`] of the partition. That node keeps its open snapshots in [`cursors`].
 
 mod cursors;
 mod layout;

@@ -1,4 +1,5 @@
-//! Brings a read to the node that has the replica, over a connection that Raft does not share.
+//! Forwards a read to the node that hosts the replica, over a connection that is not shared with
+//! Raft.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,14 +23,14 @@ use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// Then a connection gets no more calls, so that none stays open after a backup, or without TLS
-/// once that is switched on.
+/// How long a connection is used for new calls. The limit ensures that no connection stays open
+/// after a backup, or stays in plaintext after TLS is enabled.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
 
 type Client = BackupReplicaClient<Channel>;
 type Connections = BTreeMap<NodeId, Arc<OnceCell<Client>>>;
 
-/// The replicas of all nodes.
+/// A relay that gives access to the replicas on all nodes.
 pub(super) struct Relay {
     local: Arc<LocalReplicas>,
     peers: Arc<Peers>,
@@ -83,7 +84,8 @@ impl Relay {
         .await
     }
 
-    /// After an error the next call connects again: the node may have another address.
+    /// Calls `node`. After an error, the next call reconnects, because the node's address may have
+    /// changed.
     async fn call<Q, T, F: Future<Output = Answer<T>>>(
         &self,
         node: NodeId,

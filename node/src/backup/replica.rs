@@ -1,4 +1,4 @@
-//! Reads positions, snapshots and log entries of this node's replicas.
+//! Reads positions, snapshots and log entries from this node's replicas.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -33,17 +33,18 @@ use super::sections::SectionIndex;
 use crate::answer::Answer;
 use crate::transport::handshake::Credentials;
 
-/// The size at which a response with entries from before feature level 3 is complete.
+/// The target size of a response that contains entries from before feature level 3.
 const ENTRIES_BYTES: u64 = 1 << 20;
 
-/// The replicas of this node.
+/// The replicas hosted on this node.
 pub(crate) struct LocalReplicas {
     pub(super) router: Router,
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
     cursors: Cursors,
     sections: Mutex<SectionIndex>,
-    /// The latest position that was asked for, so that idle partitions are not read again.
+    /// The most recently requested position of each partition, cached so that idle partitions are
+    /// not read again.
     positions: Mutex<BTreeMap<PartitionId, LogPosition>>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
@@ -69,7 +70,7 @@ impl LocalReplicas {
         })
     }
 
-    /// The service for the other nodes of the cluster.
+    /// Returns the service that the cluster's other nodes call.
     pub(crate) fn for_peers(
         self: Arc<Self>,
         credentials: Arc<Credentials>,
@@ -82,12 +83,13 @@ impl LocalReplicas {
         InterceptedService::new(BackupReplicaServer::from_arc(self), check)
     }
 
-    /// Returns once the engine has all that was committed before the call, if this node leads the
-    /// partition.
+    /// Waits until the engine has applied everything that was committed before this call, provided
+    /// that this node leads the partition.
     async fn read_barrier(&self, partition: PartitionId) -> Result<(), Status> {
-        // After an upgrade, a write gives the partition its own index. A backup could not follow
-        // that change later.
-        let is_old = block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate());
+        // After an upgrade, the first write gives the partition its own log index. Force that write
+        // now, because a backup could not follow the switch later.
+        let is_old =
+            block_in_place(|| self.state(partition)).is_ok_and(|state| !state.is_separate());
         let operations = match is_old {
             true => Operations::Writes(vec![Write::ExpireDue { limit: 1 }]),
             false => Operations::Reads(vec![read_barrier()]),
@@ -106,12 +108,13 @@ impl LocalReplicas {
         after: LogPosition,
         until: u64,
     ) -> Result<ReadLogResponse, Status> {
-        // Entries that are not applied may still be replaced.
+        // Read only applied entries, because unapplied entries may still be replaced.
         let state = self.state(partition)?;
         let applied = state.applied;
         let applied_term = state.applied_term;
         let index = LogIndex(after.index);
         let until = LogIndex(until).min(applied);
+
         if state.is_separate() && until > index {
             self.check_history(partition, after)?;
             let commands = if applied_term.0 == after.term {
@@ -124,8 +127,9 @@ impl LocalReplicas {
                 false => Ok(ReadLogResponse { commands, term: after.term }),
             };
         }
+
         let group = partition.first_group();
-        // While a snapshot is being installed, the log may end in entries that were never
+        // While a snapshot is being installed, the log may end with entries that were never
         // committed.
         if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
             return Err(Status::unavailable("the replica is behind"));
@@ -133,6 +137,7 @@ impl LocalReplicas {
         if self.log.term(group, index).map_err(log_failure)?.0 != after.term {
             return Err(Status::out_of_range("the log was replaced"));
         }
+
         let entries = self
             .log
             .entries(group, index.next(), until.next(), ENTRIES_BYTES)
@@ -143,7 +148,7 @@ impl LocalReplicas {
         Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
     }
 
-    /// The last applied entry of a partition.
+    /// Returns the position of a partition's last applied entry.
     fn position(&self, partition: PartitionId) -> Result<LogPosition, Status> {
         let state = self.state(partition)?;
         let mut position = LogPosition {
@@ -160,7 +165,8 @@ impl LocalReplicas {
         Ok(position)
     }
 
-    /// Fails if the caller knows another entry at `position`, as after a rollback of the disks.
+    /// Fails if the caller saw a different entry at `position`, as happens after the disks are
+    /// rolled back.
     fn check_history(&self, partition: PartitionId, position: LogPosition) -> Result<(), Status> {
         let own = self.fingerprint(partition, position)?;
         if own != 0 && position.fingerprint != 0 && own != position.fingerprint {
@@ -169,7 +175,8 @@ impl LocalReplicas {
         Ok(())
     }
 
-    /// The fingerprint of this node's entry at `position`; 0 if the log has dropped the entry.
+    /// Returns the fingerprint of this node's entry at `position`, or 0 if the log no longer
+    /// contains the entry.
     fn fingerprint(&self, partition: PartitionId, position: LogPosition) -> Result<u32, Status> {
         if let Some(latest) = lock(&self.positions).get(&partition)
             && (latest.index, latest.term) == (position.index, position.term)
@@ -187,8 +194,8 @@ impl LocalReplicas {
         wanted: RangeInclusive<LogIndex>,
     ) -> Result<Vec<Bytes>, Status> {
         let mut index = lock(&self.sections);
-        // A compaction may come in between. The next attempt knows whether it has taken these
-        // entries.
+        // A concurrent compaction can make these calls fail. The next attempt then finds out
+        // whether the compaction removed the wanted entries.
         index.update(&*self.engine, &*self.log).map_err(unavailable)?;
         index.read(&*self.log, partition, wanted).map_err(unavailable)
     }
@@ -214,6 +221,7 @@ impl BackupReplica for LocalReplicas {
                 self.cursors.begin(self.engine.clone(), partition)
             }
         };
+
         let page = pages.recv().await.ok_or_else(closed)?;
         let node_id = self.router.topology().node.0;
         let cursor =

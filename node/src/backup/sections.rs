@@ -1,12 +1,13 @@
-//! Reads the log of one partition from the logs of this node's raft groups.
+//! Extracts one partition's log from the logs of this node's Raft groups.
 //!
-//! A partition numbers its sections itself, and they lie among those of other partitions, in the
-//! log of whichever group owned it at the time. So the logs are indexed page by page, as far as
-//! backups ask for them.
+//! Each partition numbers its own sections. They are interleaved with other partitions' sections in
+//! the log of whichever Raft group owned the partition at the time. This module therefore indexes
+//! the logs page by page, as far as backups request them.
 //!
-//! A backup asks for the partitions in turns. Each answer ends with a *window* of pages, so the
-//! partitions go through a log together, and the last pages stay decoded. A busy log is thus read
-//! once for all partitions, and not once for each.
+//! A backup requests the partitions in round-robin order. Each response stops at the end of a
+//! *window* of pages, so all partitions advance through a log together, and the most recent pages
+//! are cached in decoded form. As a result, a busy log is read once for all partitions rather than
+//! once per partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -19,32 +20,32 @@ use flin_storage::engine::Reader;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, ReplicaId};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogError};
 
-/// A page is complete with so many bytes of entries.
+/// The number of entry bytes at which a page is full.
 const PAGE_BYTES: u64 = 256 << 10;
-/// The same for a window. With its last page, which may end in the largest entry, it has to fit a
-/// message between nodes.
+/// The number of entry bytes at which a window is full. A window must fit in one message between
+/// nodes, including its last page, which may end with an entry of the maximum size.
 const WINDOW_BYTES: u64 = 3 << 20;
-/// The bytes of the pages that stay decoded: a window of each of two groups whose partitions
-/// alternate.
+/// The maximum size of the decoded page cache. It holds one window for each of two Raft groups
+/// whose partitions are requested alternately.
 const DECODED_BYTES_MAX: u64 = 8 << 20;
 
 type LogId = (GroupId, ReplicaId);
 
-/// Where the sections of each partition are.
+/// An index of where each partition's sections are stored.
 #[derive(Default)]
 pub(super) struct SectionIndex {
     logs: BTreeMap<LogId, VecDeque<Page>>,
-    /// The one that was used last is first.
+    /// The cache of decoded pages, most recently used first.
     decoded: VecDeque<DecodedPage>,
 }
 
-/// Some entries of a log.
+/// A contiguous range of log entries.
 struct Page {
     entries: RangeInclusive<LogIndex>,
-    /// The bytes of all pages that the log has had before it.
+    /// The total size of all earlier pages of this log, including pages that have been dropped.
     offset: u64,
     bytes: u64,
-    /// The indexes of their sections.
+    /// The range of section indexes that the page contains for each partition.
     sections: BTreeMap<PartitionId, RangeInclusive<LogIndex>>,
 }
 
@@ -55,7 +56,8 @@ struct DecodedPage {
 }
 
 impl SectionIndex {
-    /// Adds the entries that were applied since the last call, and forgets those that are gone.
+    /// Indexes the entries that were applied since the last call, and forgets entries that are no
+    /// longer in the log.
     pub(super) fn update(&mut self, engine: &dyn Reader, log: &dyn Log) -> Result<(), LogError> {
         let mut known = std::mem::take(&mut self.logs);
         for (group, record) in log.groups() {
@@ -65,9 +67,10 @@ impl SectionIndex {
             else {
                 continue;
             };
+
             let pages = known.remove(&(group, replica)).unwrap_or_default();
             let pages = self.logs.entry((group, replica)).or_insert(pages);
-            // While a snapshot is being installed, the log may end in entries that were never
+            // While a snapshot is being installed, the log may end with entries that were never
             // committed.
             if log.term(group, state.applied).ok() == Some(state.applied_term) {
                 extend(pages, log, group, state.applied)?;
@@ -76,8 +79,9 @@ impl SectionIndex {
         Ok(())
     }
 
-    /// Those of the sections `wanted` of `partition` that are in the window of the first, each as
-    /// an entry of its own. None if the first one is in no log.
+    /// Returns the `wanted` sections of `partition` that are in the same window as the first wanted
+    /// section, each encoded as a separate entry. Returns an empty list if no log contains the
+    /// first section.
     pub(super) fn read(
         &mut self,
         log: &dyn Log,
@@ -87,6 +91,7 @@ impl SectionIndex {
         let mut found = Vec::new();
         let mut next = *wanted.start();
         let mut first_window = None;
+
         while wanted.contains(&next)
             && let Some((id, page)) = self.page_of(partition, next)
             && let window = (id, page.offset / WINDOW_BYTES)
@@ -95,13 +100,15 @@ impl SectionIndex {
             let entries = log.first_index(id.0).max(*page.entries.start())..=*page.entries.end();
             let before = next;
             for envelope in &*self.decode(log, (id, entries), page.bytes)? {
-                let section = envelope.section(partition).filter(|it| it.index == next);
+                let section =
+                    envelope.section(partition).filter(|candidate| candidate.index == next);
                 if let Some(section) = section.filter(|_| wanted.contains(&next)) {
                     let sections = vec![section.clone()];
                     found.push(Envelope { sections, step: None, ..*envelope }.encode());
                     next = next.next();
                 }
             }
+
             if next == before {
                 break;
             }
@@ -110,13 +117,14 @@ impl SectionIndex {
     }
 
     fn page_of(&self, partition: PartitionId, index: LogIndex) -> Option<(LogId, &Page)> {
-        let has_it = |page: &&Page| {
+        let has_section = |page: &&Page| {
             page.sections.get(&partition).is_some_and(|range| range.contains(&index))
         };
-        self.logs.iter().find_map(|(id, pages)| Some((*id, pages.iter().rfind(has_it)?)))
+        self.logs.iter().find_map(|(id, pages)| Some((*id, pages.iter().rfind(has_section)?)))
     }
 
-    /// The envelopes among the `entries` of a page, which are committed and so never change.
+    /// Returns the envelopes in a page's `entries`. They can be cached because the entries are
+    /// committed and never change.
     fn decode(
         &mut self,
         log: &dyn Log,
@@ -138,7 +146,7 @@ impl SectionIndex {
         }
         let mut total = 0;
         self.decoded.retain(|page| {
-            // Small pages count more, so that their number has a limit too.
+            // Charge each page a minimum size, so that the number of cached pages is bounded too.
             total += page.bytes.max(PAGE_BYTES / 8);
             total <= DECODED_BYTES_MAX
         });
@@ -146,7 +154,7 @@ impl SectionIndex {
     }
 }
 
-/// Brings the pages of a log up to the entry at `last`.
+/// Extends a log's pages up to the entry at `last`.
 fn extend(
     pages: &mut VecDeque<Page>,
     log: &dyn Log,
@@ -155,17 +163,19 @@ fn extend(
 ) -> Result<(), LogError> {
     let first = log.first_index(group);
     pages.retain(|page| *page.entries.end() >= first);
+
     let mut next = pages.back().map_or(first, |page| page.entries.end().next());
     while next <= last {
         for entry in log.entries(group, next, last.next(), PAGE_BYTES)? {
-            // A partition may leave the group and come back, and the sections of a page must have
-            // no gap.
+            // Start a new page at each step. A partition may leave the Raft group and return, and a
+            // page's sections must not have gaps.
             let is_step = entry.kind == EntryKind::Command && Envelope::is_step(&entry.data);
             if is_step || pages.back().is_none_or(|page| page.bytes >= PAGE_BYTES) {
                 let offset = pages.back().map_or(0, |page| page.offset + page.bytes);
                 let sections = BTreeMap::new();
                 pages.push_back(Page { entries: next..=next, offset, bytes: 0, sections });
             }
+
             let page = pages.back_mut().expect("one was just added");
             (page.entries, page.bytes) =
                 (*page.entries.start()..=next, page.bytes + entry.data.len() as u64);
@@ -199,7 +209,8 @@ mod tests {
     const PARTITIONS: u16 = 16;
     const ENTRIES: u64 = 1_000;
 
-    /// Each entry has 1 KiB for each partition. It counts the entries that are read.
+    /// A log in which every entry contains 1 KiB for each partition. It counts the entries that are
+    /// read.
     #[derive(Default)]
     struct BusyLog(AtomicU64);
 

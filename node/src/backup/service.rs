@@ -1,4 +1,4 @@
-//! The service that `flin backup` calls on any node.
+//! The backup service, which `flin backup` can call on any node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,12 +32,13 @@ use crate::answer::Answer;
 use crate::auth::Auth;
 use crate::transport::peers::Peers;
 
-/// How many positions are asked for at a time.
+/// The maximum number of concurrent position requests.
 const POSITIONS_AT_ONCE: usize = 64;
-/// Room for a page that ends with the longest field and value.
+/// The maximum request size. It leaves space for a page that ends with a field and a value of the
+/// maximum length.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
-/// Backups of the whole cluster.
+/// The service that backs up and restores the whole cluster.
 pub(crate) struct BackupService {
     router: Router,
     relay: Relay,
@@ -48,7 +49,8 @@ pub(crate) struct BackupService {
 }
 
 impl BackupService {
-    /// The service, for the gRPC port. `has_fixed_families` says whether `key_families` is set.
+    /// Returns the service's routes for the gRPC port. `has_fixed_families` is true if the
+    /// `key_families` setting is set.
     pub(crate) fn routes(
         local: Arc<LocalReplicas>,
         peers: Arc<Peers>,
@@ -74,7 +76,7 @@ impl BackupService {
         self.router.topology().cluster.clone().ok_or_else(|| unavailable("the node is starting"))
     }
 
-    /// The id under which the backups of `cluster` are stored.
+    /// Returns the id under which the backups of `cluster` are stored.
     fn backup_id(&self, cluster: &ClusterState) -> Result<ClusterId, Status> {
         let own = cluster.members.get(&self.router.topology().node);
         if own.is_some_and(|member| self.address_book.is_foreign(&member.peer_address)) {
@@ -88,7 +90,7 @@ impl BackupService {
         leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
     }
 
-    /// Whether every partition is an emptied standby that waits for its snapshot.
+    /// Returns whether every partition is an emptied standby that is waiting for its snapshot.
     async fn is_loading(&self) -> Result<bool, Status> {
         let replies = self.send(1, RestoreWrite::Standby(StandbyWrite::Inquire), None).await?;
         let is_loading = |reply| match StandbyStatus::from_reply(reply).map(|status| status.role) {
@@ -98,20 +100,21 @@ impl BackupService {
         Ok(replies.into_iter().all(is_loading))
     }
 
-    /// Applies a step of the restore `id`, in one partition or where it belongs.
+    /// Applies a step of the restore `id`, either to the partition `only` or to all partitions that
+    /// the step concerns.
     async fn send(
         &self,
         id: u64,
         write: RestoreWrite,
         only: Option<u32>,
     ) -> Result<Vec<Reply>, Status> {
-        // The key families are final only once the cluster is formed.
+        // The key families are not final until the cluster has formed.
         let cluster = self.cluster()?;
         if !cluster.formed {
             return Err(unavailable("the cluster is still forming"));
         }
 
-        // A leader of 0.3.0 could not decode it.
+        // A leader running 0.3.0 would be unable to decode these steps.
         let is_new = matches!(write, RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_));
         if is_new && !cluster.allows(FeatureLevel::FOURTH) {
             return Ok(vec![Refusal::NeedsUpgrade.into()]);
@@ -126,6 +129,7 @@ impl BackupService {
                 return Err(Status::invalid_argument(format!("there is no partition {number}")));
             }
         };
+
         let batch = |(partition, write)| Batch {
             partition,
             operations: Operations::Writes(vec![Write::Restore { id, write }]),
@@ -154,8 +158,8 @@ impl Backup for BackupService {
             .map(position)
             .buffered(POSITIONS_AT_ONCE);
 
-        // Programs of an older version refuse a level that they do not know, although they could
-        // read the data. That is intended for key families, which they would omit.
+        // Older tools reject a feature level that they do not know, even if they could read the
+        // data. That is intentional when there are key families, which those tools would omit.
         let feature_level = match cluster.key_families.is_empty() {
             true => cluster.feature_level.of_data(),
             false => cluster.feature_level.of_data().max(FeatureLevel::FIFTH),
@@ -190,7 +194,8 @@ impl Backup for BackupService {
             Err(status) if status.code() == Code::OutOfRange => status,
             answer => return answer,
         };
-        // The leader may have begun with a snapshot.
+
+        // The leader's log may start after a snapshot, so try the other replicas.
         let cluster = self.cluster()?;
         let partition = partition_id(request.partition)?;
         for replica in cluster.replicas_of(cluster.group_of(partition)) {
@@ -282,7 +287,8 @@ impl Backup for BackupService {
     }
 }
 
-/// Rows go to the partitions of their keys, other steps to all.
+/// Splits a restore step by partition. Rows go to their keys' partitions, and all other steps go to
+/// every partition.
 fn by_partition(
     write: RestoreWrite,
     partitioner: &Partitioner,
@@ -292,6 +298,7 @@ fn by_partition(
             .map(|partition| (PartitionId(partition), write.clone()))
             .collect());
     };
+
     let mut shares: BTreeMap<PartitionId, Vec<Row>> = BTreeMap::new();
     for row in rows {
         let key =

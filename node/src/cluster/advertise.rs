@@ -1,5 +1,5 @@
-//! Updates the addresses and the zone of this node in the cluster state when its settings or its
-//! advertise file have changed.
+//! Updates this node's addresses and zone in the cluster state when its settings or its advertise
+//! file change.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,13 +20,13 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::settings::Settings;
 
-/// How often the file is read, and a failed update is repeated.
+/// How often the file is read and a failed update is retried.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The most that is read of the file; a thousand members need less.
+/// The maximum number of bytes read from the file. A file with 1,000 members needs less than this.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The addresses and zone in the settings of this node. What is not set stays as it is in the
-/// cluster state.
+/// The addresses and zone from this node's settings. Values that are not set are left unchanged in
+/// the cluster state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdvertisedMember {
     peer_address: Option<String>,
@@ -38,7 +38,7 @@ pub(crate) struct AdvertisedMember {
     backup_id: Option<ClusterId>,
 }
 
-/// What the advertise file has for a node. A newer operator may add fields.
+/// A node's entry in the advertise file. A newer operator may add fields.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct FileEntry {
@@ -58,7 +58,8 @@ impl AdvertisedMember {
         }
     }
 
-    /// Describes a copy, which takes the addresses that its settings lack from the bootstrap file.
+    /// Adapts the member for a copy of a cluster. Addresses that are missing from the settings are
+    /// taken from the bootstrap file.
     pub(crate) fn of_copy(self, listed: &GenesisMember, genesis: &Genesis) -> Self {
         AdvertisedMember {
             peer_address: self.peer_address.or_else(|| Some(listed.peer_address.clone())),
@@ -68,7 +69,7 @@ impl AdvertisedMember {
         }
     }
 
-    /// The settings together with what the file says now.
+    /// Returns the settings merged with the current contents of the advertise file.
     async fn with_file(mut self) -> io::Result<Self> {
         let Some(path) = &self.file else { return Ok(self) };
         let Some(file) = if_exists(File::open(path).await)? else { return Ok(self) };
@@ -83,7 +84,8 @@ impl AdvertisedMember {
         Ok(self)
     }
 
-    /// Makes `state` agree with the settings and the file. The error is a sentence for the log.
+    /// Updates `state` to match the settings and the file. On failure, returns a message for the
+    /// log.
     async fn update(
         &self,
         state: &ClusterState,
@@ -94,7 +96,8 @@ impl AdvertisedMember {
         let current = current.map_err(|error| format!("read advertise_file as JSON: {error}"))?;
         let Some(change) = current.change(state, node) else { return Ok(()) };
 
-        // The backup id comes first, because the node serves backups once its address is recorded.
+        // Set the backup id first, because the node starts serving backups as soon as its address
+        // is recorded.
         let is_moving = current.peer_address.as_ref()
             != state.members.get(&node).map(|member| &member.peer_address);
         let backup_id = self.backup_id.filter(|_| is_moving && state.allows(FeatureLevel::FIFTH));
@@ -107,8 +110,8 @@ impl AdvertisedMember {
         Ok(())
     }
 
-    /// The change that makes `state` agree with the settings of `node`; `None` if it does, or does
-    /// not have the node.
+    /// Returns the change that makes `state` match the settings of `node`. Returns `None` if the
+    /// state already matches or does not contain the node.
     fn change(&self, state: &ClusterState, node: NodeId) -> Option<Change> {
         let known = state.members.get(&node)?;
         let told = |told: &Option<String>, known: &String| told.as_ref().unwrap_or(known).clone();
@@ -124,7 +127,7 @@ impl AdvertisedMember {
         })
     }
 
-    /// Keeps the cluster state up to date, once there is one.
+    /// Keeps this node's entry in the cluster state up to date, once a cluster state is available.
     pub(crate) async fn advertise(self, cluster_view: Arc<ClusterView>, router: Router) {
         let mut states = cluster_view.cluster();
         let mut last_error = None;
@@ -133,6 +136,7 @@ impl AdvertisedMember {
             else {
                 return;
             };
+
             let error = self.update(&state, cluster_view.node(), &router).await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 warn!(%error, "cannot update the addresses of this node in the cluster state");
@@ -143,7 +147,8 @@ impl AdvertisedMember {
     }
 }
 
-/// Derives an id from the new addresses of a copy, so that all its nodes choose the same one.
+/// Derives a backup id from a copy's new addresses, so that all of the copy's nodes choose the same
+/// id.
 fn backup_id_of_copy(genesis: &Genesis) -> ClusterId {
     let mut addresses: Vec<_> =
         genesis.members.iter().map(|member| member.peer_address.as_str()).collect();
@@ -173,12 +178,14 @@ mod tests {
         let members = vec![member];
         let genesis = Genesis { cluster_id, partitions: 1, replication_factor: 1, members };
         let state = genesis.begin().unwrap();
+
         let told = |peer: Option<&str>, zone: Option<&str>| AdvertisedMember {
             peer_address: peer.map(Into::into),
             client_address: None,
             zone: zone.map(Into::into),
             ..AdvertisedMember::default()
         };
+
         assert_eq!(told(None, None).change(&state, NodeId(1)), None);
         assert_eq!(told(Some("n1:6383"), Some("a")).change(&state, NodeId(1)), None);
         assert_eq!(told(Some("elsewhere:1"), None).change(&state, NodeId(2)), None);
@@ -207,6 +214,7 @@ mod tests {
             let member = settings.with_file().await.ok()?;
             Some(format!("{} {}", member.client_address?, member.zone?))
         };
+
         assert_eq!(read(Some("a")).await.unwrap(), "inside:1 a");
         let json = r#"{"n0": {}, "n1": {"clientAddress": "outside:2", "zone": "b", "new": 1}}"#;
         std::fs::write(&path, format!("\u{feff}{json}\r\n")).unwrap();

@@ -1,9 +1,10 @@
 //! Follows the cluster state through other nodes.
 //!
-//! A node watches one that replicates the meta group, and gets every change at once. Which nodes
-//! do, it knows only from the last state it has: after a long absence they may all be gone, or know
-//! less than others. So it also polls every known address, one after the other at a long interval,
-//! and in turn with them the addresses that its join address resolves to.
+//! A node watches a node that replicates the meta group, and so receives every change immediately.
+//! However, it knows the meta group's nodes only from its last cluster state. After a long absence,
+//! those nodes may all be gone or may be behind other nodes. The node therefore also polls every
+//! known address, one at a time and at a long interval, alternating with the addresses that its
+//! join address resolves to.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -25,17 +26,17 @@ use crate::transport::RECONNECT_DELAY;
 use crate::transport::opening::open;
 use crate::transport::peers::Peers;
 
-/// How often another node is polled.
+/// The interval between polls of other nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the cluster state of this node up to date.
+/// Keeps this node's cluster state up to date.
 pub(crate) async fn follow(genesis: Genesis, network: Arc<PeerNetwork>, peers: Arc<Peers>) {
     tokio::join!(watch_meta_nodes(&genesis, &peers), poll(&genesis, &network, &peers.cluster_view));
 }
 
-/// Watches any node that replicates the meta group, for as long as it does. A node with a replica
-/// of its own does so too, for that replica may have been removed without hearing of it. Only the
-/// leader of the group need not.
+/// Watches one of the meta group's nodes for as long as that node replicates the group. A node with
+/// its own meta replica also watches, because that replica may have been removed without being
+/// told. Only the meta group's leader does not need to watch.
 async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
     let cluster_view = &*peers.cluster_view;
     let own = cluster_view.node();
@@ -56,7 +57,7 @@ async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
     }
 }
 
-/// Returns once `node` does not replicate the meta group any more, as far as this node knows.
+/// Waits until this node learns that `node` no longer replicates the meta group.
 async fn has_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterView) {
     let mut states = cluster_view.cluster();
     let gone = states.wait_for(|state| !meta_nodes(genesis, state.as_deref()).contains(&node));
@@ -70,7 +71,7 @@ async fn watch(node: NodeId, peers: &Peers) -> Result<(), Status> {
     let (peer, connection) = peers.connect(node).await?;
     let upgrade = peer.address.upgrade(connection.is_plain);
     let states = open(connection.client().watch_cluster(request)).await?.into_inner();
-    // The next turn connects with TLS.
+    // End a plaintext stream once TLS is enabled, so that the next attempt connects with TLS.
     let mut states = pin!(states.take_until(upgrade));
     while let Some(state) = states.next().await.transpose()? {
         let state = ClusterState::from_json(&state.json)
@@ -80,9 +81,9 @@ async fn watch(node: NodeId, peers: &Peers) -> Result<(), Status> {
     Ok(())
 }
 
-/// Polls one address after the other for its state: in turn one of the known addresses and one of
-/// the join address, so that many dead addresses do not delay those that answer. This node may be
-/// among them, which does no harm.
+/// Polls one address at a time for its cluster state. Alternates between the known addresses and
+/// those that the join address resolves to, so that many dead addresses do not delay the live ones.
+/// This node may end up polling itself, which is harmless.
 async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
     let join_address = network.join_address();
     let lists = 1 + usize::from(join_address.is_some());
@@ -109,8 +110,8 @@ async fn found_at(name: &str) -> Vec<String> {
     })
 }
 
-/// The addresses of members other than `own`, and those of the first members: a node with another
-/// id may be there now, and have a newer state.
+/// Returns the addresses of all current and initial members other than `own`. An initial member's
+/// address is included because a node with a different id and a newer state may have taken it over.
 fn addresses(genesis: &Genesis, state: Option<&ClusterState>, own: NodeId) -> Vec<String> {
     let members = state.iter().flat_map(|state| &state.members);
     let own_address = members.clone().find(|(node, _)| **node == own).map(|(_, m)| &m.peer_address);
@@ -164,7 +165,9 @@ mod tests {
         fresh.peer_address = "n5:6383".into();
         state.members.insert(NodeId(5), fresh);
         state.members.remove(&NodeId(3));
-        // The address of a removed first member is polled too: another node may be there now.
+
+        // A removed initial member's address is polled too, because another node may have taken it
+        // over.
         let expected = ["n1:6383", "n3:6383", "n5:6383"];
         assert_eq!(addresses(&genesis, Some(&state), NodeId(4)), expected);
     }

@@ -1,5 +1,5 @@
-//! Checks that the settings of a node let it join its cluster. [`flin_membership::join`] has the
-//! protocol.
+//! Checks that a node's settings allow it to join its cluster. The join protocol itself is in
+//! [`flin_membership::join`].
 
 use flin_membership::join::Applicant;
 
@@ -7,17 +7,17 @@ use super::network::PeerNetwork;
 use crate::bootstrap::Bootstrap;
 use crate::settings::Settings;
 
-/// Why a node cannot ask to join.
+/// The reason that a node cannot ask to join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// It does not know the addresses at which others reach it.
+    /// The node does not know the addresses at which other nodes can reach it.
     #[error(
         "{name} has an empty data directory and is not among the first members ({members}), so it \
          must join the cluster; set advertised_peer_address and advertised_client_address to where \
          others reach it, or check node_name"
     )]
     NoAddress { name: String, members: String },
-    /// It knows no node to ask.
+    /// The node knows of no other node to contact.
     #[error(
         "{name} has an empty data directory, and neither the bootstrap file nor join_address names \
          another node; restore its volume, or set join_address if the cluster has other nodes"
@@ -25,10 +25,10 @@ pub enum JoinError {
     NobodyToAsk { name: String },
 }
 
-/// The node that `settings` and `bootstrap` describe. Settings take precedence.
+/// Builds the applicant that `settings` and `bootstrap` describe. The settings take precedence.
 ///
 /// # Errors
-/// [`JoinError`], if a setting has to be changed first.
+/// Returns a [`JoinError`] if a setting must be changed before the node can join.
 pub(crate) fn applicant(
     settings: &Settings,
     bootstrap: &Bootstrap,
@@ -60,7 +60,7 @@ pub(crate) fn applicant(
     })
 }
 
-/// A random UUID (version 4), which identifies an empty disk.
+/// Returns a random version 4 UUID, which identifies an empty disk.
 pub(crate) fn random_nonce() -> String {
     let bits: u128 = rand::random();
     let bits = bits & !(0xF << 76) & !(0x3 << 62) | 0x4 << 76 | 0x2 << 62;
@@ -164,10 +164,10 @@ pub(super) mod tests {
 
     #[test]
     fn nonces_are_uuids_and_differ() {
-        let one = random_nonce();
-        let other = random_nonce();
-        assert_ne!(one, other);
-        for nonce in [one, other] {
+        let first = random_nonce();
+        let second = random_nonce();
+        assert_ne!(first, second);
+        for nonce in [first, second] {
             let parts: Vec<_> = nonce.split('-').map(str::len).collect();
             assert_eq!(parts, [8, 4, 4, 4, 12], "{nonce}");
             assert_eq!(&nonce[14..15], "4", "{nonce}");

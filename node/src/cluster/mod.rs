@@ -1,11 +1,11 @@
-//! Cluster membership: joining, following the state of the cluster, and distributing it within the
-//! node.
+//! Cluster membership: joining a cluster, following its state, and distributing that state within
+//! the node.
 //!
-//! A node that replicates the meta group reads the cluster state from its own replica; any other
-//! follows a node that does. Each new state is published on this node, goes to the worker, which
-//! hosts the replicas that are placed here, to the peers, and to a file, so that a node that
-//! restarts without a meta quorum still knows its cluster. A node that is not a member any more
-//! stops.
+//! A node that replicates the meta group reads the cluster state from its own replica. Any other
+//! node follows a node that does. Each new state is published on this node and passed to the peers
+//! and to the worker, which hosts the replicas placed on this node. It is also written to a file,
+//! so that a node that restarts without a meta quorum still knows its cluster. A node stops when it
+//! is no longer a member.
 
 mod advertise;
 mod cache;
@@ -35,20 +35,20 @@ pub(crate) use upgrade::UpgradeCoordinator;
 
 use crate::transport::peers::Peers;
 
-/// Whether the group has a leader that was heard of lately.
+/// Returns whether a Raft group has a leader that has reported recently.
 pub(crate) fn has_leader(known: &Leadership, now_ms: u64) -> bool {
     known.leader.is_some() && known.is_recent(now_ms)
 }
 
-/// The nodes that replicate the meta group.
+/// Returns the nodes that replicate the meta group.
 pub(crate) fn meta_nodes(genesis: &Genesis, state: Option<&ClusterState>) -> Vec<NodeId> {
     let begun = genesis.begin().ok();
     let meta = state.or(begun.as_ref()).map(|state| &state.meta);
     meta.into_iter().flatten().map(|placement| placement.node).collect()
 }
 
-/// Passes each new cluster state to the parts of this node that need it, until one says that this
-/// node is not a member any more: the reason goes to `removal_reasons`.
+/// Passes each new cluster state to the components of this node that need it. If a state shows that
+/// this node is no longer a member, sends the reason to `removal_reasons` and returns.
 pub(crate) async fn distribute(
     peers: Arc<Peers>,
     cache: PathBuf,
@@ -63,17 +63,19 @@ pub(crate) async fn distribute(
             () = stop.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
         }
+
         let Some(state) = states.borrow_and_update().clone() else { continue };
         if let Some(removal_reason) = state.removal_reason(cluster_view.node()) {
-            // The channel holds one reason, and one is enough.
+            // The channel holds only one reason, which is all that the receiver needs.
             let _ = removal_reasons.try_send(removal_reason);
             return;
         }
+
         peers.update_members(&state);
         let groups = groups.clone();
         let path = cache.clone();
         let cluster_view = cluster_view.clone();
-        let told = tokio::task::spawn_blocking(move || {
+        let delivered = tokio::task::spawn_blocking(move || {
             match cache::store(&path, &state) {
                 Ok(()) => cluster_view.set_stored_revision(state.revision),
                 Err(error) => {
@@ -87,7 +89,7 @@ pub(crate) async fn distribute(
             }
             groups.tell_blocking(Input::Cluster(state))
         });
-        if !told.await.unwrap_or(false) {
+        if !delivered.await.unwrap_or(false) {
             return;
         }
     }

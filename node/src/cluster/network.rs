@@ -1,9 +1,9 @@
-//! Calls nodes by their addresses, for the protocols of [`flin_membership`].
+//! Calls nodes by address, on behalf of the protocols in [`flin_membership`].
 //!
-//! The bootstrap file is not updated as nodes come and go, so one day all first members may be
-//! gone. The seeds therefore also include the members in the cached cluster state, and whatever the
-//! join address resolves to. That may be this node, which does no harm: it listens on its peer port
-//! only once it is a running member.
+//! The bootstrap file is not updated as nodes come and go, so all of the initial members may
+//! eventually be gone. The seeds therefore also include the members in the cached cluster state and
+//! the addresses that the join address resolves to. Those may include this node. That is harmless,
+//! because a node does not listen on its peer port until it is a running member.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,18 +28,19 @@ use crate::settings::Settings;
 use crate::transport::connecting::{PeerAddress, resolve};
 use crate::transport::handshake::Credentials;
 
-/// How long the original of this node may take to answer. Every start waits this long if the
-/// node's host name still resolves to an address that has no machine any more.
+/// How long to wait for a response from the original node that this node may be a copy of. Every
+/// startup takes this long if the node's host name still resolves to an address where no host
+/// exists any more.
 const ORIGINAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The real network.
+/// The production implementation of `Network`.
 pub(crate) struct PeerNetwork {
     pub(crate) address_book: Arc<AddressBook>,
     credentials: Credentials,
     name: String,
-    /// The peer addresses of the other first members.
+    /// The peer addresses of the other initial members.
     first_members: Vec<String>,
-    /// Host and port. The host name resolves to nodes of the cluster.
+    /// A host and port, where the host name resolves to nodes of the cluster.
     join_address: Option<String>,
     cluster_cache: PathBuf,
 }
@@ -50,7 +51,7 @@ impl PeerNetwork {
         let own = settings.advertised_peer_address.as_ref().or(listed);
         let is_other = |address: &String| Some(address) != own;
 
-        // The join address of a cloned machine may still lead to the original cluster.
+        // On a cloned host, the join address may still point to the original cluster.
         let join_address = settings.join_address.clone().filter(|_| !book.has_seen_original());
         Self {
             credentials: Credentials::unjoined(bootstrap.genesis.cluster_id, settings),
@@ -62,17 +63,17 @@ impl PeerNetwork {
         }
     }
 
-    /// The join address, unless it leads to no other node of this cluster.
+    /// Returns the join address, unless it does not point to any other node of this cluster.
     pub(crate) fn join_address(&self) -> Option<&str> {
         self.join_address.as_deref()
     }
 
-    /// Whether a node with an empty disk has any seed.
+    /// Returns whether a node with an empty disk has any seed to contact.
     pub(super) fn has_seeds(&self) -> bool {
         !self.first_members.is_empty() || self.join_address.is_some()
     }
 
-    /// The addresses of the other members in the cached cluster state.
+    /// Returns the addresses of the other members in the cached cluster state.
     async fn cached_members(&self) -> Vec<String> {
         let path = self.cluster_cache.clone();
         let state = tokio::task::spawn_blocking(move || load_cached(&path)).await.ok().flatten();
@@ -127,7 +128,8 @@ impl Network for PeerNetwork {
         timeout(limit, call).await.unwrap_or_else(|_| Err("it does not answer".into()))
     }
 
-    /// Only `node` itself accepts a call that is addressed to it, in every version.
+    /// Checks the identity with a call addressed to `node`. In every version, only `node` itself
+    /// accepts such a call.
     async fn answers_as(&self, address: &str, node: NodeId) -> bool {
         let call = async {
             let request = self.credentials.request_between(node, node, DiagnoseRequest::default());
@@ -137,7 +139,8 @@ impl Network for PeerNetwork {
     }
 }
 
-/// Every address of a host name, as host and port; at least one.
+/// Resolves a host name to all of its addresses, formatted as host and port. The result is never
+/// empty.
 ///
 /// # Errors
 /// See [`resolve`].
@@ -157,7 +160,7 @@ mod tests {
     use crate::cluster::join::tests::{bootstrap, settings};
     use crate::cluster::store_cached;
 
-    /// The seeds of `n2`, which is one of two first members.
+    /// Returns the seeds of `n2`, which is one of two initial members.
     async fn seeds(flags: &[(&str, &str)]) -> Seeds {
         let book = AddressBook::default();
         PeerNetwork::new(&settings(flags), &bootstrap(Some(2), 2), book).seeds().await

@@ -1,4 +1,4 @@
-//! Finalizes an upgrade: raises the cluster's feature level once all nodes run the new version.
+//! Finalizes an upgrade by raising the cluster's feature level once all nodes run the new version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,15 +25,16 @@ use crate::transport::peers::Peers;
 /// How long a node may take to mark its data directory.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a new cluster waits for the reports of its nodes, which come every second.
+/// How long a new cluster waits for its nodes' reports, which arrive every second.
 const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
-/// A node exits if it finds a member that is too old within this time after it first knows a leader
-/// of the meta group. Every live member reports much sooner.
+/// How long after first learning of a meta group leader a node still exits if it finds a member
+/// that is too old. Every live member reports well within this time.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(10);
-/// The pause before a level that has to rise is looked at again.
+/// The interval between checks of a feature level that still needs to be raised.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Raises the feature level of the cluster, and marks the data directory of this node with a level.
+/// The component that raises the cluster's feature level and marks this node's data directory with
+/// a level.
 pub(crate) struct UpgradeCoordinator {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) peers: Arc<Peers>,
@@ -43,17 +44,18 @@ pub(crate) struct UpgradeCoordinator {
 }
 
 impl UpgradeCoordinator {
-    /// Raises the feature level to the newest one that all nodes know, and returns the level of the
-    /// cluster.
+    /// Raises the feature level to the newest level that all nodes support, and returns the
+    /// cluster's level.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] while a node runs an older version than others or does not respond,
-    /// [`AdminError::TryLater`] if a node could not be prepared or has just joined. Nodes that are
-    /// prepared already do not start with an older version any more.
+    /// Returns [`AdminError::Refused`] while a node is unresponsive or runs an older version than
+    /// the others. Returns [`AdminError::TryLater`] if a node could not be prepared or has just
+    /// joined. Nodes that have already been prepared can no longer start with an older version.
     pub(crate) async fn finalize(&self, state: &ClusterState) -> AdminResult<FeatureLevel> {
         let raise = next_raise(&self.cluster_view, state, self.clock.monotonic_ms());
         let raise = raise.map_err(|error| AdminError::Refused(error.to_string()))?;
         let Some(Raise { level, members }) = raise else { return Ok(state.feature_level) };
+
         try_join_all(members.iter().map(|node| async move {
             self.prepare_member(*node, level).await.map_err(|status| {
                 let name = state.members.get(node).map_or("", |member| &member.name);
@@ -61,6 +63,7 @@ impl UpgradeCoordinator {
             })
         }))
         .await?;
+
         let change = Change::SetFeatureLevel { level, prepared: members };
         let changed = self.router.change(change).await;
         changed.map_err(|error| AdminError::from(error).with_node_names(state))?;
@@ -68,12 +71,12 @@ impl UpgradeCoordinator {
         Ok(level)
     }
 
-    /// Raises the feature level of a cluster that is being formed: it has no earlier version to go
-    /// back to.
+    /// Raises the feature level of a cluster that is still forming. Such a cluster has no earlier
+    /// version to roll back to.
     ///
     /// # Errors
-    /// [`AdminError::TryLater`] while a first member does not respond, [`AdminError::Refused`] if
-    /// their versions differ.
+    /// Returns [`AdminError::TryLater`] while an initial member is unresponsive, and
+    /// [`AdminError::Refused`] if the members' versions differ.
     pub(crate) async fn finalize_new_cluster(&self, state: &ClusterState) -> AdminResult<()> {
         if state.allows(FeatureLevel::OLDEST_SERVED) {
             return Ok(());
@@ -83,21 +86,23 @@ impl UpgradeCoordinator {
         let deadline = Instant::now() + FIRST_REPORTS_TIME;
         while let Some(NotUpgraded::NoResponse(name)) = obstacle() {
             if Instant::now() >= deadline {
-                let words =
+                let message =
                     format!("{name} does not respond, and a new cluster needs all its nodes");
-                return Err(AdminError::TryLater(words));
+                return Err(AdminError::TryLater(message));
             }
             sleep(INTERVAL).await;
         }
         self.finalize(state).await.map(drop)
     }
 
-    /// Checks the versions of the members until the cluster's level keeps old versions out. Raises
-    /// a level below [`FeatureLevel::OLDEST_SERVED`] once all members know a newer one.
+    /// Checks the members' versions until the cluster's feature level is high enough to exclude old
+    /// versions. If the level is below [`FeatureLevel::OLDEST_SERVED`], raises it once all members
+    /// support a newer level.
     ///
-    /// Returns only if this node has to exit, because another member is too old.
+    /// Returns only if this node must exit because another member is too old.
     pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
-        // This node may have stopped in the middle of a finalization, and have an outdated state.
+        // This node may have stopped in the middle of a finalization, in which case its cluster
+        // state is outdated.
         let format = self.directory.identity().map(|identity| identity.format);
         let is_prepared = format.is_some_and(|format| format >= FeatureLevel::OLDEST_PEER);
         let view = &self.cluster_view;
@@ -112,7 +117,8 @@ impl UpgradeCoordinator {
                 let leader = view.leadership(GroupId::META).leader;
                 connected_at = connected_at.or_else(|| leader.map(|_| Instant::now()));
 
-                // An old node that starts later must not take down the nodes that serve clients.
+                // An old node that starts late must not take down nodes that are already serving
+                // clients.
                 let is_served = state.allows(FeatureLevel::OLDEST_SERVED);
                 let is_established =
                     is_served && connected_at.is_some_and(|at| at.elapsed() >= VERSION_CHECK_TIME);
@@ -140,10 +146,10 @@ impl UpgradeCoordinator {
         std::future::pending().await
     }
 
-    /// Marks the data directory of this node with a level, durably.
+    /// Durably marks this node's data directory with a feature level.
     ///
     /// # Errors
-    /// `FAILED_PRECONDITION` for a level that this version does not know.
+    /// Returns `FAILED_PRECONDITION` if this version does not support the level.
     pub(crate) async fn prepare(&self, level: FeatureLevel) -> Result<(), Status> {
         if level > FeatureLevel::NEWEST {
             let newest = FeatureLevel::NEWEST;
@@ -151,6 +157,7 @@ impl UpgradeCoordinator {
                 "this node knows feature levels up to {newest}, not {level}; upgrade it first"
             )));
         }
+
         let directory = self.directory.clone();
         let marked = tokio::task::spawn_blocking(move || directory.raise_format(level)).await;
         let marked = marked.map_err(|error| Status::internal(error.to_string()))?;
@@ -161,6 +168,7 @@ impl UpgradeCoordinator {
         if node == self.cluster_view.node() {
             return self.prepare(level).await;
         }
+
         let request = PrepareFeatureLevelRequest { level: level.0 };
         let request = self.peers.credentials.request(node, request);
         let preparing = async {

@@ -1,4 +1,5 @@
-//! The files of the console, which are a part of the program. `cargo xtask generate` builds them.
+//! The console's static files, which are embedded in the binary. `cargo xtask generate` builds
+//! them.
 
 use std::io::Write as _;
 use std::sync::OnceLock;
@@ -13,7 +14,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::origin::header as header_text;
 
-/// Only the node's own files run, and no text can become markup.
+/// A policy that lets only the node's own files run, and prevents text from being interpreted as
+/// markup.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors \
     'none'; require-trusted-types-for 'script'; trusted-types 'none'";
@@ -43,7 +45,7 @@ static ASSETS: [Asset; 4] = [
     asset!("/main.css", "text/css; charset=utf-8", "dist/main.css"),
 ];
 
-/// A route for each file. They contain no data, and need no login.
+/// Returns a route for each file. The files contain no data, so they require no login.
 pub(super) fn routes() -> Router {
     ASSETS.iter().fold(Router::new(), |routes, asset| {
         routes.route(asset.path, get(move |headers| std::future::ready(asset.respond(&headers))))
@@ -60,7 +62,8 @@ pub(super) async fn add_security_headers(response: Response) -> impl IntoRespons
 }
 
 impl Asset {
-    /// Browsers ask each time whether their copy is current, because a node may have been upgraded.
+    /// Serves the file. Browsers must revalidate their cached copy every time, because the node may
+    /// have been upgraded.
     fn respond(&'static self, request: &HeaderMap) -> Response {
         let tag = format!("W/\"{:x}\"", xxh3_64(self.content));
         let headers = [
@@ -69,9 +72,12 @@ impl Asset {
             (header::VARY, "accept-encoding"),
             (header::ETAG, tag.as_str()),
         ];
+
         if header_text(request, "if-none-match") == Some(&tag) {
             (StatusCode::NOT_MODIFIED, headers).into_response()
-        } else if header_text(request, "accept-encoding").is_some_and(|it| it.contains("gzip")) {
+        } else if header_text(request, "accept-encoding")
+            .is_some_and(|value| value.contains("gzip"))
+        {
             let gzipped = self.gzipped.get_or_init(|| gzip(self.content));
             (headers, [(header::CONTENT_ENCODING, "gzip")], &gzipped[..]).into_response()
         } else {

@@ -1,5 +1,5 @@
-//! The work that waits in a queue or for a consumer group, read anew for each request. Autoscalers
-//! such as KEDA ask for it.
+//! Reports the backlog of a queue or consumer group to autoscalers such as KEDA. The backlog is
+//! read afresh for every request.
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, State};
@@ -16,7 +16,7 @@ use super::error::{ApiError, ApiResult};
 use super::{Console, ConsoleSlot};
 use crate::listener::Origin;
 
-/// The routes of the HTTP port below `/backlog`.
+/// Returns the HTTP port's routes under `/backlog`.
 pub(crate) fn routes(slot: ConsoleSlot) -> Router {
     Router::new()
         .route("/backlog/queues/{queue}", get(of_queue))
@@ -24,7 +24,8 @@ pub(crate) fn routes(slot: ConsoleSlot) -> Router {
         .with_state(slot)
 }
 
-/// Leased messages count, so that the last worker is not stopped during a job.
+/// Returns a queue's backlog. It includes leased messages, so that the autoscaler does not stop the
+/// last worker in the middle of a job.
 async fn of_queue(
     State(slot): State<ConsoleSlot>,
     ConnectInfo(origin): ConnectInfo<Origin>,
@@ -34,13 +35,15 @@ async fn of_queue(
     let call = Console::of(&slot)?.authenticate(&origin, &headers)?;
     let queue = Bytes::from(queue);
     call.check(&[b"q.len", &queue])?;
+
     let lengths = call.console.reader.keyspace()?.queues().read(&queue, QueueRead::Lengths).await?;
     let QueueLengths { ready, leased, delayed, dead } = parse(lengths)?;
     let body = json!({ "backlog": ready + leased, "ready": ready, "leased": leased, "delayed": delayed, "dead": dead });
     call.console.respond("application/json", body.to_string().into())
 }
 
-/// A group that does not exist yet has all entries before it, so that its first member is started.
+/// Returns a consumer group's backlog. If the group does not exist yet, all entries count as
+/// backlog, so that the autoscaler starts its first member.
 async fn of_group(
     State(slot): State<ConsoleSlot>,
     ConnectInfo(origin): ConnectInfo<Origin>,
@@ -50,6 +53,7 @@ async fn of_group(
     let call = Console::of(&slot)?.authenticate(&origin, &headers)?;
     let topic = Bytes::from(topic);
     call.check(&[b"t.group", &topic, group.as_bytes()])?;
+
     let topics = call.console.reader.keyspace()?.topics();
     let backlog: u64 = match topics.groups(&topic, Some(group.into())).await {
         Err(OperationError::Refused(Refusal::NoGroup)) => {

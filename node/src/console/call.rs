@@ -1,4 +1,4 @@
-//! A call of a user, and the checks of its rights.
+//! The context of a user's API call, and its permission checks.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use super::error::{ApiError, ApiResult};
 use super::text::{Text, text};
 use crate::auth::{Login, RequestContext};
 
-/// Who calls which console.
+/// An API call's console and authenticated user.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) console: Arc<Console>,
     pub(super) login: Login,
-    /// Whether the user has shown no credentials, because none are needed.
+    /// Whether the user presented no credentials because none are required.
     pub(super) is_anonymous: bool,
 }
 
-/// The key, queue or topic that a call is about.
+/// The key, queue or topic that a call operates on.
 #[derive(Clone, Deserialize)]
 pub(super) struct Target {
     #[serde(default)]
@@ -29,10 +29,10 @@ pub(super) struct Target {
     pub(super) name: Text,
 }
 
-/// Which page of a list.
+/// The parameters that select a page of a list.
 #[derive(Deserialize)]
 pub(super) struct Listing {
-    /// Only names that contain this.
+    /// A substring that the listed names must contain.
     #[serde(default)]
     filter: Text,
     #[serde(default)]
@@ -40,25 +40,25 @@ pub(super) struct Listing {
 }
 
 impl Call {
-    /// Checks that the user may send the command with these words.
+    /// Checks that the user may send the command that consists of `words`.
     pub(super) fn check(&self, words: &[&[u8]]) -> ApiResult<()> {
         let action = String::from_utf8_lossy(words[0]);
         let request = request(words);
         Ok(self.login.authorize_action(&action, &request, RequestContext::TopLevel)?)
     }
 
-    /// As [`Call::check`], but a refusal is not recorded.
+    /// Checks permission like [`Call::check`], but does not record a denial.
     pub(super) fn allows(&self, words: &[&[u8]]) -> bool {
         self.login.allows(&request(words))
     }
 
-    /// The stored key of `target`, if the user may run `command` on it.
+    /// Returns the stored key of `target`, if the user may run `command` on it.
     pub(super) fn key_for(&self, command: &str, target: &Target) -> ApiResult<Bytes> {
         self.check(&[command.as_bytes(), &target.name.0])?;
         self.stored_key(target)
     }
 
-    /// The key as its database stores it, if the user may use that database.
+    /// Returns the key in the form that its database stores, if the user may access that database.
     pub(super) fn stored_key(&self, target: &Target) -> ApiResult<Bytes> {
         let database = self.select(target.database)?;
         let key = database.key(&target.name.0);
@@ -66,7 +66,7 @@ impl Call {
         Ok(key)
     }
 
-    /// The database with this number, under the conditions of `SELECT`.
+    /// Returns the database with the given number, applying the same checks as `SELECT`.
     pub(super) fn select(&self, number: i64) -> ApiResult<Database> {
         let unknown = || ApiError::invalid(format!("databases are 0 to {}", Database::COUNT - 1));
         let database = Database::new(number).ok_or_else(unknown)?;
@@ -85,7 +85,7 @@ impl Call {
 impl Listing {
     const ROWS: usize = 50;
 
-    /// The rows of the page, and how many match in all.
+    /// Returns the rows on the page and the total number of matching rows.
     pub(super) fn page<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> (Vec<&'r Row>, usize) {
         let filter = text(&self.filter.0).to_lowercase();
         let matches = |name| filter.is_empty() || text(name).to_lowercase().contains(&filter);

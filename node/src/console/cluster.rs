@@ -1,5 +1,5 @@
-//! Calls about the whole cluster. All but the backlog are answered from what this node knows, also
-//! without a quorum.
+//! API calls about the whole cluster. Except for the backlog, they are served from this node's
+//! local knowledge, so they work even without a quorum.
 
 use flin_proto::admin::Cluster;
 use flin_proto::health::Problem;
@@ -11,16 +11,17 @@ use super::error::{ApiError, ApiResult};
 use super::history::Window;
 use crate::grpc::admin::Administration as _;
 
-/// What `flin cluster status` needs, too.
+/// The command that a user must be allowed to run for these calls. `flin cluster status` requires
+/// the same permission.
 const OBSERVE: &[&[u8]] = &[b"cluster", b"nodes"];
-/// The rows of each list on the overview.
+/// The number of rows in each list on the overview page.
 const BACKLOG_ROWS: usize = 5;
 
 #[derive(Deserialize)]
 pub(super) struct HistoryRequest {
     #[serde(default)]
     window: Window,
-    /// Whether to add the rows of the heat map.
+    /// Whether to include the heat map's rows.
     #[serde(default)]
     rows: bool,
 }
@@ -40,8 +41,8 @@ pub(super) async fn overview(call: &Call) -> ApiResult {
     Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
 }
 
-/// The problems of the cluster, and the defects of its members. The message of a defect includes
-/// its remedy.
+/// Returns the cluster's problems and its members' defects. A defect's message already includes its
+/// remedy.
 fn problems(cluster: &Cluster) -> Vec<Problem> {
     let defects = cluster.members.iter().flat_map(|member| &member.defects);
     let defects = defects.map(|defect| Problem { what: defect.message.clone(), advice: "" });

@@ -1,5 +1,5 @@
-//! Calls about slow requests, clients and users. Each node knows only its own clients, so all nodes
-//! are asked.
+//! API calls about slow requests, clients and users. Each node knows only its own clients, so the
+//! console queries all nodes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -20,9 +20,9 @@ use super::reader::few_at_a_time;
 use super::text::text;
 use crate::resp;
 
-/// How long another node may take.
+/// How long another node may take to respond.
 const PEER_TIME: Duration = Duration::from_secs(2);
-/// The most rows of each list.
+/// The maximum number of rows in each list.
 const SLOW_REQUESTS_MAX: usize = 200;
 const HOT_KEYS_MAX: usize = 20;
 const CLIENTS_MAX: usize = 600;
@@ -30,7 +30,7 @@ const REFUSALS_MAX: usize = 50;
 
 #[derive(Deserialize)]
 pub(super) struct ClientsRequest {
-    /// Only clients whose line of `CLIENT LIST` contains this.
+    /// A substring that a client's `CLIENT LIST` line must contain.
     #[serde(default)]
     filter: String,
 }
@@ -38,15 +38,21 @@ pub(super) struct ClientsRequest {
 pub(super) async fn slow_log(call: &Call) -> ApiResult {
     call.check(&[b"slowlog", b"get"])?;
     let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+
     let user = call.login.user();
     let mut slow = Vec::new();
     let mut hot = BTreeMap::<_, u64>::new();
     for (node, diagnostics) in &nodes {
         slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
-        for key in diagnostics.hot_keys.iter().filter(|it| resp::sees_recorded_key(user, &it.key)) {
+        for key in diagnostics
+            .hot_keys
+            .iter()
+            .filter(|hot_key| resp::sees_recorded_key(user, &hot_key.key))
+        {
             *hot.entry((key.database, &key.key)).or_default() += key.requests;
         }
     }
+
     slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
     let slow = slow.into_iter().take(SLOW_REQUESTS_MAX).map(|(node, request)| {
         json!({
@@ -58,6 +64,7 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
             "clientName": request.client_name,
         })
     });
+
     let mut hot = if call.allows(&[b"flin.hotkeys"]) {
         hot.into_iter().collect::<Vec<_>>()
     } else {
@@ -67,6 +74,7 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
     let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
     });
+
     Ok(
         json!({ "slow": slow.into_iter().collect::<Vec<_>>(), "hotKeys": hot.into_iter().collect::<Vec<_>>(), "gaps": gaps }),
     )
@@ -79,14 +87,14 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
         client_filter: request.filter.clone(),
     };
     let (nodes, gaps) = ask_all(call, share).await;
-    let total: u64 = nodes.iter().map(|(_, it)| it.clients_matching).sum();
-    let rows = nodes.iter().flat_map(|(node, it)| {
-        it.clients.iter().map(move |line| json!({ "node": node, "line": line }))
+    let total: u64 = nodes.iter().map(|(_, diagnostics)| diagnostics.clients_matching).sum();
+    let rows = nodes.iter().flat_map(|(node, diagnostics)| {
+        diagnostics.clients.iter().map(move |line| json!({ "node": node, "line": line }))
     });
     Ok(json!({ "rows": rows.into_iter().collect::<Vec<_>>(), "total": total, "gaps": gaps }))
 }
 
-/// The users without the hashes of their passwords, and what this node has refused lately.
+/// Returns the users, without their password hashes, and this node's recent denials.
 pub(super) fn users(call: &Call) -> ApiResult {
     call.check(&[b"acl", b"list"])?;
     let auth = &call.console.node.auth;
@@ -99,6 +107,7 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "managedBy": account.managed_by(),
         })
     });
+
     let count = if call.allows(&[b"acl", b"log"]) { REFUSALS_MAX } else { 0 };
     let refusals = auth.refusals.latest(call.login.user(), count).into_iter().map(|logged| {
         json!({
@@ -110,13 +119,14 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "address": logged.client.address.to_string(),
         })
     });
+
     Ok(
         json!({ "users": users.into_iter().collect::<Vec<_>>(), "refusals": refusals.into_iter().collect::<Vec<_>>() }),
     )
 }
 
-/// The diagnostics of all members by name, and a sentence about those that have sent none.
-/// `request` gets their number.
+/// Queries all members. Returns their diagnostics by name, and a message that lists the members
+/// that did not respond. `request` is called with the number of members.
 async fn ask_all(
     call: &Call,
     request: impl FnOnce(usize) -> DiagnoseRequest,
@@ -124,11 +134,14 @@ async fn ask_all(
     let node = &call.console.node;
     let topology = node.admin.cluster_view.topology();
     let members = topology.cluster.iter().flat_map(|cluster| &cluster.members);
-    let members: Vec<_> = members.filter(|(_, it)| it.state != MemberState::Replaced).collect();
+    let members: Vec<_> =
+        members.filter(|(_, member)| member.state != MemberState::Replaced).collect();
     let request = request(members.len().max(1));
+
     let _turn = call.console.scans.acquire().await;
     let replies =
         few_at_a_time(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
+
     let mut answered = Vec::new();
     let mut silent = Vec::new();
     for ((_, member), reply) in members.into_iter().zip(replies) {
@@ -150,6 +163,7 @@ async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Opt
     if !view.is_alive(node, now_ms) {
         return None;
     }
+
     let call = async {
         let request = own.peers.credentials.request(node, request.clone());
         Ok::<_, Status>(own.peers.client(node).await?.diagnose(request).await?.into_inner())

@@ -1,4 +1,4 @@
-//! Why a call of the console fails, and its HTTP status.
+//! Errors from console API calls, and their HTTP status codes.
 
 use std::fmt::Display;
 
@@ -12,7 +12,7 @@ use crate::auth::{Denied, HeaderError, LoginError};
 
 pub(super) type ApiResult<T = serde_json::Value> = Result<T, ApiError>;
 
-/// A status, and a message for the person at the console.
+/// An HTTP status and a message for the console user.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct ApiError {
@@ -37,16 +37,18 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// The error reply of a command.
+    /// Converts a command's error reply into an API error.
     pub(super) fn of_reply(reply: &str) -> Self {
         match reply.split_once(' ') {
-            Some(("TRYAGAIN" | "CLUSTERDOWN" | "OOM", words)) => ApiError::unavailable(words),
-            Some(("UNKNOWNOUTCOME", words)) => ApiError::new(StatusCode::GATEWAY_TIMEOUT, words),
+            Some(("TRYAGAIN" | "CLUSTERDOWN" | "OOM", message)) => ApiError::unavailable(message),
+            Some(("UNKNOWNOUTCOME", message)) => {
+                ApiError::new(StatusCode::GATEWAY_TIMEOUT, message)
+            }
             _ => ApiError::invalid(reply),
         }
     }
 
-    /// Nothing was done, and trying again may help.
+    /// Creates an error for a request that was not executed and may succeed if retried.
     pub(super) fn unavailable(message: impl Display) -> Self {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
@@ -63,12 +65,12 @@ impl From<OperationError> for ApiError {
     fn from(error: OperationError) -> Self {
         match error {
             OperationError::Refused(refusal) => ApiError::invalid(refusal),
-            OperationError::Failed { error: RequestError::Unknown(words), is_write: true } => {
-                let words = format!("this may or may not have been done; look first: {words}");
-                ApiError::new(StatusCode::GATEWAY_TIMEOUT, words)
+            OperationError::Failed { error: RequestError::Unknown(message), is_write: true } => {
+                let message = format!("this may or may not have been done; look first: {message}");
+                ApiError::new(StatusCode::GATEWAY_TIMEOUT, message)
             }
-            OperationError::Failed { error: RequestError::Refused(words), .. } => {
-                ApiError::invalid(words)
+            OperationError::Failed { error: RequestError::Refused(message), .. } => {
+                ApiError::invalid(message)
             }
             OperationError::Failed { error, .. } => ApiError::unavailable(error),
         }

@@ -1,4 +1,4 @@
-//! The consumer groups of a topic or stream, and how far behind they are.
+//! Reads the consumer groups of a topic or stream, and their lag.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -8,26 +8,26 @@ use flin_groups::routing::requests::Operations;
 
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 
-/// A group of a topic, or of a stream.
+/// A consumer group of a topic or a stream.
 pub(super) struct Group {
     pub(super) name: Bytes,
     pub(super) members: u64,
-    /// The entries of a stream that were delivered and are not acknowledged.
+    /// For a stream, the number of entries that have been delivered but not acknowledged.
     pub(super) pending: Option<u64>,
     pub(super) shards: Vec<ShardDescription>,
-    /// The lag in each shard; `None` if the shard could not be read.
+    /// The lag in each shard, or `None` if the shard could not be read.
     pub(super) lags: Vec<Option<Lag>>,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Lag {
     pub(super) entries: u64,
-    /// The age of the oldest of them.
+    /// The age of the oldest unconsumed entry, in milliseconds.
     pub(super) ms: u64,
 }
 
 impl Group {
-    /// The lag in all shards that could be read.
+    /// Returns the combined lag of all shards that could be read.
     pub(super) fn lag(&self) -> Lag {
         let add =
             |sum: Lag, lag: Lag| Lag { entries: sum.entries + lag.entries, ms: sum.ms.max(lag.ms) };
@@ -35,7 +35,8 @@ impl Group {
     }
 }
 
-/// The request whose rights are needed to see the groups of `name`.
+/// Returns the request that a user must be allowed to send in order to see the consumer groups of
+/// `name`.
 pub(super) fn needed_request(name: &Bytes, is_topic: bool) -> Vec<Bytes> {
     match is_topic {
         true => vec!["t.groups".into(), name.clone()],
@@ -43,7 +44,8 @@ pub(super) fn needed_request(name: &Bytes, is_topic: bool) -> Vec<Bytes> {
     }
 }
 
-/// The groups of the topic or stream at `key`. Shards that cannot be read become `gaps`.
+/// Reads the consumer groups of the topic or stream at `key`. Shards that cannot be read are
+/// recorded in `gaps`.
 pub(super) async fn read(
     reader: &Reader,
     key: &Bytes,
@@ -52,6 +54,7 @@ pub(super) async fn read(
 ) -> ReadResult<Vec<Group>> {
     let mut groups =
         if is_topic { of_topic(reader, key).await? } else { of_stream(reader, key).await? };
+
     let shards = groups.first().map_or(0, |group| group.shards.len());
     let lags = (0..shards).map(|shard| {
         let stream = if is_topic { shard_key(key, shard as u32) } else { key.clone() };
@@ -77,7 +80,7 @@ async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
     Ok(groups)
 }
 
-/// Returns at most as many groups as a topic can have.
+/// Reads a stream's consumer groups, up to the maximum number that a topic can have.
 async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
     let groups = reader.read(Read::Stream { key: key.clone(), read: StreamRead::Groups }).await?;
     let group = |StreamGroup { name, consumers, pending, last_id, .. }| {

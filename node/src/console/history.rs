@@ -1,4 +1,5 @@
-//! The load of the cluster over time. It comes from the reports that nodes send each other anyway.
+//! Records the cluster's load over time. The data comes from the reports that nodes already
+//! exchange.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -14,12 +15,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::administration::AdminHandler;
 use crate::cluster::has_leader;
 
-/// The steps of each window.
+/// The number of steps in each window.
 const STEPS: usize = 150;
-/// The most rows of the heat map; more partitions share rows.
+/// The maximum number of rows in the heat map. If there are more partitions, several share a row.
 const ROWS_MAX: usize = 64;
 
-/// How far to look back.
+/// The time span that a history covers.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Window {
@@ -30,17 +31,18 @@ pub(super) enum Window {
     Hours,
 }
 
-/// The load in each [`Window`].
+/// The load history for each [`Window`].
 pub(super) struct History(Mutex<[Series; 2]>);
 
-/// The load of a second, or the sum of several. Of latencies the highest counts.
+/// The load during one second, or summed over several seconds. For latency, the sample keeps the
+/// maximum.
 #[derive(Clone, Default)]
 struct Sample {
     time_ms: u64,
     reads: u64,
     writes: u64,
     p99_us: u64,
-    /// The operations of the busiest partition in each row.
+    /// For each heat map row, the number of operations in its busiest partition.
     rows: Vec<u64>,
 }
 
@@ -48,7 +50,7 @@ struct Sample {
 struct Series {
     step_seconds: u64,
     steps: VecDeque<Sample>,
-    /// The step that is being filled, and its seconds.
+    /// The step that is currently being accumulated, and the number of seconds it covers so far.
     open: (Sample, u64),
 }
 
@@ -60,7 +62,7 @@ impl Default for History {
 }
 
 impl History {
-    /// Takes a sample each second, for ever.
+    /// Takes a sample every second. Never returns.
     pub(super) async fn record(self: Arc<Self>, admin: Arc<AdminHandler>) {
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -72,7 +74,7 @@ impl History {
         }
     }
 
-    /// The steps of a window as rates, the oldest first.
+    /// Returns the steps of a window as per-second rates, oldest first.
     pub(super) fn to_json(&self, window: Window, partitions: u16, with_rows: bool) -> Value {
         let series = &lock(&self.0)[window as usize];
         let rate = |sum: u64| sum.div_ceil(series.step_seconds);
@@ -86,6 +88,7 @@ impl History {
                 "rows": rows.collect::<Vec<_>>(),
             })
         });
+
         json!({
             "stepSeconds": series.step_seconds,
             "stepsMax": STEPS,
@@ -100,6 +103,7 @@ impl Sample {
     fn take(view: &ClusterView, now_ms: u64) -> Sample {
         let mut sample = Sample::default();
         let Some(cluster) = view.topology().cluster.clone() else { return sample };
+
         let per_row = partitions_per_row(cluster.partitions);
         sample.rows = vec![0; usize::from(cluster.partitions).div_ceil(per_row)];
         for partition in 0..cluster.partitions {
@@ -112,6 +116,7 @@ impl Sample {
                 *row = (reads + writes).max(*row);
             }
         }
+
         let alive = cluster.members.keys().filter(|node| view.is_alive(**node, now_ms));
         sample.p99_us = alive.filter_map(|node| Some(view.load(*node)?.p99_us)).max().unwrap_or(0);
         sample
@@ -126,6 +131,7 @@ impl Series {
         sum.rows.resize(sample.rows.len(), 0);
         sum.rows.iter_mut().zip(&sample.rows).for_each(|(sum, row)| *sum += row);
         *seconds += 1;
+
         if *seconds == self.step_seconds {
             if self.steps.len() == STEPS {
                 self.steps.pop_front();
@@ -152,6 +158,7 @@ mod tests {
             let sample = Sample { time_ms: second, reads, writes: 3, p99_us: 1_000 - second, rows };
             history.0.lock().unwrap().iter_mut().for_each(|series| series.add(&sample));
         }
+
         let minutes = history.to_json(Window::Minutes, 1_024, true);
         assert_eq!(minutes["steps"].as_array().unwrap().len(), STEPS);
         assert_eq!(minutes["partitionsPerRow"], 16);

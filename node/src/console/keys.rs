@@ -1,4 +1,5 @@
-//! Calls about keys: the tree of their names, and Redis commands on one of them.
+//! API calls about keys: browsing the tree of key names, and running Redis commands on a single
+//! key.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -20,16 +21,16 @@ use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{Text, excerpt, text};
 use crate::auth::RequestContext;
 
-/// The most keys and folders of a page.
+/// The maximum number of keys and folders on a page.
 const PAGE_ROWS: usize = 200;
-/// About how many are examined for it in all partitions together.
+/// The approximate number of keys and folders that are examined for a page, across all partitions.
 const EXAMINED: u32 = 1_024;
-/// How many pages without a visible row are skipped for one call.
+/// The maximum number of pages without visible rows that a single call skips.
 const SKIPPED_PAGES_MAX: usize = 100;
-/// The most strings of a reply.
+/// The maximum number of strings in a reply.
 const STRINGS_MAX: usize = 2_000;
 
-/// Keys and folders, by name.
+/// A page of keys and folders, ordered by name.
 type KeyPage = Page<Bytes, BrowseRow>;
 
 #[derive(Deserialize)]
@@ -37,7 +38,7 @@ pub(super) struct BrowseRequest {
     #[serde(default)]
     database: i64,
     prefix: Text,
-    /// One byte, or none for a flat list.
+    /// A single-byte delimiter, or an empty string for a flat list.
     delimiter: Text,
     from: Option<Text>,
 }
@@ -46,16 +47,16 @@ pub(super) struct BrowseRequest {
 pub(super) struct CommandRequest {
     #[serde(default)]
     database: i64,
-    /// The name of a command and its arguments.
+    /// The command name and its arguments.
     words: Vec<Text>,
-    /// For a download: the indexes that lead to a string in the reply.
+    /// For a download, the sequence of array indexes that leads to a string in the reply.
     #[serde(default)]
     path: Vec<usize>,
-    /// For an edit: it is made only while the user's view of the key is current.
+    /// For an edit, a precondition that the user's view of the key is still current.
     expected: Option<Expected>,
 }
 
-/// A read of the key, and the string that it has to return.
+/// A command that reads the key, and the string that it must return.
 #[derive(Deserialize)]
 struct Expected {
     words: Vec<Text>,
@@ -69,6 +70,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         [byte] => Some(byte),
         _ => return Err(ApiError::invalid("the delimiter is one ASCII character, or empty")),
     };
+
     let reader = &call.console.reader;
     let partitions = reader.keyspace()?.partitions;
     let browse = Browse {
@@ -80,6 +82,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         with_values: false,
     };
     let (page, gaps) = visible_page(call, partitions, browse).await;
+
     let rows = page.items.iter().map(|(name, row)| {
         json!({
             "name": text(name),
@@ -93,17 +96,20 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps }))
 }
 
-/// The first page with rows that the user sees, and its gaps. The position of the next page is
-/// derived from such a row, because any other would be the name of a forbidden key.
+/// Returns the first page that has rows visible to the user, along with its gaps. The next page's
+/// position is derived from a visible row, because any other position would reveal the name of a
+/// key that the user may not see.
 async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyPage, Vec<String>) {
     let reader = &call.console.reader;
     let user = call.login.user();
     let mut gaps = Gaps::default();
+
     for _ in 0..SKIPPED_PAGES_MAX {
         let _turn = call.console.scans.acquire().await;
         let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
         let pages = few_at_a_time(pages.collect()).await;
-        let mut page = merge(pages.into_iter().filter_map(|it| gaps.note(it)).collect(), PAGE_ROWS);
+        let mut page =
+            merge(pages.into_iter().filter_map(|result| gaps.note(result)).collect(), PAGE_ROWS);
         page.items.retain(|(name, row)| match row.kind {
             Some(_) => call.allows(&[b"type", name]),
             None => user.sees_prefix(name),
@@ -111,6 +117,7 @@ async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyP
         if user.sees_all_under(&browse.prefix) {
             return (page, gaps.sentences());
         }
+
         let ahead = page.next.as_deref().and_then(|next| user.next_visible(next));
         page.next = match (ahead.map(Bytes::copy_from_slice), page.items.last()) {
             (None, _) => None,
@@ -125,6 +132,7 @@ async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyP
         };
         return (page, gaps.sentences());
     }
+
     let gap = "There are too many keys that you may not see: enter a longer prefix.";
     (Page { items: Vec::new(), next: None }, vec![gap.to_owned()])
 }
@@ -139,14 +147,14 @@ async fn read_page(
     Ok(Page { items: rows.into_iter().map(|row| (row.name.clone(), row)).collect(), next })
 }
 
-/// Runs a command. Its reply has the form of RESP2, with an excerpt for each string.
+/// Runs a command and returns its reply in RESP2 form, with each string reduced to an excerpt.
 pub(super) async fn command(call: &Call, request: CommandRequest) -> ApiResult {
     let reply = run(call, &request).await?;
     let mut strings_left = STRINGS_MAX;
     to_json(reply, &mut strings_left)
 }
 
-/// Runs a command, and returns one string of its reply.
+/// Runs a command and returns one string from its reply.
 pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<Bytes> {
     let reply = run(call, &request).await?;
     let found = request.path.iter().try_fold(reply, |reply, at| match reply {
@@ -189,12 +197,13 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
         read(command).await?
     };
     match reply.ok_or_else(changed)? {
-        Resp::Error(words) => Err(ApiError::of_reply(&words)),
+        Resp::Error(message) => Err(ApiError::of_reply(&message)),
         reply => Ok(reply),
     }
 }
 
-/// The command of these words and its key as it is stored, if the user may send it.
+/// Returns the command that `words` represent and its key in stored form, if the user may send that
+/// command.
 fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandCall, Bytes)> {
     let database = call.select(database)?;
     let arguments = words.iter().map(|word| word.0.clone());
@@ -205,19 +214,21 @@ fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandC
     Ok((command, key))
 }
 
-/// `None` unless the `arguments` are one operation on one key, which never waits.
+/// Parses `arguments` as a single non-blocking operation on one key. Returns `None` for any other
+/// command.
 fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
     let command = Command::find(arguments.first()?).filter(|command| {
-        // Queues and topics may have several shards.
+        // Exclude queues and topics, because they may have several shards.
         !matches!(command.group, Group::Queue | Group::Topic | Group::Scripting | Group::PubSub)
             && !command.has(Flag::Blocking)
             && command.subcommands.is_empty()
             && command.accepts(arguments.len())
     })?;
+
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
     let key = database.key(name);
     let call = CommandCall::new(command, database, arguments);
-    // Invalid arguments get the error of the command.
+    // Let invalid arguments through, so that the user gets the command's own error.
     let procedure = call.procedure(&Partitioner::new(1));
     matches!(procedure, Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
 }
@@ -233,9 +244,9 @@ fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {
             *strings_left = strings_left.checked_sub(1).ok_or_else(too_long)?;
             excerpt(&bytes)
         }
-        Resp::Simple(words) | Resp::Error(words) => json!(words),
+        Resp::Simple(message) | Resp::Error(message) => json!(message),
         Resp::Integer(number) => json!(number),
-        // RESP2 has no other types than these and null.
+        // The only remaining RESP2 type is null.
         _ => Value::Null,
     })
 }

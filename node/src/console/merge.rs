@@ -1,17 +1,18 @@
-//! One ordered page of the pages of several partitions.
+//! Merges pages from several partitions into one ordered page.
 
-/// What one partition has from some position on.
+/// A partition's items, starting at some position.
 pub(super) struct Page<K, T> {
-    /// In ascending order of their positions.
+    /// The items, in ascending order of position.
     pub(super) items: Vec<(K, T)>,
-    /// The partition has no other items before this position; `None`: none at all.
+    /// A position before which the partition has no further items. `None` if it has no further
+    /// items at all.
     pub(super) next: Option<K>,
 }
 
-/// The first `count` items up to where all `pages` are complete. Of items with the same position
-/// one is kept.
+/// Returns the first `count` items from the range that all `pages` cover completely. If several
+/// items have the same position, only one is kept.
 ///
-/// Asking every partition from the `next` of the result on continues without a gap or a repetition.
+/// Querying every partition from the result's `next` position continues without gaps or duplicates.
 pub(super) fn merge<K: Ord, T>(pages: Vec<Page<K, T>>, count: usize) -> Page<K, T> {
     let mut items = Vec::new();
     let mut ends = Vec::new();
@@ -19,6 +20,7 @@ pub(super) fn merge<K: Ord, T>(pages: Vec<Page<K, T>>, count: usize) -> Page<K, 
         items.extend(page.items);
         ends.extend(page.next);
     }
+
     let next = ends.into_iter().min();
     items.retain(|(position, _)| next.as_ref().is_none_or(|next| position < next));
     items.sort_by(|a, b| a.0.cmp(&b.0));
@@ -39,8 +41,8 @@ mod tests {
             let mut from = Some(0);
             while let Some(first) = from {
                 let page = |all: &Vec<i32>| {
-                    let items = all.iter().filter(|it| **it >= first).take(each);
-                    let items: Vec<_> = items.map(|it| (*it, ())).collect();
+                    let items = all.iter().filter(|position| **position >= first).take(each);
+                    let items: Vec<_> = items.map(|position| (*position, ())).collect();
                     Page { next: items.get(each - 1).map(|(last, ())| last + 1), items }
                 };
                 let merged = merge(partitions.iter().map(page).collect(), count);

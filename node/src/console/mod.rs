@@ -1,8 +1,9 @@
-//! The web console (ADR 48): its files, and the API behind them.
+//! The web console's static files and the API behind them (see docs/internals/console-design.md).
 //!
-//! Every call is a `POST` of JSON to `/api/<name>` and needs the rights of the Redis command that
-//! does the same. What would cost the cluster something for each viewer is done once for all of
-//! them: [`history`] and [`catalog`]. The pages are in the folder `console` of the repository.
+//! Every call is a JSON `POST` to `/api/<name>`, and requires the same permissions as the
+//! equivalent Redis command. Work that would otherwise load the cluster once per viewer is done
+//! once for all viewers, in [`history`] and [`catalog`]. The pages are in the repository's
+//! `console` directory.
 
 mod assets;
 pub(crate) mod backlog;
@@ -57,19 +58,22 @@ use history::History;
 use reader::Reader;
 use session::Sessions;
 
-/// The most calls in progress; others wait for [`ADMISSION_TIME`].
+/// The maximum number of concurrent calls. Further calls wait for up to [`ADMISSION_TIME`].
 const CALLS_MAX: usize = 16;
 const ADMISSION_TIME: Duration = Duration::from_secs(5);
-/// The largest request of a user, and of a client that has not logged in.
+/// The maximum request size for an authenticated user.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+
+/// The maximum request size for a client that has not logged in.
 const LOGIN_BYTES_MAX: usize = 16 << 10;
 /// How long a client may take to send a request.
 const RECEIVE_TIME: Duration = Duration::from_secs(10);
 
-/// Where the HTTP port finds the console. It is empty until the node has opened its data.
+/// The slot through which the HTTP port accesses the console. It is empty until the node has opened
+/// its data.
 pub(crate) type ConsoleSlot = Arc<OnceLock<Arc<Console>>>;
 
-/// What the console needs of its node.
+/// The parts of the node that the console depends on.
 pub(crate) struct Dependencies {
     pub(crate) admin: Arc<AdminHandler>,
     pub(crate) services: Arc<Services>,
@@ -82,7 +86,7 @@ pub(crate) struct Dependencies {
     pub(crate) stop: CancellationToken,
 }
 
-/// What all viewers of a node share.
+/// The state that all viewers of a node's console share.
 pub(crate) struct Console {
     node: Dependencies,
     reader: Reader,
@@ -90,13 +94,13 @@ pub(crate) struct Console {
     history: Arc<History>,
     catalog: Arc<Catalog>,
     calls: Semaphore,
-    /// One call at a time may ask all partitions or all nodes.
+    /// A permit for querying all partitions or all nodes, which only one call may do at a time.
     scans: Semaphore,
     redrives: Arc<Semaphore>,
 }
 
 impl Console {
-    /// Starts the tasks of the console.
+    /// Creates the console and starts its background tasks.
     pub(crate) fn start(node: Dependencies) -> Arc<Console> {
         let reader = Reader::new(node.services.clone(), node.admin.cluster_view.clone());
         let console = Arc::new(Console {
@@ -114,7 +118,7 @@ impl Console {
         console
     }
 
-    /// The catalog over gRPC.
+    /// Returns the gRPC service that exposes the catalog.
     pub(crate) fn catalog_service(&self) -> CatalogServer<Catalog> {
         CatalogServer::from_arc(self.catalog.clone())
     }
@@ -127,10 +131,10 @@ impl Console {
         self.node.tasks.spawn(self.node.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// A response whose body counts as memory for clients until it is sent.
+    /// Builds a response whose body is charged to client memory until it has been sent.
     fn respond(&self, content_type: &'static str, body: Bytes) -> ApiResult<Response> {
-        // Small replies are free, so that an overloaded node can be looked at and a write gets its
-        // reply.
+        // Small replies are not charged, so that an overloaded node can still be inspected and a
+        // write still gets its reply.
         let reservation = self.node.metrics.client_memory.reservation_above(256 << 10);
         reservation.try_resize(body.len() as u64).map_err(ApiError::unavailable)?;
         let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "no-store")];
@@ -138,7 +142,7 @@ impl Console {
     }
 }
 
-/// Adds the console to the routes of the HTTP port.
+/// Adds the console to the HTTP port's routes.
 pub(crate) fn add_routes(routes: Router, slot: ConsoleSlot) -> Router {
     let console = assets::routes().route("/api/{*name}", post(serve).with_state(slot));
     routes.merge(console.route_layer(map_response(assets::add_security_headers)))
@@ -153,6 +157,7 @@ async fn serve(
 ) -> ApiResult<Response> {
     origin::check_same_origin(&headers)?;
     let console = Console::of(&slot)?;
+
     match name.as_str() {
         "login" => {
             let credentials = parse(&receive(body, LOGIN_BYTES_MAX).await?)?;
@@ -161,6 +166,7 @@ async fn serve(
         "logout" => return Ok(console.sessions.log_out()),
         _ => {}
     }
+
     let call = console.authenticate(&origin, &headers)?;
     let admitted = timeout(ADMISSION_TIME, call.console.calls.acquire()).await;
     let _permit = admitted.map_err(|_| ApiError::unavailable("the console is busy"))?;

@@ -1,4 +1,4 @@
-//! Keeps other web sites from using the console through a visitor's browser.
+//! Prevents other websites from using the console through a visitor's browser.
 
 use std::net::IpAddr;
 
@@ -7,26 +7,32 @@ use axum::http::uri::Authority;
 
 use super::error::{ApiError, ApiResult};
 
-/// Refuses a request that a browser sends for another site (cross-site request forgery).
+/// Rejects a request that a browser sends on behalf of another site (cross-site request forgery).
 pub(super) fn check_same_origin(headers: &HeaderMap) -> ApiResult<()> {
     let is_same = match (header(headers, "sec-fetch-site"), header(headers, "origin")) {
         (Some(site), _) => site == "same-origin",
-        // Browsers send the first header only to addresses that they trust.
-        (None, Some(origin)) => origin.split_once("://").map(|it| it.1) == header(headers, "host"),
+        // Fall back to `Origin`, because browsers send `Sec-Fetch-Site` only to addresses that they
+        // trust.
+        (None, Some(origin)) => {
+            origin.split_once("://").map(|parts| parts.1) == header(headers, "host")
+        }
         (None, None) => true,
     };
     if !is_same {
         return Err(ApiError::forbidden("the request comes from another site"));
     }
-    // A form cannot send this type, and a script of another site only with the server's consent.
-    match header(headers, "content-type").is_some_and(|it| it.starts_with("application/json")) {
+
+    // A form cannot send this content type, and a script from another site can send it only with
+    // the server's consent.
+    match header(headers, "content-type").is_some_and(|value| value.starts_with("application/json"))
+    {
         true => Ok(()),
         false => Err(ApiError::invalid("send the header `Content-Type: application/json`")),
     }
 }
 
-/// Refuses a name that another site could point at this node (DNS rebinding), which matters where
-/// there is no password.
+/// Rejects a host name that another site could point at this node (DNS rebinding). This matters
+/// when no password is required.
 pub(super) fn check_host(headers: &HeaderMap) -> ApiResult<()> {
     let authority = header(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let is_local = |host: &str| {

@@ -1,4 +1,4 @@
-//! Calls about queues and their messages.
+//! API calls about queues and their messages.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,11 +19,15 @@ use super::error::{ApiError, ApiResult};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{Text, excerpt, text};
 
-/// The most messages of a page, the most reads for it, and the most reasons that are listed.
+/// The maximum number of messages on a page.
 const PAGE_MESSAGES: usize = 50;
+
+/// The maximum number of reads that are made to fill a page.
 const PAGE_READS_MAX: u32 = QUEUE_SHARDS_MAX + 8;
+
+/// The maximum number of dead-letter reasons that are listed.
 const REASONS_MAX: usize = 10;
-/// The most names and values of headers that are shown.
+/// The maximum number of header names and values that are shown.
 const HEADERS_MAX: usize = 200;
 
 #[derive(Deserialize)]
@@ -33,7 +37,7 @@ pub(super) struct MessagesRequest {
     state: String,
     #[serde(default)]
     reason: Text,
-    /// The `next` of the page before.
+    /// The `next` cursor of the previous page.
     from: Option<String>,
 }
 
@@ -45,7 +49,8 @@ pub(super) struct ReasonsRequest {
     reason: Text,
 }
 
-/// A message. Ids are text, because JavaScript's numbers are too small for them.
+/// A request about a single message. The id is a string, because it may be too large for a
+/// JavaScript number.
 #[derive(Deserialize)]
 pub(super) struct MessageRequest {
     #[serde(flatten)]
@@ -58,7 +63,7 @@ pub(super) struct MessageRequest {
 pub(super) struct PurgeRequest {
     #[serde(flatten)]
     queue: Target,
-    /// The name again, as the user has typed it.
+    /// The queue's name, retyped by the user as confirmation.
     confirmation: Text,
 }
 
@@ -94,23 +99,26 @@ pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
     }))
 }
 
-/// A page of the messages in one state, shard after shard.
+/// Returns a page of the messages in one state, going through the shards in order.
 pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult {
     let state = MessageState::ALL.into_iter().find(|state| state.as_str() == request.state);
     let state =
         state.ok_or_else(|| ApiError::invalid("states are ready, leased, delayed and dead"))?;
     let reader = &call.console.reader;
     let key = call.key_for(command_to_see(state), &request.queue)?;
+
     let invalid = || ApiError::invalid("`from` is not the `next` of a page");
     let cursor = request.from.as_deref().map(|text| parse_cursor(text).ok_or_else(invalid));
     let (mut shard, mut from) = cursor.transpose()?.unwrap_or_default();
     let shards = shards(reader, &key).await?;
+
     let mut rows = Vec::new();
     let mut gaps = Gaps::default();
     for _ in 0..PAGE_READS_MAX {
         if shard >= shards || rows.len() >= PAGE_MESSAGES {
             break;
         }
+
         let count = (PAGE_MESSAGES - rows.len()) as u32;
         let reason = request.reason.0.clone();
         let page = inspect(reader, &key, shard, Inspection::List { state, from, count, reason });
@@ -122,17 +130,20 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
         (shard, from) =
             page.next.map_or((shard + 1, MessagePosition::default()), |next| (shard, next));
     }
+
     let next = (shard < shards).then(|| format!("{shard}.{}.{}", from.order, from.id));
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps.sentences() }))
 }
 
-/// How many dead messages have a text in their reason, and the most frequent of those reasons.
+/// Returns the number of dead letters whose reason contains the given text, and the most frequent
+/// of those reasons.
 pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
     let reader = &call.console.reader;
     let key = call.key_for("q.dead", &request.queue)?;
     let inspection = Inspection::Reasons { containing: request.reason.0 };
     let shards = 0..shards(reader, &key).await?;
     let replies = shards.map(|shard| inspect(reader, &key, shard, inspection.clone()));
+
     let mut matching = 0;
     let mut is_complete = true;
     let mut counts = BTreeMap::<_, u64>::new();
@@ -148,6 +159,7 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
             *counts.entry(text(&parse::<Bytes>(reason)?)).or_default() += parse::<u64>(count)?;
         }
     }
+
     let mut reasons: Vec<_> = counts.into_iter().collect();
     reasons.sort_by_key(|(_, count)| Reverse(*count));
     reasons.truncate(REASONS_MAX);
@@ -209,7 +221,7 @@ impl MessageRequest {
         self.id.parse().map_err(|_| ApiError::invalid("the id of a message is a number"))
     }
 
-    /// The key of the queue, if the user may run `command` on it and it has the shard.
+    /// Returns the queue's key, if the user may run `command` on it and the requested shard exists.
     async fn queue_key(&self, call: &Call, command: &str) -> ApiResult<Bytes> {
         let key = call.key_for(command, &self.queue)?;
         match self.shard == 0 || self.shard < shards(&call.console.reader, &key).await? {
@@ -219,7 +231,8 @@ impl MessageRequest {
     }
 }
 
-/// Times are relative to `now_ms`, because the clock of a browser may be wrong.
+/// Converts a message to JSON. Times are relative to `now_ms`, because the browser's clock may be
+/// wrong.
 fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
     let waits = matches!(message.state, MessageState::Delayed | MessageState::Leased);
@@ -234,7 +247,7 @@ fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
         "bytes": message.bytes,
         "reason": message.reason.as_deref().map(excerpt),
         "payload": message.payload.as_deref().map(excerpt),
-        "headers": message.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it)).collect::<Vec<_>>(),
+        "headers": message.headers.iter().take(HEADERS_MAX).map(|header| excerpt(header)).collect::<Vec<_>>(),
     })
 }
 

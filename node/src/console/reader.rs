@@ -1,4 +1,5 @@
-//! Reads for people, who would rather see a gap than wait for a partition without a leader.
+//! Reads on behalf of console users, who would rather see a gap than wait for a partition that has
+//! no leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +15,14 @@ use tokio::time::timeout;
 
 use crate::cluster::has_leader;
 
-/// How long a partition with a leader may take. An election takes less.
+/// The timeout for reading a partition that has a leader. An election takes less time than this.
 const READ_TIME: Duration = Duration::from_secs(3);
-/// How many partitions one call asks at a time.
+/// The number of partitions that a single call queries concurrently.
 const CONCURRENCY: usize = 4;
 
 pub(super) type ReadResult<T = Reply> = Result<T, OperationError>;
 
-/// The way to the partitions. Cheap to clone.
+/// A handle for reading from partitions. It is cheap to clone.
 #[derive(Clone)]
 pub(super) struct Reader {
     services: Arc<Services>,
@@ -33,12 +34,12 @@ impl Reader {
         Reader { services, cluster_view }
     }
 
-    /// Milliseconds since the Unix epoch.
+    /// Returns the current time in milliseconds since the Unix epoch.
     pub(super) fn now_ms(&self) -> u64 {
         self.services.clock().now().0
     }
 
-    /// The keyspace, without the time limit of this reader.
+    /// Returns the keyspace. Operations on it are not subject to this reader's timeout.
     pub(super) fn keyspace(&self) -> ReadResult<Keyspace<'_>> {
         self.cluster_view.topology().serving.clone().map_err(try_later)?;
         Ok(Keyspace::new(&self.services))
@@ -55,7 +56,8 @@ impl Reader {
         self.limited_to(partition, self.keyspace()?.read_partition(partition, read)).await
     }
 
-    /// Runs reads of `key`, unless its partition has no leader or takes long.
+    /// Runs `reads` on `key`. Fails if the key's partition has no leader or does not respond in
+    /// time.
     pub(super) async fn limited<T>(
         &self,
         key: &[u8],
@@ -78,12 +80,12 @@ impl Reader {
     }
 }
 
-/// Runs reads of several partitions, a few at a time, and returns their results in order.
+/// Runs reads of several partitions with limited concurrency, and returns the results in order.
 pub(super) async fn few_at_a_time<F: Future>(reads: Vec<F>) -> Vec<F::Output> {
     stream::iter(reads).buffered(CONCURRENCY).collect().await
 }
 
-/// What a page lacks, because partitions could not be read.
+/// A record of the data that is missing from a page because partitions could not be read.
 #[derive(Clone, Default)]
 pub(super) struct Gaps {
     failed: usize,
@@ -91,7 +93,7 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
-    /// The value of `result`; an error becomes a gap.
+    /// Returns the value of `result`, or records its error as a gap.
     pub(super) fn note<T>(&mut self, result: ReadResult<T>) -> Option<T> {
         if let Err(error) = &result {
             self.first_reason.get_or_insert_with(|| error.reason());
@@ -100,7 +102,8 @@ impl Gaps {
         result.ok()
     }
 
-    /// No sentence, or one that names the first gap and counts the others.
+    /// Returns a message that describes the first gap and gives the total count, or nothing if
+    /// there are no gaps.
     pub(super) fn sentences(&self) -> Vec<String> {
         let Some(reason) = &self.first_reason else { return Vec::new() };
         match self.failed {

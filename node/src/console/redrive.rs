@@ -1,7 +1,8 @@
-//! Makes dead messages ready again at a set speed, as a job of the node that was asked.
+//! Redrives dead letters at a fixed rate, as a background job on the node that received the
+//! request.
 //!
-//! The job's record is a key of the system database, so every node can show and cancel it. If its
-//! node stops, the job ends, and what it has not reached stays dead.
+//! The job's record is a key in the system database, so any node can show or cancel the job. If the
+//! job's node stops, the job ends, and the messages that it has not reached remain dead letters.
 
 use std::time::Duration;
 
@@ -22,32 +23,33 @@ use super::error::{ApiError, ApiResult};
 use super::reader::{ReadResult, Reader};
 use super::text::{Text, text};
 
-/// The most jobs of a node at a time.
+/// The maximum number of concurrent jobs on a node.
 pub(super) const JOBS_MAX: usize = 16;
-/// The highest speed, in messages per second.
+/// The maximum rate, in messages per second.
 const RATE_MAX: u64 = 10_000;
 const STEPS_PER_SECOND: u64 = 10;
-/// A job that has not written its record for this long has lost its node.
+/// How long a job can go without updating its record before its node is presumed to have stopped.
 const SILENCE_MS: u64 = 15_000;
-/// How long the record stays after its last change.
+/// How long the record is kept after its last update.
 const RECORD_TTL_MS: i64 = 600_000;
-/// The pause after a step that has failed.
+/// The pause after a failed step.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Deserialize)]
 pub(super) struct StartRequest {
     #[serde(flatten)]
     queue: Target,
-    /// Only messages whose reason contains this.
+    /// Text that a message's reason must contain for the message to be redriven.
     #[serde(default)]
     reason: Text,
-    /// Messages per second.
+    /// The rate, in messages per second.
     rate: u64,
-    /// The most messages: those of the preview, so that the job does not chase what dies meanwhile.
+    /// The maximum number of messages to redrive. This is the count from the preview, so that the
+    /// job does not chase messages that become dead letters in the meantime.
     limit: u64,
 }
 
-/// The record of a job. Persisted for minutes: add only fields with a default.
+/// A job's record. It is persisted for several minutes, so any new field must have a default.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Job {
@@ -58,7 +60,7 @@ struct Job {
     limit: u64,
     done: u64,
     state: State,
-    /// Why it has failed.
+    /// The reason that the job failed.
     error: Option<String>,
     updated_ms: u64,
 }
@@ -72,7 +74,7 @@ enum State {
     Failed,
 }
 
-/// Where the last job of a queue is stored.
+/// The location of a queue's most recent job record.
 struct Record {
     reader: Reader,
     key: Bytes,
@@ -100,6 +102,7 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
              bytes"
         )));
     }
+
     let busy = |_| ApiError::unavailable(format!("this node runs {JOBS_MAX} such jobs already"));
     let permit = call.console.redrives.clone().try_acquire_owned().map_err(busy)?;
     let job = Job {
@@ -113,11 +116,13 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
         error: None,
         updated_ms: 0,
     };
+
     let record = Record::of(call, &key);
     let is_free = |last: Option<Job>| last.is_none_or(|last| last.state != State::Running);
     let job = record.update(|last| is_free(last).then(|| job.clone())).await?.ok_or_else(|| {
         ApiError::new(StatusCode::CONFLICT, "another job runs for this queue; cancel it first")
     })?;
+
     call.audit("q.redrive", &queue.name.0);
     let reply = json!(job);
     let runner = Runner { call: call.clone(), queue, reason: reason.0, record, job };
@@ -154,14 +159,15 @@ impl Runner {
         }
     }
 
-    /// Returns when the job is finished or cancelled. Steps that fail are repeated for as long as
-    /// the job counts as running: they change only messages that are dead.
+    /// Runs until the job is finished or cancelled. Failed steps are retried for as long as the job
+    /// counts as running. Retrying is safe because a step changes only dead letters.
     async fn redrive(&mut self) -> ApiResult<()> {
         let mut last_success = Instant::now();
         let mut cursor = Some(DeadMessageCursor::default());
         while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
             self.call.login.renew()?;
             let key = self.call.key_for("q.redrive", &self.queue)?;
+
             let began = Instant::now();
             let done_before = self.job.done;
             match self.step(&key, from).await {
@@ -171,14 +177,16 @@ impl Runner {
                 }
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
+
+            // Pace the steps to match the requested rate.
             let ms = (self.job.done - done_before) * 1_000 / self.job.rate;
             sleep_until(began + Duration::from_millis(ms.max(1_000 / STEPS_PER_SECOND))).await;
         }
         Ok(())
     }
 
-    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns
-    /// where to continue.
+    /// Records the job's progress and, unless the job was cancelled, redrives some messages.
+    /// Returns the cursor to continue from.
     async fn step(
         &mut self,
         key: &Bytes,
@@ -192,6 +200,7 @@ impl Runner {
         if self.record.update(progress).await?.is_none() {
             return Ok(None);
         }
+
         let count = rate.div_ceil(STEPS_PER_SECOND).min(limit - done).min(MESSAGES_MAX.into());
         let queues = self.record.reader.keyspace()?.queues();
         let (redriven, next) = queues.redrive(key, count as u32, self.reason.clone(), from).await?;
@@ -206,7 +215,8 @@ impl Record {
         Record { reader: call.console.reader.clone(), key: Database::SYSTEM.key(&name) }
     }
 
-    /// The stored bytes, and the job in them. One whose node is silent has failed.
+    /// Returns the stored bytes and the job that they encode. A running job whose node has gone
+    /// silent is reported as failed.
     async fn load(&self) -> ReadResult<(Option<Bytes>, Option<Job>)> {
         let reply = self.reader.read(Read::Get { key: self.key.clone() }).await?;
         let Reply::Bytes(stored) = reply else { return Ok((None, None)) };
@@ -219,12 +229,14 @@ impl Record {
         Ok((Some(stored), job))
     }
 
-    /// Stores what `change` makes of the job, unless that is `None`, and returns it.
+    /// Applies `change` to the job, then stores and returns the result. Stores nothing if `change`
+    /// returns `None`.
     async fn update(&self, change: impl Fn(Option<Job>) -> Option<Job>) -> ReadResult<Option<Job>> {
         loop {
             let (expected, job) = self.load().await?;
             let Some(job) = change(job) else { return Ok(None) };
             let job = Job { updated_ms: self.reader.now_ms(), ..job };
+
             let key = self.key.clone();
             let value = Some(json!(job).to_string().into());
             let at = ExpireTime::In(RECORD_TTL_MS);
@@ -233,6 +245,7 @@ impl Record {
                 Write::CompareAndSet { key: key.clone(), expected, value },
                 Write::Expire { key, at, condition },
             ];
+
             let replies = self.reader.keyspace()?.write(Write::Atomic(writes)).await?;
             let [stored, _] = replies.into_parts()?;
             if stored.accepted()? == Reply::Ok {

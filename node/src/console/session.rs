@@ -1,9 +1,9 @@
-//! Who is at the console.
+//! Console sessions, which identify the user.
 //!
-//! A session is a cookie with the user's name, the hash of the password and an expiry, encrypted
-//! with a key that all nodes derive from their peer secret. So it is valid on every node, also
-//! without a quorum, and ends as a connection does: when the user is turned off or loses that
-//! password.
+//! A session is a cookie that contains the user name, the password hash and an expiry time. It is
+//! encrypted with a key that all nodes derive from the peer secret, so it is valid on every node,
+//! even without a quorum. Like a connection, a session ends when the user is disabled or the
+//! password is removed.
 
 use std::sync::Arc;
 
@@ -33,11 +33,13 @@ pub(super) struct Credentials {
     password: String,
 }
 
-/// Issues and checks the cookies of one cluster.
+/// The issuer and verifier of one cluster's session cookies.
 pub(super) struct Sessions {
-    /// Browsers send a cookie to all ports of a host, so each cluster has a name of its own.
+    /// The cookie's name. It is unique to the cluster, because browsers send a cookie to every port
+    /// on a host.
     cookie_name: String,
-    /// Without a peer secret it is random, and a session is valid only on one node.
+    /// The secret that keys are derived from. Without a peer secret it is random, so a session is
+    /// valid on only one node.
     secret: Secret,
 }
 
@@ -49,7 +51,7 @@ struct Session {
 }
 
 impl Console {
-    /// Checks a password, and responds with the cookie.
+    /// Checks a password and responds with a session cookie.
     pub(super) fn log_in(
         &self,
         origin: &Origin,
@@ -62,13 +64,14 @@ impl Console {
             Login::new(&self.node.auth, user.as_bytes(), password.as_bytes(), client(origin))?;
         self.check_unprotected(&login, headers)?;
         login.record_login();
+
         let password = PasswordHash::of(password.as_bytes());
         let token = self.sessions.seal(&Session { expires_ms, password, user });
         let is_secure = !origin.is_plain || header(headers, "x-forwarded-proto") == Some("https");
         Ok(self.sessions.set_cookie(&token, LIFETIME_SECONDS, is_secure))
     }
 
-    /// Finds the user of a request.
+    /// Authenticates the user who sent a request.
     pub(super) fn authenticate(
         self: Arc<Self>,
         origin: &Origin,
@@ -77,8 +80,10 @@ impl Console {
         let auth = &self.node.auth;
         let client = client(origin);
         let now_ms = self.reader.now_ms();
-        let session = self.sessions.token(headers).and_then(|it| self.sessions.open(it, now_ms));
-        let resumed = session.map(|it| Login::resume(auth, &it.user, it.password, client));
+        let session =
+            self.sessions.token(headers).and_then(|token| self.sessions.open(token, now_ms));
+        let resumed = session.map(|saved| Login::resume(auth, &saved.user, saved.password, client));
+
         let (login, is_anonymous) = match resumed {
             Some(Ok(login)) => (login, false),
             Some(Err(stale @ LoginError::Stale)) => return Err(stale.into()),
@@ -90,11 +95,13 @@ impl Console {
                 (Login::anonymous(auth, client).ok_or_else(missing)?, true)
             }
         };
+
         self.check_unprotected(&login, headers)?;
         Ok(Call { console: self, login, is_anonymous })
     }
 
-    /// A user without a password is protected only by the name of the host.
+    /// Checks the request's host name if the user has no password, because the host check is then
+    /// the only protection.
     fn check_unprotected(&self, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
         match self.node.auth.account(login.name().as_bytes()) {
             Some(account) if account.user.needs_password() => Ok(()),
@@ -112,7 +119,7 @@ impl Sessions {
         }
     }
 
-    /// Responds with the order to delete the cookie.
+    /// Returns a response that tells the browser to delete the cookie.
     pub(super) fn log_out(&self) -> Response {
         self.set_cookie("", 0, false)
     }
@@ -131,7 +138,7 @@ impl Sessions {
         cookies.find_map(|cookie| cookie.trim().strip_prefix(&self.cookie_name)?.strip_prefix('='))
     }
 
-    /// One key for each valid value of the secret, the current one first.
+    /// Returns one key for each valid value of the secret, starting with the current value.
     fn keys(&self) -> impl Iterator<Item = LessSafeKey> {
         self.secret.digests().into_iter().map(|digest| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, &digest);
@@ -152,7 +159,7 @@ impl Sessions {
         BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &content].concat())
     }
 
-    /// `None` unless this cluster has sealed `token` and it has not expired.
+    /// Decrypts `token`. Returns `None` if this cluster did not seal it or if it has expired.
     fn open(&self, token: &str, now_ms: u64) -> Option<Session> {
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
         let (nonce, sealed) = token.split_first_chunk::<NONCE_LEN>()?;
@@ -161,6 +168,7 @@ impl Sessions {
             let mut sealed = sealed.to_vec();
             key.open_in_place(nonce, Aad::empty(), &mut sealed).ok().map(|content| content.to_vec())
         })?;
+
         let (expires_ms, rest) = content.split_first_chunk()?;
         let (password, user) = rest.split_first_chunk::<32>()?;
         let expires_ms = u64::from_be_bytes(*expires_ms);

@@ -1,7 +1,8 @@
-//! Any bytes as text for JSON and URLs, without loss.
+//! Losslessly encodes arbitrary bytes as text for JSON and URLs.
 //!
-//! UTF-8 stays as it is. Any other byte becomes the private character U+F700 plus that byte, and so
-//! do the bytes of those characters themselves. The pages show them as `\xNN`.
+//! Valid UTF-8 is left unchanged. Any other byte is mapped to the private-use character U+F700 plus
+//! the byte's value. If the input contains one of those characters, its bytes are escaped in the
+//! same way. The pages display escaped bytes as `\xNN`.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -9,10 +10,10 @@ use serde_json::{Value, json};
 
 const ESCAPE: u32 = 0xF700;
 
-/// How much of a value a page gets until the user asks for all of it.
+/// The number of bytes of a value that a page receives until the user asks for the whole value.
 pub(super) const EXCERPT_BYTES: usize = 4 << 10;
 
-/// Bytes that a request has as text.
+/// Bytes that are encoded as text in a request.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(from = "String")]
 pub(super) struct Text(pub(super) Bytes);
@@ -30,7 +31,7 @@ impl From<String> for Text {
     }
 }
 
-/// The inverse of [`Text::from`].
+/// Encodes bytes as text. This is the inverse of [`Text::from`].
 pub(super) fn text(bytes: &[u8]) -> String {
     let escape = |byte: u8| char::from_u32(ESCAPE + u32::from(byte)).expect("it is no surrogate");
     let mut text = String::with_capacity(bytes.len());
@@ -46,11 +47,12 @@ pub(super) fn text(bytes: &[u8]) -> String {
     text
 }
 
-/// The beginning of a value, with its whole size. It does not end inside a character.
+/// Returns the beginning of a value along with its total size. The excerpt never splits a
+/// character.
 pub(super) fn excerpt(bytes: &[u8]) -> Value {
     let is_boundary = |end: &usize| bytes.get(*end).is_none_or(|byte| byte & 0xC0 != 0x80);
-    let most = bytes.len().min(EXCERPT_BYTES);
-    let end = (most.saturating_sub(3)..=most).rev().find(is_boundary).unwrap_or(most);
+    let limit = bytes.len().min(EXCERPT_BYTES);
+    let end = (limit.saturating_sub(3)..=limit).rev().find(is_boundary).unwrap_or(limit);
     json!({ "text": text(&bytes[..end]), "bytes": bytes.len(), "isCut": end < bytes.len() })
 }
 

@@ -1,4 +1,4 @@
-//! Calls about topics and streams. A stream is shown as a topic with one shard.
+//! API calls about topics and streams. A stream is presented as a topic with one shard.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -15,12 +15,14 @@ use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{excerpt, text};
 
-/// The most entries of a page, and about how many are read for it from all shards together.
+/// The maximum number of entries on a page.
 const PAGE_ENTRIES: usize = 50;
+
+/// The approximate number of entries that are read for a page, across all shards.
 const READ_ENTRIES: u64 = 200;
-/// About the most bytes that are read from one shard.
+/// The approximate maximum number of bytes that are read from one shard.
 const READ_BYTES: u64 = 256 << 10;
-/// The most names and values of an entry that are shown.
+/// The maximum number of field names and values that are shown for an entry.
 const FIELDS_MAX: usize = 40;
 
 #[derive(Deserialize)]
@@ -28,14 +30,14 @@ const FIELDS_MAX: usize = 40;
 pub(super) struct EntriesRequest {
     #[serde(flatten)]
     topic: Target,
-    /// Where to begin: the `next` of a page, an id, or milliseconds since the Unix epoch. Without
-    /// it: at the end that comes first.
+    /// The start position, which is a page's `next` cursor, an entry id, or milliseconds since the
+    /// Unix epoch. Defaults to the first entry in the reading direction.
     from: Option<String>,
     #[serde(default)]
     oldest_first: bool,
 }
 
-/// A place in a topic: entries are ordered by id, then by shard.
+/// A position in a topic. Entries are ordered by id, then by shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Position(EntryId, u32);
 
@@ -60,7 +62,8 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     let reader = &call.console.reader;
     let key = call.key_for("t.info", &topic)?;
     let (streams, is_topic) = streams(reader, &key).await?;
-    let summaries = few_at_a_time(streams.iter().map(|it| summary(reader, it)).collect()).await;
+    let summaries =
+        few_at_a_time(streams.iter().map(|stream| summary(reader, stream)).collect()).await;
     match &summaries[..] {
         [Ok(None)] if !is_topic => {
             return Err(ApiError::not_found("there is no such topic or stream"));
@@ -68,28 +71,35 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
         [Err(error)] if !is_topic => return Err(error.clone().into()),
         _ => {}
     }
+
     let mut gaps = Gaps::default();
-    let summaries: Vec<_> =
-        summaries.into_iter().map(|it| gaps.note(it).map(Option::unwrap_or_default)).collect();
+    let summaries: Vec<_> = summaries
+        .into_iter()
+        .map(|result| gaps.note(result).map(Option::unwrap_or_default))
+        .collect();
     let groups = match call.login.allows(&groups::needed_request(&topic.name.0, is_topic)) {
         // The summaries have already reported the shards that cannot be read.
         true => Some(groups::read(reader, &key, is_topic, &mut Gaps::default()).await?),
         false => None,
     };
-    let limits =
-        summaries.iter().flatten().take(1).flat_map(|it| STREAM_LIMITS.iter().zip(it.limits()));
-    let shard = |it: &StreamSummary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": it.last_id.to_string() });
+
+    let limits = summaries
+        .iter()
+        .flatten()
+        .take(1)
+        .flat_map(|summary| STREAM_LIMITS.iter().zip(summary.limits()));
+    let shard = |summary: &StreamSummary| json!({ "entries": summary.entries, "bytes": summary.bytes, "lastId": summary.last_id.to_string() });
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
         "limits": limits.collect::<Vec<_>>(),
-        "shards": summaries.iter().map(|it| it.as_ref().map(shard)).collect::<Vec<_>>(),
+        "shards": summaries.iter().map(|summary| summary.as_ref().map(shard)).collect::<Vec<_>>(),
         "groups": groups.map(|groups| groups.iter().map(group_json).collect::<Vec<_>>()),
         "gaps": gaps.sentences(),
     }))
 }
 
-/// A page of the entries of all shards in the order of their ids. It needs no state, so any node
-/// can continue.
+/// Returns a page of entries from all shards, ordered by id. Paging is stateless, so any node can
+/// serve the next page.
 pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     call.check(&[b"t.read", b"streams", &request.topic.name.0, b"0"])?;
     let reader = &call.console.reader;
@@ -99,12 +109,14 @@ pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
         Some(text) => Position::parse(text, oldest_first)?,
         None => Position::START.ordered(oldest_first),
     };
+
     let (streams, _) = streams(reader, &key).await?;
     let count = (READ_ENTRIES / streams.len() as u64).clamp(2, PAGE_ENTRIES as u64);
     let pages = streams.iter().zip(0..).map(|(stream, shard)| {
         read_shard(reader, stream, shard, from.ordered(oldest_first), oldest_first, count)
     });
     let pages = few_at_a_time(pages.collect()).await;
+
     let mut gaps = Gaps::default();
     let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ENTRIES);
     let next = page.next.map(|next| next.ordered(oldest_first));
@@ -115,7 +127,7 @@ pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     }))
 }
 
-/// The entries of a shard from `from` on. Positions are [ordered](Position::ordered).
+/// Reads a shard's entries starting at `from`. Positions are [ordered](Position::ordered).
 async fn read_shard(
     reader: &Reader,
     stream: &Bytes,
@@ -130,6 +142,7 @@ async fn read_shard(
     let (Some(first), Some(summary)) = (first, summary(reader, stream).await?) else {
         return Ok(Page { items: Vec::new(), next: None });
     };
+
     let Position(first, _) = Position(first, own).ordered(oldest_first);
     let (from, to) = if oldest_first { (first, EntryId::MAX) } else { (EntryId::default(), first) };
     let range = |count: u64| {
@@ -142,6 +155,7 @@ async fn read_shard(
         Err(OperationError::Refused(Refusal::ReplyTooLarge)) => (range(1).await?, 1),
         entries => (entries?, count),
     };
+
     let mut items = Vec::new();
     for StreamEntry { id, fields } in entries.parse::<Vec<StreamEntry>>()? {
         let fields = fields.unwrap_or_default();
@@ -154,6 +168,7 @@ async fn read_shard(
         });
         items.push((at(EntryId::parse(&id, 0)?), entry));
     }
+
     let last = items.get(count as usize - 1).map(|(position, _)| *position);
     Ok(Page { items, next: last.and_then(|Position(id, own)| Some(Position(id.next()?, own))) })
 }
@@ -161,7 +176,8 @@ async fn read_shard(
 impl Position {
     const START: Position = Position(EntryId { ms: 0, sequence: 0 }, 0);
 
-    /// A missing sequence number or shard is the first one in the direction of reading.
+    /// Parses a position. A missing sequence number or shard defaults to the first one in the
+    /// reading direction.
     fn parse(text: &str, oldest_first: bool) -> ApiResult<Position> {
         let Position(EntryId { sequence, .. }, shard) = Position::START.ordered(oldest_first);
         let (id, shard) = match text.split_once('.') {
@@ -173,20 +189,20 @@ impl Position {
         position.map(|(id, shard)| Position(id, shard)).ok_or_else(invalid)
     }
 
-    /// A value that ascends in the direction of reading. Applied to that value, it returns the
-    /// position.
+    /// Maps the position to a value that ascends in the reading direction. The mapping is its own
+    /// inverse.
     fn ordered(self, oldest_first: bool) -> Position {
         let Position(EntryId { ms, sequence }, shard) = self;
         if oldest_first { self } else { Position(EntryId { ms: !ms, sequence: !sequence }, !shard) }
     }
 }
 
-/// The streams that `key` stands for, and whether they are the shards of a topic.
+/// Returns the streams that `key` refers to, and whether they are the shards of a topic.
 async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)> {
     reader.limited(key, reader.keyspace()?.topics().streams(key)).await
 }
 
-/// `None` if there is no such stream.
+/// Returns a stream's summary, or `None` if the stream does not exist.
 async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<StreamSummary>> {
     let read = Read::Stream { key: stream.clone(), read: StreamRead::Summary };
     Ok(reader.read(read).await?.parse()?)

@@ -1,4 +1,4 @@
-//! The processes of the nodes: starts, watches and stops them.
+//! Starts, monitors and stops the node processes.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -17,10 +17,10 @@ use super::plan::{NodePlan, Plan};
 
 /// How long nodes may take to shut down before they are killed.
 const STOP_TIME: Duration = Duration::from_secs(40);
-/// How much of the log is shown when a node has ended.
+/// How much of a node's log is shown when the node exits.
 const TAIL_BYTES: u64 = 2_048;
 
-/// The running nodes. Dropping it kills them.
+/// The running node processes. Dropping this value kills them.
 pub(super) struct Children {
     running: Vec<NodeProcess>,
 }
@@ -32,18 +32,19 @@ struct NodeProcess {
 }
 
 impl Children {
-    /// Starts every node of `plan`.
+    /// Starts every node in `plan`.
     pub(super) fn start(program: &Path, plan: &Plan) -> Result<Self, DevError> {
         let start = |node| NodeProcess::start(program, plan, node);
         Ok(Children { running: plan.nodes.iter().map(start).collect::<Result<_, _>>()? })
     }
 
-    /// How many run.
+    /// Returns the number of running nodes.
     pub(super) fn running(&self) -> usize {
         self.running.len()
     }
 
-    /// Waits until a node ends, and returns which one and how. Never returns when none runs.
+    /// Waits until a node exits, and returns an error that says which node exited and how. Never
+    /// returns if no node is running.
     pub(super) async fn ended(&mut self) -> DevError {
         if self.running.is_empty() {
             return std::future::pending().await;
@@ -57,16 +58,18 @@ impl Children {
         }
     }
 
-    /// Stops every node and waits for it. Nodes that take longer than [`STOP_TIME`], or still run
-    /// when `hurry` gets a message, are killed.
+    /// Stops every node and waits for it to exit. Kills the nodes that take longer than
+    /// [`STOP_TIME`] or are still running when `hurry` receives a message.
     pub(super) async fn stop(mut self, hurry: &mut mpsc::Receiver<()>) {
         if self.running.is_empty() {
             return;
         }
+
         println!("Stopping {} (once more: at once)", super::plural(self.running.len(), "node"));
         for node in &self.running {
             node.terminate();
         }
+
         let in_time = tokio::select! {
             () = self.all_ended() => true,
             () = tokio::time::sleep(STOP_TIME) => false,
@@ -76,6 +79,7 @@ impl Children {
             println!("Stopped.");
             return;
         }
+
         for node in &mut self.running {
             println!("Killing {}; its data are as after a power loss", node.name);
             let _ = node.child.kill().await;
@@ -85,7 +89,7 @@ impl Children {
     async fn all_ended(&mut self) {
         while !self.running.is_empty() {
             match self.ended().await {
-                // A node that has just been started has no signal handler yet.
+                // A node that has only just started has no signal handler yet, so SIGTERM kills it.
                 DevError::NodeEnded { status, .. }
                     if status.success() || status.signal() == Some(Signal::TERM.as_raw()) => {}
                 DevError::NodeEnded { name, status, log, tail } => {
@@ -104,7 +108,7 @@ impl NodeProcess {
     fn start(program: &Path, plan: &Plan, node: &NodePlan) -> Result<Self, DevError> {
         let log = plan.log(node);
         let open = || {
-            // Only the log of the last run is kept.
+            // Keep only the previous run's log.
             if log.exists() {
                 fs::rename(&log, log.with_extension("log.1"))?;
             }
@@ -112,23 +116,26 @@ impl NodeProcess {
             Ok((file.try_clone()?, file))
         };
         let (out, err) = open().map_err(DevError::io(format!("write {}", log.display())))?;
+
         let mut command = Command::new(program);
         command
             .args(plan.arguments(node))
             .stdin(Stdio::null())
             .stdout(out)
             .stderr(err)
-            // Ctrl-C goes to the whole foreground process group. In a group of their own the nodes
-            // get only the signals of this process.
+            // Ctrl-C is sent to the whole foreground process group. In their own group, the nodes
+            // receive signals only from this process.
             .process_group(0)
             .kill_on_drop(true);
+
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("FLIN_") {
                 command.env_remove(name);
             }
         }
-        // A flag takes precedence over this.
+        // A command-line flag takes precedence over this variable.
         command.env("FLIN_MEMORY_BYTES", plan.memory_bytes().to_string());
+
         let act = format!("start {} as {}", program.display(), node.name);
         let child = command.spawn().map_err(DevError::io(act))?;
         Ok(NodeProcess { name: node.name.clone(), log, child })
@@ -137,13 +144,13 @@ impl NodeProcess {
     fn terminate(&self) {
         let pid = self.child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // The process may have ended just now, which waiting for it will show.
+            // Ignore errors. The process may have just exited, which the next wait will report.
             let _ = kill_process(pid, Signal::TERM);
         }
     }
 }
 
-/// The last lines of the node's log.
+/// Returns the last lines of a node's log.
 fn tail(log: &Path) -> String {
     let read = || {
         let mut file = File::open(log)?;
@@ -152,7 +159,8 @@ fn tail(log: &Path) -> String {
         let mut bytes = Vec::new();
         file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
         let text = String::from_utf8_lossy(&bytes);
-        // The first line is whole only when the file begins with it.
+        // Drop the first line, which may be partial, unless the read started at the beginning of
+        // the file.
         let whole =
             if length > TAIL_BYTES { text.split_once('\n').map(|(_, rest)| rest) } else { None };
         Ok::<_, std::io::Error>(whole.unwrap_or(&text).trim_end().to_owned())

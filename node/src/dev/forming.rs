@@ -1,5 +1,5 @@
-//! Forms the cluster, as the operator does in Kubernetes: waits for leaders, then marks the cluster
-//! as formed.
+//! Forms the cluster in the same way as the operator does in Kubernetes, by waiting for leaders and
+//! then marking the cluster as formed.
 
 use std::time::Duration;
 
@@ -14,21 +14,22 @@ use super::plan::{NodePlan, Plan};
 use crate::bootstrap::Phase;
 use crate::listener::PortKind;
 
-/// How often the nodes are asked.
+/// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a node may take to answer.
+/// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Forms the cluster if it is new, and waits until every node is ready.
+/// Forms the cluster if it is new, and waits until every node is ready. There is no timeout.
 ///
 /// # Errors
-/// When the bootstrap file cannot be written, or a node answers that it belongs to another cluster.
-/// There is no timeout.
+/// Fails if the bootstrap file cannot be written, or if a node reports that it belongs to another
+/// cluster.
 pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
     if plan.phase == Phase::Forming {
         while !all_led(plan).await {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         while let Err(status) = confirm(plan).await {
             if status.code() == Code::FailedPrecondition {
                 let source = std::io::Error::other(status.message().to_owned());
@@ -38,6 +39,7 @@ pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
         }
         plan.write_bootstrap(Phase::Formed)?;
     }
+
     for node in &plan.nodes {
         while not_ready_reason(plan, node).await.is_some() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -46,7 +48,7 @@ pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
     Ok(())
 }
 
-/// Why the cluster is not ready.
+/// Returns the reasons that the cluster is not ready.
 pub(super) async fn not_ready_reasons(plan: &Plan) -> String {
     let mut missing = Vec::new();
     for node in &plan.nodes {
@@ -75,10 +77,10 @@ async fn confirm(plan: &Plan) -> Result<(), Status> {
     Ok(())
 }
 
-/// Why `node` is not ready; `None` when it is.
+/// Returns the reason that `node` is not ready, or `None` if it is ready.
 async fn not_ready_reason(plan: &Plan, node: &NodePlan) -> Option<String> {
-    let asked = async { client(plan, node)?.get_node(GetNodeRequest {}).await };
-    match asked.await.map(|response| response.into_inner()) {
+    let call = async { client(plan, node)?.get_node(GetNodeRequest {}).await };
+    match call.await.map(|response| response.into_inner()) {
         Ok(Node { ready: true, .. }) => None,
         Ok(node) => Some(node.not_ready_reason),
         Err(status) => Some(format!("it does not answer: {}", status.message())),

@@ -1,9 +1,9 @@
-//! `flin-node dev`: a whole cluster on one machine, for development.
+//! `flin-node dev`, which runs a whole cluster on one host for development.
 //!
-//! Every node is a process with its own data directory, as in production. This module writes the
-//! bootstrap file ([`plan`]), starts and watches the processes ([`children`]), and forms the
-//! cluster, which in Kubernetes the operator does ([`forming`]). There is no password and no
-//! secret, and it says so.
+//! As in production, every node is a separate process with its own data directory. This module
+//! writes the bootstrap file ([`plan`]), starts and monitors the processes ([`children`]), and
+//! forms the cluster ([`forming`]), which is the operator's job in Kubernetes. The cluster has no
+//! password and no peer secret, and the command warns about that.
 
 mod children;
 mod forming;
@@ -21,55 +21,56 @@ use crate::bootstrap::BootstrapError;
 use children::Children;
 use plan::Plan;
 
-/// The most nodes that are started on one machine.
+/// The maximum number of nodes that can be started on one host.
 pub const NODES_MAX: u16 = 9;
-/// The distance between the first ports of two nodes.
+/// The offset between the port ranges of consecutive nodes.
 pub const PORTS_PER_NODE: u16 = 10;
 
-/// How long the nodes may take to form a cluster, or to be ready again.
+/// How long the nodes may take to form a cluster, or to become ready after a restart.
 const START_TIME: Duration = Duration::from_secs(60);
 
 /// The options of `flin-node dev`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DevOptions {
-    /// How many nodes; with three or more every key has three replicas, with fewer one
+    /// The number of nodes. With three or more nodes every key has three replicas, otherwise one
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     pub nodes: u16,
     /// The directory for the data and logs of all nodes
     #[arg(long, value_name = "PATH", default_value = "./flin-data")]
     pub data: PathBuf,
-    /// The RESP port of the first node; it also takes the next four, and every further node begins
-    /// ten higher
+    /// The RESP port of the first node. That node also uses the next four ports, and each further
+    /// node's ports start ten higher
     #[arg(long, value_name = "PORT", default_value_t = 6380, value_parser = clap::value_parser!(u16).range(1..))]
     pub base_port: u16,
-    /// How many partitions a new cluster gets
+    /// The number of partitions for a new cluster
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub partitions: Option<u16>,
-    /// Require TLS, with a new CA and certificate in the folder `tls` of the data directory
+    /// Require TLS, using a new CA and certificate in the `tls` subdirectory of the data directory
     #[arg(long)]
     pub tls: bool,
-    /// Flags of `flin-node server` for every node, behind `--`
+    /// Flags to pass to `flin-node server` on every node, given after `--`
     #[arg(last = true, value_name = "FLAG")]
     pub server_flags: Vec<String>,
 }
 
-/// Why the cluster on this machine stopped without being told to.
+/// The reason that the local cluster stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// The ports do not fit.
+    /// The nodes would need ports above 65535.
     #[error(
         "{nodes} nodes from port {base_port} on need ports up to {last}, and the last is 65535; \
          choose a lower --base-port"
     )]
     Ports { nodes: u16, base_port: u16, last: u32 },
-    /// Somebody listens where the nodes are to listen.
+    /// Another process is listening on ports that the nodes need.
     #[error(
         "{} in use; stop what listens there, such as another `flin-node dev`, or choose another \
          --base-port",
         list(.ports)
     )]
     PortsInUse { ports: Vec<u16> },
-    /// The directory holds a cluster with other options. `path` is its bootstrap file.
+    /// The directory holds a cluster that was created with different options. `path` is its
+    /// bootstrap file.
     #[error(
         "{path} describes another cluster ({found}); start it with the same --nodes, --base-port \
          and --partitions, or choose another --data"
@@ -78,19 +79,19 @@ pub enum DevError {
     /// The directory is in use.
     #[error("another `flin-node dev` runs in {path}; stop it, or choose another --data")]
     InUse { path: PathBuf },
-    /// The bootstrap file that is there cannot be used.
+    /// The existing bootstrap file cannot be used.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// Certificates cannot be made.
+    /// The certificates could not be generated.
     #[error(transparent)]
     Tls(#[from] flin_tls::Error),
-    /// The machine refused the `act` that was attempted.
+    /// An I/O operation failed. `act` describes what was attempted.
     #[error("{act}")]
     Io { act: String, source: io::Error },
-    /// A node stopped without being told to.
+    /// A node exited unexpectedly.
     #[error("{name} ended by itself ({status}); {log} ends with:\n{tail}")]
     NodeEnded { name: String, status: ExitStatus, log: PathBuf, tail: String },
-    /// The nodes run and are not ready.
+    /// The nodes are running but did not become ready in time.
     #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIME.as_secs())]
     NotInTime { waiting_for: String, logs: PathBuf },
 }
@@ -105,10 +106,11 @@ impl DevError {
 /// Runs the cluster until Ctrl-C or SIGTERM, then stops every node.
 ///
 /// # Errors
-/// [`DevError`]; no node is left running.
+/// Returns a [`DevError`] on failure. No node is left running.
 pub async fn run(options: DevOptions) -> Result<(), DevError> {
     plan::check_ports(&options)?;
     let program = std::env::current_exe().map_err(DevError::io("find this program"))?;
+
     let (stop, stopped) = mpsc::channel(2);
     let mut terminate = signal(SignalKind::terminate()).map_err(DevError::io("await SIGTERM"))?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(DevError::io("await SIGINT"))?;
@@ -121,13 +123,14 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
             let _ = stop.send(()).await;
         }
     };
+
     tokio::select! {
         result = supervise(program, &options, stopped) => result,
         () = signals => Ok(()),
     }
 }
 
-/// [`run`], with the program to start and the signals to stop as parameters. The second signal
+/// Implements [`run`], taking the node binary and the stop signals as parameters. A second signal
 /// kills the nodes.
 async fn supervise(
     program: PathBuf,
@@ -140,11 +143,13 @@ async fn supervise(
          127.0.0.1 may do everything.",
         plural(plan.nodes.len(), "node")
     );
+
     let mut children = Children::start(&program, &plan)?;
     let outcome = tokio::select! {
         outcome = watch(&plan, &mut children) => outcome,
         _ = stop.recv() => Ok(()),
     };
+
     if let Err(DevError::NodeEnded { name, status, .. }) = &outcome
         && children.running() > 0
     {
@@ -154,7 +159,7 @@ async fn supervise(
     outcome
 }
 
-/// Forms the cluster, and watches it until every node has ended.
+/// Forms the cluster, then monitors it until every node has exited.
 async fn watch(plan: &Plan, children: &mut Children) -> Result<(), DevError> {
     let ready = tokio::select! {
         ready = tokio::time::timeout(START_TIME, forming::form_cluster(plan)) => ready,
@@ -167,6 +172,7 @@ async fn watch(plan: &Plan, children: &mut Children) -> Result<(), DevError> {
             return Err(DevError::NotInTime { waiting_for, logs: plan.data.clone() });
         }
     }
+
     println!("{}", plan.instructions());
     loop {
         let ended = children.ended().await;
@@ -177,7 +183,8 @@ async fn watch(plan: &Plan, children: &mut Children) -> Result<(), DevError> {
     }
 }
 
-/// `port 6380 is`, `ports 6380, 6381 and 13 more are`.
+/// Formats ports as the subject of a sentence, such as `port 6380 is` or
+/// `ports 6380, 6381 and 13 more are`.
 fn list(ports: &[u16]) -> String {
     const NAMED_MAX: usize = 5;
     if let [port] = ports {

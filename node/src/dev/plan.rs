@@ -1,4 +1,5 @@
-//! The configuration of the nodes on one machine: ports, directories, bootstrap file and flags.
+//! The configuration of a local cluster's nodes: their ports, directories, bootstrap file and
+//! flags.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -19,38 +20,39 @@ use crate::bootstrap::{self, Phase};
 use crate::listener::PortKind;
 use crate::procfs::machine_bytes;
 
-/// The name of the bootstrap file, which lies beside the directories of the nodes.
+/// The name of the bootstrap file, which is stored next to the nodes' directories.
 const BOOTSTRAP_FILE: &str = "cluster.json";
 
-/// Partitions of a new cluster without `--partitions`.
+/// The number of partitions in a new cluster if `--partitions` is not given.
 const PARTITIONS_DEFAULT: u16 = 64;
 
-/// The memory of each node: its share of a quarter of the machine's memory, within these bounds.
+/// The bounds on each node's memory. Within these bounds, the nodes share 25% of the host's memory
+/// equally.
 const MEMORY_BYTES: RangeInclusive<u64> = 512 << 20..=4 << 30;
 
-/// All nodes stop together, so the last ones find no node to transfer their leaderships to and need
-/// not wait for long.
+/// The nodes' shutdown grace period. It is short because all nodes stop together, so the last ones
+/// have no node to transfer their leaderships to.
 const SHUTDOWN_GRACE_MS: u64 = 500;
 
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
 
-/// A cluster on this machine.
+/// The configuration of a cluster on this host.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) data: PathBuf,
     pub(super) genesis: Genesis,
     pub(super) phase: Phase,
     pub(super) nodes: Vec<NodePlan>,
-    /// Connects to the nodes.
+    /// The connector used to reach the nodes.
     pub(super) connector: Connector,
     tls_dir: Option<PathBuf>,
     server_flags: Vec<String>,
-    /// Held as long as the plan exists: two clusters in one directory would overwrite each other's
-    /// logs.
+    /// A lock on the data directory, held for as long as the plan exists. Two clusters in one
+    /// directory would overwrite each other's logs.
     _lock: File,
 }
 
-/// One node of it.
+/// The configuration of one node in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodePlan {
     pub(super) name: String,
@@ -78,7 +80,7 @@ impl NodePlan {
     }
 }
 
-/// The nodes that `options` ask for.
+/// Returns the nodes that `options` specify.
 fn nodes(options: &DevOptions) -> Result<Vec<NodePlan>, DevError> {
     let DevOptions { nodes, base_port, .. } = *options;
     let last = u32::from(base_port) + u32::from(nodes * PORTS_PER_NODE) - 6;
@@ -88,10 +90,11 @@ fn nodes(options: &DevOptions) -> Result<Vec<NodePlan>, DevError> {
     Ok((0..nodes).map(|index| NodePlan::at(index, base_port)).collect())
 }
 
-/// Checks that nobody listens on a port that a node will need.
+/// Checks that no process is listening on a port that a node needs.
 ///
 /// # Errors
-/// [`DevError::PortsInUse`], and [`DevError::Ports`] if there are no such ports.
+/// Returns [`DevError::PortsInUse`] if a port is taken, and [`DevError::Ports`] if the ports are
+/// out of range.
 pub(super) fn check_ports(options: &DevOptions) -> Result<(), DevError> {
     let ports = nodes(options)?.into_iter().flat_map(|node| node.first_port..=node.first_port + 4);
     let is_in_use = |port: &u16| {
@@ -105,14 +108,15 @@ pub(super) fn check_ports(options: &DevOptions) -> Result<(), DevError> {
 }
 
 impl Plan {
-    /// The cluster that `options` ask for: the one in its directory, or a new one whose bootstrap
-    /// file is written.
+    /// Plans the cluster that `options` specify. Reuses the cluster in the data directory if there
+    /// is one. Otherwise, creates a new cluster and writes its bootstrap file.
     pub(super) fn make(options: &DevOptions) -> Result<Plan, DevError> {
         let nodes = nodes(options)?;
         let act = || format!("create {}", options.data.display());
         fs::create_dir_all(&options.data).map_err(DevError::io(act()))?;
         let data = options.data.canonicalize().map_err(DevError::io(act()))?;
         let lock = lock(&data)?;
+
         let path = data.join(BOOTSTRAP_FILE);
         let (genesis, phase) = if path.exists() {
             let (found, phase) = bootstrap::read_genesis(&path)?;
@@ -125,6 +129,7 @@ impl Plan {
             let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
             (genesis(new_cluster_id()?, partitions, &nodes), Phase::Forming)
         };
+
         let server_flags = options.server_flags.clone();
         let tls_dir = options.tls.then(|| data.join("tls"));
         let connector = tls_dir.as_deref().map(issue_certificates).transpose()?.unwrap_or_default();
@@ -134,8 +139,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// The memory that each node may use: they share the machine with each other and with other
-    /// programs.
+    /// Returns the memory that each node may use. The nodes share the host with each other and with
+    /// other applications.
     pub(super) fn memory_bytes(&self) -> u64 {
         let part = machine_bytes().unwrap_or_default() / 4 / self.nodes.len() as u64;
         part.clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end())
@@ -149,7 +154,7 @@ impl Plan {
         written.map_err(DevError::io(format!("write {}", path.display())))
     }
 
-    /// The arguments that start `node`.
+    /// Returns the command-line arguments that start `node`.
     pub(super) fn arguments(&self, node: &NodePlan) -> Vec<String> {
         let data_dir = self.data.join(&node.name);
         let own = [
@@ -167,13 +172,15 @@ impl Plan {
             ("peer-address", node.address(PortKind::Peer)),
             ("cluster-resp-address", node.address(PortKind::ClusterResp)),
         ];
-        // The user's flags take the place of these, such as a peer secret.
+
+        // The user's flags override these defaults, for example to set a peer secret.
         let is_given = |flag: &str| {
             let mut given = self.server_flags.iter().filter_map(|word| word.strip_prefix("--"));
             given.any(|word| word.split('=').next() == Some(flag))
         };
         let own = own.into_iter().filter(|(flag, _)| !is_given(flag));
         let own = own.map(|(flag, value)| format!("--{flag}={value}"));
+
         ["server".to_owned(), "--end-with-parent".to_owned()]
             .into_iter()
             .chain(own)
@@ -182,12 +189,12 @@ impl Plan {
             .collect()
     }
 
-    /// Where the output of `node` goes.
+    /// Returns the path of the log file for `node`.
     pub(super) fn log(&self, node: &NodePlan) -> PathBuf {
         self.data.join(format!("{}.log", node.name))
     }
 
-    /// The ports and first commands, printed once the cluster is ready.
+    /// Returns the ports and example commands that are printed once the cluster is ready.
     pub(super) fn instructions(&self) -> String {
         let mut text =
             format!("Ready: {} in {}.\n\n", describe(&self.genesis), self.data.display());
@@ -201,6 +208,7 @@ impl Plan {
                 log.display()
             );
         }
+
         let port = self.nodes[0].first_port;
         let ca_file = self.tls_dir.as_ref().map(|directory| directory.join(CA_FILE));
         let tls =
@@ -210,6 +218,7 @@ impl Plan {
             "      redis-cli{tls} -c -p {} GET greeting   (as a client of Redis Cluster)\n",
             port + 4
         );
+
         let scheme = if self.tls_dir.is_some() { "https" } else { "http" };
         let console = self.nodes[0].address(PortKind::Http);
         text += &format!("      {scheme}://{console}   (the console)\n");
@@ -218,8 +227,8 @@ impl Plan {
     }
 }
 
-/// Writes the TLS directory of all nodes, and returns a connector that trusts it. The key of the CA
-/// is not kept.
+/// Writes the TLS directory that all nodes share, and returns a connector that trusts its CA. The
+/// CA's private key is discarded.
 fn issue_certificates(directory: &Path) -> Result<Connector, flin_tls::Error> {
     let authority = Authority::generate("flin-node dev", valid_for(CERTIFICATE_LIFETIME))?;
     let pem = authority.issue(&["localhost", "127.0.0.1"], valid_for(CERTIFICATE_LIFETIME))?;
@@ -249,7 +258,7 @@ fn describe(genesis: &Genesis) -> String {
     format!("{nodes}, {partitions} partitions, replication factor {replication_factor}")
 }
 
-/// [`describe`] with the ports, which cannot be changed either.
+/// Extends [`describe`] with the ports, which cannot be changed either.
 fn describe_found(genesis: &Genesis) -> String {
     let first = genesis.members.first().map_or("nobody", |member| &member.client_address);
     format!("{}, clients of the first one at {first}", describe(genesis))
@@ -260,6 +269,6 @@ fn new_cluster_id() -> Result<ClusterId, DevError> {
     getrandom::fill(&mut bytes).map_err(|error| {
         DevError::io("draw a random cluster id")(std::io::Error::other(error.to_string()))
     })?;
-    // Zero is no cluster.
+    // Avoid zero, which means "no cluster".
     Ok(ClusterId(u128::from_be_bytes(bytes).max(1)))
 }

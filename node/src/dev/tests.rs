@@ -1,4 +1,5 @@
-//! The cluster on one machine, with a shell script in place of the node and a fake admin service.
+//! Tests the local cluster, with a shell script in place of the node binary and a fake admin
+//! service.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,7 +35,7 @@ fn script(dir: &TempDir, body: &str) -> PathBuf {
     path
 }
 
-/// An admin service whose partitions all have a leader.
+/// A fake admin service that reports a leader for every partition.
 #[derive(Default)]
 struct Led {
     confirmed: AtomicBool,
@@ -87,7 +88,7 @@ impl Administration for Led {
     }
 }
 
-/// Serves `led` on a free port, and returns the base port whose gRPC port that is.
+/// Serves `led` on a free port, and returns the base port that makes it the first node's gRPC port.
 async fn serve(led: Arc<Led>, stop: CancellationToken) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -112,11 +113,13 @@ async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
     let led = Arc::new(Led::default());
     let base_port = serve(led.clone(), end.clone()).await;
     let options = options(&dir, 1, base_port);
-    // A shell runs its traps only between commands, so the command it runs must end with it.
+    // A shell runs traps only between commands, so `sleep` runs in the background, and the trap has
+    // to kill it.
     let program =
         script(&dir, "sleep 1000 & trap 'echo told; kill $!; exit 0' TERM; echo \"$@\"; wait");
     let (stop, stopped) = mpsc::channel(2);
-    // The fake answers in the shell's place, so the cluster may be formed before the trap is set.
+    // The fake service responds in place of the shell, so the cluster may form before the trap is
+    // installed.
     let read_log = || fs::read_to_string(options.data.join("node-0.log")).unwrap_or_default();
 
     let running = supervise(program, &options, stopped);
@@ -131,6 +134,7 @@ async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
         () = formed => {}
     }
     assert!(led.confirmed.load(Ordering::SeqCst));
+
     stop.send(()).await.unwrap();
     running.await.unwrap();
     let log = read_log();
@@ -211,7 +215,7 @@ fn ports_in_use_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    // The gRPC port of the first node.
+    // The occupied port is the first node's gRPC port.
     let error = plan::check_ports(&options(&dir, 1, port - 1)).unwrap_err();
     let DevError::PortsInUse { ports } = &error else { panic!("{error}") };
     assert!(ports.contains(&port), "{ports:?}");

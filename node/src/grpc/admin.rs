@@ -1,4 +1,4 @@
-//! Administration: what the operator and people ask of a node.
+//! The admin gRPC service, which the operator and administrators call on a node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,23 +24,24 @@ use crate::answer::Answer;
 /// The result of an administrative request.
 pub type AdminResult<T> = Result<T, AdminError>;
 
-/// Why an administrative request was not done.
+/// The reason that an administrative request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// It contradicts what is; asking again does not help. FAILED_PRECONDITION.
+    /// The request conflicts with the current state, and retrying will not help. Maps to
+    /// `FAILED_PRECONDITION`.
     #[error("{0}")]
     Refused(String),
-    /// It cannot be done now. UNAVAILABLE.
+    /// The request cannot be executed right now. Maps to `UNAVAILABLE`.
     #[error("{0}")]
     TryLater(String),
 }
 
 impl AdminError {
-    /// The same error with the names of members in place of their ids.
+    /// Returns this error with member ids replaced by member names.
     pub(crate) fn with_node_names(self, state: &ClusterState) -> Self {
         match self {
-            AdminError::Refused(words) => AdminError::Refused(state.with_node_names(&words)),
-            AdminError::TryLater(words) => AdminError::TryLater(state.with_node_names(&words)),
+            AdminError::Refused(message) => AdminError::Refused(state.with_node_names(&message)),
+            AdminError::TryLater(message) => AdminError::TryLater(state.with_node_names(&message)),
         }
     }
 }
@@ -48,50 +49,51 @@ impl AdminError {
 impl From<RequestError> for AdminError {
     fn from(error: RequestError) -> Self {
         match error {
-            RequestError::Refused(words) => AdminError::Refused(words),
+            RequestError::Refused(message) => AdminError::Refused(message),
             error => AdminError::TryLater(error.to_string()),
         }
     }
 }
 
-/// What a node answers about itself and its cluster. The answers are the messages of `admin.proto`,
-/// whose comments are the contract.
+/// A node's interface for inspecting and administering itself and its cluster. The responses are
+/// the messages in `admin.proto`, whose comments define the contract.
 #[tonic::async_trait]
 pub trait Administration: Send + Sync + 'static {
-    /// The cluster as this node knows it.
+    /// Returns this node's view of the cluster.
     async fn get_cluster(&self) -> AdminResult<Cluster>;
 
-    /// Every partition, in order.
+    /// Returns every partition, in order.
     async fn list_partitions(&self) -> AdminResult<ListPartitionsResponse>;
 
-    /// This node.
+    /// Returns the status of this node.
     async fn get_node(&self) -> AdminResult<Node>;
 
-    /// Declares the bootstrap recorded as done. Repeating it is no error.
+    /// Records that the bootstrap is complete. Calling this again is not an error.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, [`AdminError::TryLater`] while a partition
-    /// has no leader, also in the groups that replace those of the genesis.
+    /// Returns [`AdminError::Refused`] for another cluster's id. Returns [`AdminError::TryLater`]
+    /// while any partition has no leader, including in the Raft groups that replace the genesis
+    /// groups.
     async fn confirm_formed(&self, cluster_id: ClusterId) -> AdminResult<()>;
 
-    /// Hands every leadership over and leads no more, or may lead again with `undo`. Answers how
-    /// many leaderships are still here.
+    /// Transfers all of this node's leaderships and stops it from leading. With `undo`, allows it
+    /// to lead again. Returns the number of leaderships that remain on this node.
     async fn step_down(&self, undo: bool) -> AdminResult<u32>;
 
-    /// Commits `changes` of members and settings in their order, up to the first one that fails.
+    /// Commits `changes` to members and settings in order, stopping at the first failure.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, for a change that the meta group rejects,
-    /// and for an update of single settings below feature level 4.
+    /// Returns [`AdminError::Refused`] for another cluster's id, for a change that the meta group
+    /// rejects, and for an update of individual settings below feature level 4.
     async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()>;
 
-    /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does
-    /// the next step of going on with that.
+    /// Determines what remains of the cluster without the `lost` nodes, which will never return. If
+    /// `accept` is true, also performs the next step of recovering from what remains.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, for a node named as lost that answers, and
-    /// for one that is not named and does not; [`AdminError::TryLater`] while something is still
-    /// settling.
+    /// Returns [`AdminError::Refused`] for another cluster's id, if a node listed as lost responds,
+    /// or if an unlisted node does not respond. Returns [`AdminError::TryLater`] while the cluster
+    /// is still settling.
     async fn recover(
         &self,
         cluster_id: ClusterId,
@@ -99,26 +101,27 @@ pub trait Administration: Send + Sync + 'static {
         accept: bool,
     ) -> AdminResult<RecoverResponse>;
 
-    /// Raises the feature level to the newest one that all nodes know, and returns it.
+    /// Raises the feature level to the newest level that all nodes support, and returns that level.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, and while a node runs an older version
-    /// than others or does not respond; [`AdminError::TryLater`] if it failed on the way.
+    /// Returns [`AdminError::Refused`] for another cluster's id, and while a node is unresponsive
+    /// or runs an older version than the others. Returns [`AdminError::TryLater`] if the operation
+    /// failed partway through.
     async fn finalize_upgrade(&self, cluster_id: ClusterId) -> AdminResult<FeatureLevel>;
 
-    /// Sets the time of the partitions back that are too far ahead of their leaders' clocks.
+    /// Resets the time of partitions that are too far ahead of their leaders' clocks.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id and below feature level 4;
+    /// Returns [`AdminError::Refused`] for another cluster's id, and below feature level 4. Returns
     /// [`AdminError::TryLater`] if a partition has no leader.
     async fn reset_time(&self, cluster_id: ClusterId) -> AdminResult<ResetTimeResponse>;
 }
 
-/// `flin.admin.v1.Admin` over an [`Administration`].
+/// The `flin.admin.v1.Admin` service, backed by an [`Administration`].
 pub(crate) struct AdminService(pub(crate) Arc<dyn Administration>);
 
 impl AdminService {
-    /// Commits `changes`, and answers with an empty message.
+    /// Commits `changes` and responds with an empty message.
     async fn apply<T: Default>(&self, cluster_id: ClusterId, changes: Vec<Change>) -> Answer<T> {
         self.0.apply(cluster_id, changes).await?;
         Ok(Response::new(T::default()))
@@ -128,8 +131,8 @@ impl AdminService {
 impl From<AdminError> for Status {
     fn from(error: AdminError) -> Status {
         match error {
-            AdminError::Refused(words) => Status::failed_precondition(words),
-            AdminError::TryLater(words) => Status::unavailable(words),
+            AdminError::Refused(message) => Status::failed_precondition(message),
+            AdminError::TryLater(message) => Status::unavailable(message),
         }
     }
 }
@@ -230,7 +233,7 @@ impl Admin for AdminService {
         };
         let count = u16::try_from(count).map_err(too_many)?;
 
-        // 0 lets the number follow the nodes.
+        // A count of 0 lets the number of Raft groups follow the number of nodes.
         let change = Change::SetRaftGroups { count: (count > 0).then_some(count) };
         self.apply(parse_cluster_id(&cluster_id)?, vec![change]).await
     }
@@ -276,13 +279,14 @@ fn check_max_moves(max_moves: u32) -> Result<(), Status> {
     if (1..=MOVES_MAX).contains(&max_moves) {
         return Ok(());
     }
-    let words = format!("max_moves must be from 1 to {MOVES_MAX}, not {max_moves}");
-    Err(Status::invalid_argument(words))
+    let message = format!("max_moves must be from 1 to {MOVES_MAX}, not {max_moves}");
+    Err(Status::invalid_argument(message))
 }
 
-/// The change that may be refused comes first: if it is, nothing has changed.
+/// Converts a request into changes. The change that can be rejected comes first, so that a
+/// rejection leaves everything unchanged.
 fn parse_changes(request: &ConfigureRequest) -> Result<Vec<Change>, Status> {
-    let invalid = |words: String| Err(Status::invalid_argument(words));
+    let invalid = |message: String| Err(Status::invalid_argument(message));
     let mut changes = match request.replication_factor {
         0 => Vec::new(),
         factor @ (1 | 3 | 5) => {

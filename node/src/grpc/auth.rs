@@ -1,4 +1,4 @@
-//! Authenticates every call, and checks the rights that do not depend on its message.
+//! Authenticates every call, and checks the permissions that do not depend on the request message.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,18 +15,19 @@ use super::connections::ConnectionInfo;
 use super::memory_limit::NextFrame;
 use crate::auth::{Auth, Client, Login, RequestContext};
 
-/// An administrator is who may change users, and so can get every other right.
+/// The command that defines an administrator. A user who may change users can obtain any other
+/// permission.
 static ADMINISTER: [Bytes; 2] = [Bytes::from_static(b"acl"), Bytes::from_static(b"setuser")];
 static OBSERVE: [Bytes; 2] = [Bytes::from_static(b"cluster"), Bytes::from_static(b"nodes")];
 
-/// How much of a method's name the audit log has.
+/// The maximum length of a method name in the audit log.
 const PATH_BYTES_MAX: usize = 128;
 
-/// Who may call a method.
+/// The access policy that determines who may call a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Policy {
     Anybody,
-    /// Any user. Services with data check each call through its [`Caller`](super::caller::Caller).
+    /// Any user. The data services check each call through its [`Caller`](super::caller::Caller).
     User,
     /// A user who may run `CLUSTER NODES`.
     Observer,
@@ -47,7 +48,7 @@ impl Policy {
     }
 }
 
-/// Guards all services of a server, and adds the [`Login`] to their requests.
+/// Middleware that guards all of a server's services and attaches the [`Login`] to each request.
 #[derive(Clone)]
 pub(super) struct Guarded<S> {
     pub(super) inner: S,
@@ -72,6 +73,7 @@ where
         if policy == Policy::Anybody {
             return Either::Left(self.inner.call(request));
         }
+
         let login = match admit(&self.auth, &request, policy) {
             Ok(login) => login,
             Err(status) => return Either::Right(async { Ok(status.into_http()) }.boxed()),
@@ -80,6 +82,7 @@ where
         if policy != Policy::Administrator {
             return Either::Left(self.inner.call(request));
         }
+
         let method = method_of(&request).to_owned();
         login.record_administration(&method, "");
         let response = self.inner.call(request.map(|body| Revocable::wrap(body, login.clone())));
@@ -92,11 +95,14 @@ fn admit(auth: &Arc<Auth>, request: &http::Request<Body>, policy: Policy) -> Res
     let connection = connection.ok_or_else(|| Status::internal("a call without a connection"))?;
     let client = Client { protocol: "grpc", address: connection.origin.address };
     let login = Login::from_headers(auth, request.headers(), client)?;
-    // Every call has credentials. Those of a connection's first user count as one login.
+
+    // Every call carries credentials, but all calls by a connection's first user count as a single
+    // login.
     if connection.user.get().is_none_or(|user| user != login.name()) {
         connection.user.get_or_init(|| login.name().to_owned());
         login.record_login();
     }
+
     let needed = match policy {
         Policy::Anybody | Policy::User => return Ok(login),
         Policy::Observer => &OBSERVE,
@@ -114,24 +120,27 @@ fn method_of(request: &http::Request<Body>) -> &str {
     if method.len() > PATH_BYTES_MAX { "(unknown)" } else { method }
 }
 
-/// Records the failure of an administrator's call, and ties its response to the login.
+/// Records the failure of an administrative call, and makes its response fail if the login is
+/// revoked.
 fn finish(response: http::Response<Body>, login: Login, method: &str) -> http::Response<Body> {
     if let Some(status) =
-        Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok)
+        Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok)
     {
         login.record_administration(method, &format!("failed: {:?}", status.code()));
     }
-    // These report a change that is done, maybe that of the caller's own password.
+
+    // Do not revoke these responses. They report a completed change, which may have been to the
+    // caller's own password.
     if method.starts_with("flin.admin.v1.Users/") || method.starts_with("flin.admin.v1.Admin/") {
         return response;
     }
     response.map(|body| Revocable::wrap(body, login))
 }
 
-/// A stream of messages that fails once its user is no administrator any more.
+/// A message stream that fails once its user is no longer an administrator.
 struct Revocable {
     body: Body,
-    /// `None` once that has happened.
+    /// A future that resolves when the permission is revoked, or `None` once it has resolved.
     revoked: Option<BoxFuture<'static, ()>>,
 }
 

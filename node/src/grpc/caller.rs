@@ -1,11 +1,12 @@
-//! The rights of a call: each needs those of the Redis command that does the same.
+//! Checks the permissions of gRPC calls. Each call requires the same permissions as the equivalent
+//! Redis command.
 
 use bytes::Bytes;
 use tonic::{Request, Status};
 
 use crate::auth::{HeaderError, Login, LoginError, RequestContext};
 
-/// The user of a call.
+/// The user who made a call.
 pub(super) struct Caller(pub(super) Login);
 
 impl Caller {
@@ -14,7 +15,7 @@ impl Caller {
         login.map(Caller).ok_or_else(|| HeaderError::Missing.into())
     }
 
-    /// Checks that the user may send `request` now.
+    /// Checks that the user is currently allowed to send `request`.
     pub(super) fn check_request(&mut self, request: &[Bytes]) -> Result<(), Status> {
         self.0.renew().map_err(HeaderError::from)?;
         let command = str::from_utf8(&request[0]).unwrap_or_default();
@@ -28,7 +29,7 @@ impl Caller {
     }
 }
 
-/// The message of `request`, if its user may run `command` on the key in it.
+/// Returns the message in `request`, if its user may run `command` on the message's key.
 pub(super) fn authorized<T>(
     request: Request<T>,
     command: &'static str,

@@ -1,4 +1,5 @@
-//! Accepts connections, up to a limit, and closes those whose client reads no replies.
+//! Accepts connections up to a limit, and closes connections whose clients do not read their
+//! replies.
 
 use std::io;
 use std::pin::Pin;
@@ -17,10 +18,10 @@ use tracing::info;
 use super::unsent_bytes::UnsentBytes;
 use crate::listener::{Listener, Origin, Socket};
 
-/// How many times per `stall` the unsent bytes of a connection are checked.
+/// How many times per `stall` period a connection's unsent bytes are checked.
 const CHECKS_PER_STALL: u32 = 6;
 
-/// A connection that is closed if its client reads no replies.
+/// A connection that is closed if its client stops reading replies.
 pub(super) struct Admitted {
     stream: Socket,
     unsent: Arc<UnsentBytes>,
@@ -28,8 +29,9 @@ pub(super) struct Admitted {
     memory: Arc<ClientMemory>,
 }
 
-/// The connections that come to `listener`. While `connections_max` of them are open, the next ones
-/// wait in the system's queue. A client that lets its replies wait for `stall` is disconnected.
+/// Accepts connections from `listener`. While `connections_max` connections are open, new ones wait
+/// in the operating system's backlog. A client that leaves its replies unread for `stall` is
+/// disconnected.
 pub(super) fn accept(
     listener: Listener,
     connections_max: usize,
@@ -45,15 +47,15 @@ pub(super) fn accept(
     })
 }
 
-/// Refuses a call on a plain connection while TLS is required.
+/// Rejects a call on a plaintext connection while TLS is required.
 pub(super) fn refuse_plain(request: Request<()>) -> Result<Request<()>, Status> {
     let connection = request.extensions().get::<ConnectionInfo>();
     connection.map_or(Ok(()), |connection| connection.origin.check_call()).map(|()| request)
 }
 
 impl Admitted {
-    /// Fails once the client has let the node wait for too long. Whoever reads or writes is woken
-    /// for it.
+    /// Fails once the client has kept the node waiting for too long. The task that is reading or
+    /// writing is woken for each check.
     fn poll_progress_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while self.checks.poll_tick(cx).is_ready() {
             if let Some(bytes) = self.unsent.overdue() {
@@ -71,11 +73,11 @@ impl Admitted {
     }
 }
 
-/// The extension of each request that describes its connection.
+/// A request extension that describes the request's connection.
 #[derive(Clone)]
 pub(super) struct ConnectionInfo {
     pub(super) origin: Origin,
-    /// The user of its first call.
+    /// The user who made the connection's first call.
     pub(super) user: Arc<OnceLock<String>>,
     pub(super) unsent: Arc<UnsentBytes>,
 }

@@ -1,4 +1,5 @@
-//! The standard health service: what `/readyz` says, for gRPC's own probes and balancers.
+//! The standard gRPC health service, which reports the same status as `/readyz` to gRPC probes and
+//! load balancers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +15,17 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_server};
 use crate::answer::Answer;
 use crate::http::Health;
 
-/// How often watchers are told of a change.
+/// How often the status is checked for changes on behalf of watchers.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The services that can be asked for; the empty name is the node.
+/// The services that can be queried. The empty name refers to the node as a whole.
 const SERVICES: [&str; 3] = ["", "flin.v1.Keys", "flin.admin.v1.Admin"];
 
-/// `grpc.health.v1.Health` over a node's [`Health`].
+/// The `grpc.health.v1.Health` service, backed by a node's [`Health`].
 pub(super) struct StandardHealth(pub(super) Arc<dyn Health>);
 
-/// Administration is served while clients are not: it is what forms a cluster.
+/// Returns the status of `service`. The admin service is available even while clients cannot be
+/// served, because it is needed to form a cluster.
 fn status(health: &dyn Health, service: &str) -> ServingStatus {
     match service {
         "flin.admin.v1.Admin" => ServingStatus::Serving,
@@ -54,10 +56,10 @@ impl health_server::Health for StandardHealth {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = None;
         let changes = IntervalStream::new(interval).filter_map(move |_| {
-            let now = status(&*health, &service);
-            let news = (last.replace(now) != Some(now))
-                .then(|| Ok(HealthCheckResponse { status: now.into() }));
-            std::future::ready(news)
+            let current = status(&*health, &service);
+            let update = (last.replace(current) != Some(current))
+                .then(|| Ok(HealthCheckResponse { status: current.into() }));
+            std::future::ready(update)
         });
         Ok(Response::new(Box::pin(changes)))
     }

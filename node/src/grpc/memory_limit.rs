@@ -1,9 +1,10 @@
-//! Counts what the calls of clients hold: a request from its first byte, a reply until its last one
-//! is taken.
+//! Accounts for the memory that client calls hold. A request is charged from its first byte, and a
+//! reply is charged until the client has read its last byte.
 //!
-//! HTTP/2 puts a reply into buffers of its own and keeps it there for as long as the client opens
-//! no window, so the end of a reply's body says nothing. The bytes themselves do: each frame owns
-//! its part of the reservation, and is dropped when it has really been sent.
+//! HTTP/2 moves a reply into its own buffers and keeps it there until the client opens its flow
+//! control window, so reaching the end of the reply body does not mean that the reply has been
+//! sent. Instead, each frame owns its share of the reservation and is dropped only when it has
+//! actually been sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,22 +26,23 @@ use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
 use crate::answer::Answer;
 
-/// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a
-/// part.
+/// The size of the frames in which replies are passed to HTTP/2, which makes a client's partial
+/// progress observable.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// What a body yields: a frame, an error, or its end.
+/// The result of polling a body: a frame, an error, or the end of the body.
 pub(super) type NextFrame = Option<Result<Frame<Bytes>, Status>>;
 
-/// Makes sure that there is memory for the reply to `request`, of so many bytes.
+/// Reserves memory for a reply of `bytes` bytes.
 ///
 /// # Errors
-/// `UNAVAILABLE`: the reply has to be dropped, and asked for later.
+/// Returns `UNAVAILABLE` if there is not enough memory. The reply must then be dropped, and the
+/// client has to retry later.
 pub(super) fn reserve(reservation: Option<&MemoryReservation>, bytes: usize) -> Result<(), Status> {
     reservation.map_or(Ok(()), |reservation| reservation.try_resize(bytes as u64)).map_err(refusal)
 }
 
-/// Answers with `message`, if there is memory for it; see [`reserve`].
+/// Responds with `message` if there is enough memory for it. See [`reserve`].
 pub(super) fn respond<T: Message>(
     reservation: Option<&MemoryReservation>,
     message: T,
@@ -48,7 +50,7 @@ pub(super) fn respond<T: Message>(
     reserve(reservation, message.encoded_len()).map(|()| Response::new(message))
 }
 
-/// The reservation for the reply to a call.
+/// Returns the reservation for a call's reply.
 pub(super) fn reservation_of<T>(request: &Request<T>) -> Option<Arc<MemoryReservation>> {
     request.extensions().get::<Arc<MemoryReservation>>().cloned()
 }
@@ -57,12 +59,12 @@ fn refusal(exhausted: Exhausted) -> Status {
     Status::unavailable(exhausted.to_string())
 }
 
-/// Reserves `memory` for every call of a service.
+/// Middleware that reserves `memory` for every call to a service.
 #[derive(Clone)]
 pub(super) struct MemoryLimit<S> {
     pub(super) inner: S,
     pub(super) memory: Arc<ClientMemory>,
-    /// How long a client may let the node wait for the rest of a request.
+    /// How long a client may keep the node waiting for the rest of a request.
     pub(super) stall: Duration,
 }
 
@@ -84,15 +86,17 @@ where
         let reservation = Arc::new(self.memory.reservation());
         let unsent = request.extensions().get::<ConnectionInfo>().map(|info| info.unsent.clone());
         request.extensions_mut().insert(reservation.clone());
+
         let request = request.map(|body| {
             let reservation = request_memory.clone();
             let progress_timeout = progress_timeout(self.stall);
             Body::new(Incoming { body, reservation, bytes: 0, progress_timeout, waiting: None })
         });
+
         let answer = self.inner.call(request);
         Box::pin(async move {
             let response = answer.await?;
-            // The request is done with, whether or not the client takes the reply.
+            // Release the request's memory now, whether or not the client reads the reply.
             drop(request_memory);
             Ok(response.map(|body| {
                 Body::new(Outgoing { body, reservation, unsent, bytes: 0, frame: Bytes::new() })
@@ -101,13 +105,13 @@ where
     }
 }
 
-/// A request's body, which is refused when there is no memory for it, or when it does not come.
+/// A request body that fails if there is not enough memory for it or if it does not arrive in time.
 struct Incoming {
     body: Body,
     reservation: Arc<MemoryReservation>,
     bytes: u64,
     progress_timeout: ProgressTimeout,
-    /// Since when the node waits for more, and until when it will.
+    /// The time at which the node started waiting for more data, and the timer for that wait.
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
@@ -118,7 +122,7 @@ impl http_body::Body for Incoming {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
         let Incoming { body, reservation, bytes, progress_timeout, waiting } = self.get_mut();
         let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
-            // A client that has sent nothing yet holds nothing.
+            // A client that has not sent anything yet holds no memory, so it needs no timeout.
             if *bytes == 0 {
                 return Poll::Pending;
             }
@@ -128,6 +132,7 @@ impl http_body::Body for Incoming {
                 Some(Err(Status::deadline_exceeded("the rest of the request did not come in time")))
             });
         };
+
         if let Some((since, _)) = waiting.take() {
             progress_timeout.waited(since.elapsed());
         }
@@ -147,13 +152,13 @@ impl http_body::Body for Incoming {
     }
 }
 
-/// A reply's body. The reservation lasts until the client has taken all of it.
+/// A reply body. Its reservation is held until the client has read the whole body.
 struct Outgoing {
     body: Body,
     reservation: Arc<MemoryReservation>,
     unsent: Option<Arc<UnsentBytes>>,
     bytes: u64,
-    /// What of the present frame is not handed over yet.
+    /// The part of the current frame that has not been passed on yet.
     frame: Bytes,
 }
 
@@ -173,6 +178,7 @@ impl http_body::Body for Outgoing {
             self.bytes += self.frame.len() as u64;
             self.reservation.resize(self.bytes.max(self.reservation.bytes()));
         }
+
         let part = self.frame.len().min(FRAME_BYTES);
         let bytes = self.frame.split_to(part);
         if let Some(unsent) = &self.unsent {
@@ -191,7 +197,7 @@ impl http_body::Body for Outgoing {
     }
 }
 
-/// A part of a reply that the client has not taken yet.
+/// A part of a reply that the client has not read yet.
 struct UnsentFrame {
     bytes: Bytes,
     _reservation: Arc<MemoryReservation>,

@@ -1,7 +1,8 @@
-//! The gRPC port: keys, queues and streams for clients, administration for the operator and people,
-//! reflection and health.
+//! The gRPC port. It serves keys, queues and streams to clients, administration to the operator and
+//! administrators, and the reflection and health services.
 //!
-//! Every service asks for credentials ([`auth`]) except health, since a kubelet has none.
+//! Every service requires credentials ([`auth`]) except the health service, because the kubelet has
+//! none.
 
 pub mod admin;
 mod auth;
@@ -44,41 +45,42 @@ use queues::QueuesService;
 use streams::StreamsService;
 use users::UsersService;
 
-/// Calls that one connection may have in flight; the next ones wait.
+/// The maximum number of in-flight calls per connection. Further calls wait.
 const CALLS_PER_CONNECTION_MAX: u32 = 1_024;
-/// The largest reply; a page of a scan and one value of 16 MiB must fit.
+/// The maximum reply size. It must fit a page of a scan and one 16 MiB value.
 const REPLY_BYTES_MAX: usize = 64 << 20;
-/// HTTP/2's own windows are so small that bulk transfer crawls.
+/// The flow control windows. HTTP/2's defaults are too small for bulk transfers.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-/// How often a silent connection is asked whether it is alive, and how long it may take to answer.
+/// How often an idle connection is pinged, and how long it may take to respond.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long calls in flight may take once the node is told to stop.
+/// How long in-flight calls may take to finish once the node is told to stop.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// What the gRPC port is told.
+/// The configuration of the gRPC port.
 #[derive(Clone)]
 pub struct GrpcOptions {
-    /// The users.
+    /// The node's users, against which calls are authenticated.
     pub auth: Arc<Auth>,
-    /// The largest request.
+    /// The maximum request size.
     pub request_bytes_max: usize,
-    /// How many clients may be connected; the next ones wait to be accepted.
+    /// The maximum number of connected clients. Further clients wait to be accepted.
     pub connections_max: usize,
-    /// How long a client may let the node wait while it holds memory; see
+    /// How long a client may keep the node waiting while it holds memory. See
     /// [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
-    /// What requests and replies are counted against.
+    /// The memory budget that requests and replies are charged to.
     pub memory: Arc<ClientMemory>,
-    /// Further services for administrators.
+    /// Additional services for administrators.
     pub routes: Routes,
 }
 
-/// Serves gRPC on `listener` until `stop`; calls in flight may finish then, for a while.
+/// Serves gRPC on `listener` until `stop` is cancelled, then gives in-flight calls a short time to
+/// finish.
 ///
 /// # Errors
-/// Those of the transport and of the reflection service's descriptors.
+/// Fails if the transport fails or the reflection service's descriptors are invalid.
 pub async fn serve(
     listener: impl Into<Listener>,
     services: Arc<Services>,
@@ -89,6 +91,7 @@ pub async fn serve(
 ) -> Result<(), GrpcError> {
     let GrpcOptions { auth, request_bytes_max, connections_max, stall, memory, routes } = options;
     auth.started().await;
+
     let keys = KeysServer::new(KeysService::new(services.clone()))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
@@ -104,6 +107,7 @@ pub async fn serve(
             .register_encoded_file_descriptor_set(flin_proto::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
+
     let server = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX as usize)
@@ -128,6 +132,7 @@ pub async fn serve(
             connections::accept(listener.into(), connections_max, stall, memory.clone()),
             stop.clone().cancelled_owned(),
         );
+
     let deadline = async {
         stop.cancelled().await;
         tokio::time::sleep(DRAIN_TIME).await;
@@ -138,13 +143,13 @@ pub async fn serve(
     }
 }
 
-/// Why gRPC is not served.
+/// The reason that the gRPC server failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GrpcError {
     /// The transport failed.
     #[error("serve gRPC")]
     Transport(#[from] tonic::transport::Error),
-    /// The descriptors of the services cannot be read, a fault of the build.
+    /// The service descriptors cannot be read, which indicates a broken build.
     #[error("describe the gRPC services")]
     Reflection(#[from] tonic_reflection::server::Error),
 }

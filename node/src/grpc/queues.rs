@@ -1,4 +1,4 @@
-//! Queues over gRPC.
+//! The gRPC service for queues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve, respond};
 use crate::answer::Answer;
 
-/// `flin.v1.Queues`.
+/// The `flin.v1.Queues` service.
 pub(super) struct QueuesService(pub(super) Arc<Services>);
 
 impl QueuesService {
@@ -37,7 +37,8 @@ impl QueuesService {
         Ok(keyspace(&self.0)?.queues())
     }
 
-    /// Acknowledges, returns or extends leased messages, and counts the receipts that were valid.
+    /// Acknowledges, returns or extends leased messages, and responds with the number of valid
+    /// receipts.
     async fn settle(
         &self,
         queue: &Bytes,
@@ -51,7 +52,7 @@ impl QueuesService {
     }
 }
 
-/// The messages in a reply. Dead ones have a reason in place of a receipt.
+/// Converts a reply into a list of messages. Dead letters have a reason instead of a receipt.
 fn messages(reply: Reply, dead: bool) -> Result<MessagesResponse, Status> {
     let message = |message: Reply| -> Result<_, Status> {
         let QueueMessage { id, note, payload, deliveries, headers } = parse(message)?;
@@ -65,12 +66,13 @@ fn messages(reply: Reply, dead: bool) -> Result<MessagesResponse, Status> {
     Ok(MessagesResponse { messages })
 }
 
-/// Bytes as the text of a response.
+/// Converts bytes to text for a response, replacing invalid UTF-8.
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The names of the queues or topics that the user of `request` sees, if that may run `command`.
+/// Returns the names of the queues or topics that the request's user can see, provided that the
+/// user may run `command`.
 pub(super) async fn names<T>(
     services: &Arc<Services>,
     request: Request<T>,
@@ -85,8 +87,8 @@ pub(super) async fn names<T>(
     Ok(names)
 }
 
-/// The settings that are given. The refusal of the state machine is only a number, and could not
-/// name a wrong one.
+/// Validates and returns the settings that the request specifies. The check happens here because
+/// the state machine's rejection is only a number, and cannot name the invalid setting.
 fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
     let given = [
         (QueueSetting::MaxDeliveries, given.max_deliveries),
@@ -112,19 +114,20 @@ fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
 impl Queues for QueuesService {
     async fn push(&self, request: Request<PushRequest>) -> Answer<PushResponse> {
         let PushRequest { queue, messages, priority, delay_ms, ttl_ms } =
-            authorized(request, "q.push", |it| &it.queue)?;
+            authorized(request, "q.push", |body| &body.queue)?;
         let messages = messages.into_iter().map(|message| Message {
             payload: message.payload,
             headers: message.headers.into_iter().flat_map(|(k, v)| [k.into(), v.into()]).collect(),
             deduplication: message.deduplication,
             group: message.group,
         });
-        // The check of the write refuses a priority that is too high.
+        // Saturate the priority. The write's own check rejects a priority that is too high.
         let priority = u8::try_from(priority).unwrap_or(u8::MAX);
         let messages = messages.collect();
         let write = QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false };
 
-        // A message that did not fit has a refusal in place of its id, and gets the id 0.
+        // A message that did not fit in the queue has a rejection instead of an id, and is reported
+        // with id 0.
         let ids = array(self.queues()?.write(&queue, write).await?)?;
         let ids = ids.into_iter().map(|id| id.parse::<u64>().unwrap_or(0)).collect();
         Ok(Response::new(PushResponse { ids }))
@@ -137,10 +140,12 @@ impl Queues for QueuesService {
         let command = if visible_ms == Some(0) { "q.pop" } else { "q.take" };
         let needed = [command.into(), queue.clone()];
         caller.check_request(&needed)?;
+
         let lease = QueueWrite::Lease { count: count.max(1), visible_ms };
         let wait = Duration::from_millis(wait_ms);
         let taken = keyspace(&self.0)?.take(&queue, lease, wait, caller.0.revoked(&needed)).await;
         let taken = messages(taken?, false)?;
+
         if taken.messages.is_empty() {
             caller.check_request(&needed)?;
         }
@@ -148,13 +153,14 @@ impl Queues for QueuesService {
     }
 
     async fn acknowledge(&self, request: Request<AcknowledgeRequest>) -> Answer<ReceiptsResponse> {
-        let AcknowledgeRequest { queue, receipts } = authorized(request, "q.ack", |it| &it.queue)?;
+        let AcknowledgeRequest { queue, receipts } =
+            authorized(request, "q.ack", |body| &body.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Acknowledge { receipts }).await
     }
 
     async fn r#return(&self, request: Request<ReturnRequest>) -> Answer<ReceiptsResponse> {
         let ReturnRequest { queue, receipts, delay_ms, reason } =
-            authorized(request, "q.nack", |it| &it.queue)?;
+            authorized(request, "q.nack", |body| &body.queue)?;
         let reason = Bytes::from(reason);
         let give_back =
             |receipts| QueueWrite::Return { receipts, delay_ms, reason: reason.clone() };
@@ -163,14 +169,14 @@ impl Queues for QueuesService {
 
     async fn extend(&self, request: Request<ExtendRequest>) -> Answer<ReceiptsResponse> {
         let ExtendRequest { queue, receipts, visible_ms } =
-            authorized(request, "q.extend", |it| &it.queue)?;
+            authorized(request, "q.extend", |body| &body.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Extend { receipts, visible_ms }).await
     }
 
     async fn peek(&self, request: Request<PeekRequest>) -> Answer<MessagesResponse> {
         let reservation = reservation_of(&request);
         let command = if request.get_ref().dead { "q.dead" } else { "q.peek" };
-        let PeekRequest { queue, count, dead } = authorized(request, command, |it| &it.queue)?;
+        let PeekRequest { queue, count, dead } = authorized(request, command, |body| &body.queue)?;
         let count = count.max(1);
         let read = if dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
         let found = messages(self.queues()?.read(&queue, read).await?, dead)?;
@@ -179,7 +185,7 @@ impl Queues for QueuesService {
 
     async fn redrive(&self, request: Request<RedriveRequest>) -> Answer<RedriveResponse> {
         let RedriveRequest { queue, count, reason, after, shard } =
-            authorized(request, "q.redrive", |it| &it.queue)?;
+            authorized(request, "q.redrive", |body| &body.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
         let from = DeadMessageCursor { shard, after };
         let (count, next) = self.queues()?.redrive(&queue, count, reason.into(), from).await?;
@@ -188,7 +194,7 @@ impl Queues for QueuesService {
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<CountResponse> {
-        let RemoveRequest { queue, ids } = authorized(request, "q.remove", |it| &it.queue)?;
+        let RemoveRequest { queue, ids } = authorized(request, "q.remove", |body| &body.queue)?;
         let removed = self.queues()?.write(&queue, QueueWrite::Remove { ids }).await?;
         Ok(Response::new(CountResponse { count: parse(removed)? }))
     }
@@ -199,19 +205,19 @@ impl Queues for QueuesService {
     }
 
     async fn purge(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
-        let queue = authorized(request, "q.purge", |it| &it.queue)?.queue;
+        let queue = authorized(request, "q.purge", |body| &body.queue)?.queue;
         let purged = self.queues()?.write(&queue, QueueWrite::Purge).await?;
         Ok(Response::new(CountResponse { count: parse(purged)? }))
     }
 
     async fn delete(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
-        let queue = authorized(request, "q.delete", |it| &it.queue)?.queue;
+        let queue = authorized(request, "q.delete", |body| &body.queue)?.queue;
         let count = u64::from(self.queues()?.delete(&queue).await?);
         Ok(Response::new(CountResponse { count }))
     }
 
     async fn get_lengths(&self, request: Request<QueueRequest>) -> Answer<Lengths> {
-        let queue = authorized(request, "q.len", |it| &it.queue)?.queue;
+        let queue = authorized(request, "q.len", |body| &body.queue)?.queue;
         let reply = self.queues()?.read(&queue, QueueRead::Lengths).await?;
         let QueueLengths { ready, leased, delayed, dead } = parse(reply)?;
         Ok(Response::new(Lengths { ready, leased, delayed, dead }))

@@ -1,4 +1,4 @@
-//! Streams and topics over gRPC.
+//! The gRPC service for streams and topics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,10 +34,10 @@ use super::memory_limit::{reservation_of, respond};
 use super::queues::{names, text};
 use crate::answer::Answer;
 
-/// The most entries of one call.
+/// The maximum number of entries in one call.
 const ENTRIES_MAX: usize = 10_000;
 
-/// `flin.v1.Streams`.
+/// The `flin.v1.Streams` service.
 pub(super) struct StreamsService(pub(super) Arc<Services>);
 
 impl StreamsService {
@@ -59,7 +59,7 @@ impl StreamsService {
     }
 }
 
-/// The response that describes a topic or a stream.
+/// Builds the response that describes a topic or a stream.
 fn topic(name: Bytes, topic: Option<topics::Topic>) -> Answer<Topic> {
     let topic = topic.ok_or_else(|| Status::not_found("there is neither a topic nor a stream"))?;
     let [max_length, retention_ms, max_bytes, compact] = topic.limits.map(Some);
@@ -75,7 +75,7 @@ fn topic(name: Bytes, topic: Option<topics::Topic>) -> Answer<Topic> {
     Ok(Response::new(Topic { name, settings, shards: shards.collect(), has_groups }))
 }
 
-/// Parses an id. The empty text stands for the id before all entries.
+/// Parses an entry id. An empty string means the position before the first entry.
 fn id(text: &str) -> Result<EntryId, Status> {
     if text.is_empty() { Ok(EntryId::default()) } else { text.parse().map_err(convert::refusal) }
 }
@@ -94,7 +94,7 @@ fn fields(fields: Vec<Field>) -> Vec<Bytes> {
     fields.into_iter().flat_map(|field| [field.name, field.value]).collect()
 }
 
-/// An entry or a compressed batch.
+/// Converts a reply that holds either a single entry or a compressed batch.
 fn fetched(reply: Reply) -> Result<Fetched, Status> {
     if let Reply::Array(parts) = &reply
         && let [Reply::Bytes(id), skip, Reply::Bytes(batch)] = &parts[..]
@@ -135,11 +135,12 @@ impl Streams for StreamsService {
     async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
         let command = if request.get_ref().batch.is_empty() { "t.publish" } else { "t.batch" };
         let PublishRequest { name, entries, producer, batch } =
-            authorized(request, command, |it| &it.name)?;
+            authorized(request, command, |body| &body.name)?;
         if entries.len() > ENTRIES_MAX {
-            let words = format!("{} entries, {ENTRIES_MAX} is the most", entries.len());
-            return Err(Status::invalid_argument(words));
+            let message = format!("{} entries, {ENTRIES_MAX} is the most", entries.len());
+            return Err(Status::invalid_argument(message));
         }
+
         let producer =
             producer.map(|producer| Producer { name: producer.name, sequence: producer.sequence });
         if !batch.is_empty() {
@@ -148,6 +149,7 @@ impl Streams for StreamsService {
             }
             return self.publish_batch(&name, batch, producer).await;
         }
+
         let entries =
             entries.into_iter().map(|entry| Entry { key: entry.key, fields: fields(entry.fields) });
         let places = self.topics()?.publish(&name, entries.collect(), producer).await;
@@ -164,6 +166,7 @@ impl Streams for StreamsService {
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
         let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
         caller.check_request(&needed)?;
+
         let id = id(&after)?;
         let keyspace = keyspace(&self.0)?;
         let deadline = Deadline::after(self.0.clock(), Duration::from_millis(wait_ms));
@@ -188,31 +191,32 @@ impl Streams for StreamsService {
                 break FetchResponse::default();
             }
         };
+
         respond(reservation.as_deref(), found)
     }
 
     async fn create_topic(&self, request: Request<CreateTopicRequest>) -> Answer<Topic> {
         let CreateTopicRequest { name, shards, settings } =
-            authorized(request, "t.create", |it| &it.name)?;
+            authorized(request, "t.create", |body| &body.name)?;
         let topics = self.topics()?;
         topics.create(&name, shards, limits(settings)).await?;
-        let there = topics.describe(&name).await.map_err(OperationError::after_a_change);
-        topic(name, there?)
+        let described = topics.describe(&name).await.map_err(OperationError::after_a_change);
+        topic(name, described?)
     }
 
     async fn configure(&self, request: Request<ConfigureStreamRequest>) -> Answer<Topic> {
         let ConfigureStreamRequest { name, settings } =
-            authorized(request, "t.config", |it| &it.name)?;
+            authorized(request, "t.config", |body| &body.name)?;
         let topics = self.topics()?;
         topics.limit(&name, limits(settings)).await?;
-        let there = topics.describe(&name).await.map_err(OperationError::after_a_change);
-        topic(name, there?)
+        let described = topics.describe(&name).await.map_err(OperationError::after_a_change);
+        topic(name, described?)
     }
 
     async fn get_topic(&self, request: Request<TopicRequest>) -> Answer<Topic> {
-        let name = authorized(request, "t.info", |it| &it.name)?.name;
-        let there = self.topics()?.describe(&name).await?;
-        topic(name, there)
+        let name = authorized(request, "t.info", |body| &body.name)?.name;
+        let described = self.topics()?.describe(&name).await?;
+        topic(name, described)
     }
 
     async fn list_topics(&self, request: Request<ListTopicsRequest>) -> Answer<ListTopicsResponse> {
@@ -221,14 +225,16 @@ impl Streams for StreamsService {
     }
 
     async fn delete_topic(&self, request: Request<TopicRequest>) -> Answer<DeleteTopicResponse> {
-        let deleted =
-            self.topics()?.delete(&authorized(request, "t.delete", |it| &it.name)?.name).await?;
+        let deleted = self
+            .topics()?
+            .delete(&authorized(request, "t.delete", |body| &body.name)?.name)
+            .await?;
         Ok(Response::new(DeleteTopicResponse { deleted }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         let JoinRequest { topic, group, member, session_ms, start } =
-            authorized(request, "t.join", |it| &it.topic)?;
+            authorized(request, "t.join", |body| &body.topic)?;
         let session_ms = if session_ms == 0 { SESSION_MS } else { session_ms };
         let group = group.into();
         let member = member.into();
@@ -242,47 +248,51 @@ impl Streams for StreamsService {
         let releases = request.get_ref().positions.iter().any(|position| position.release);
         let command = if releases { "t.release" } else { "t.commit" };
         let CommitRequest { topic, group, positions } =
-            authorized(request, command, |it| &it.topic)?;
-        let positions = positions.into_iter().map(|said| {
-            let shard = said.shard;
-            let generation = said.generation;
-            let release = said.release;
-            Ok(Position { shard, generation, id: id(&said.id)?, release })
+            authorized(request, command, |body| &body.topic)?;
+
+        let positions = positions.into_iter().map(|given| {
+            let shard = given.shard;
+            let generation = given.generation;
+            let release = given.release;
+            Ok(Position { shard, generation, id: id(&given.id)?, release })
         });
         let positions = positions.collect::<Result<_, Status>>()?;
+
         let good = parse(self.topics()?.commit(&topic, &group.into(), positions).await?)?;
         Ok(Response::new(CommitResponse { good }))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Answer<LeaveResponse> {
-        let LeaveRequest { topic, group, member } = authorized(request, "t.leave", |it| &it.topic)?;
+        let LeaveRequest { topic, group, member } =
+            authorized(request, "t.leave", |body| &body.topic)?;
         let write = TopicGroupWrite::Leave { member: member.into() };
         let left = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
         Ok(Response::new(LeaveResponse { left }))
     }
 
     async fn list_groups(&self, request: Request<TopicRequest>) -> Answer<ListGroupsResponse> {
-        let name = authorized(request, "t.groups", |it| &it.name)?.name;
+        let name = authorized(request, "t.groups", |body| &body.name)?.name;
         let groups = self.topics()?.groups(&name, None).await?.into_iter().map(group).collect();
         Ok(Response::new(ListGroupsResponse { groups }))
     }
 
     async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Answer<TopicGroup> {
         let SeekGroupRequest { topic, group, start } =
-            authorized(request, "t.seek", |it| &it.topic)?;
+            authorized(request, "t.seek", |body| &body.topic)?;
         let topics = self.topics()?;
         let group = group.into();
         topics.seek(&topic, &group, self::start(&start)?).await?;
         let groups = topics.groups(&topic, Some(group)).await;
-        let there = groups.map_err(OperationError::after_a_change)?.pop().map(self::group);
-        there.map(Response::new).ok_or_else(|| Status::not_found("the group is gone again"))
+        let updated = groups.map_err(OperationError::after_a_change)?.pop().map(self::group);
+        updated.map(Response::new).ok_or_else(|| Status::not_found("the group is gone again"))
     }
 
     async fn delete_group(
         &self,
         request: Request<DeleteGroupRequest>,
     ) -> Answer<DeleteGroupResponse> {
-        let DeleteGroupRequest { topic, group } = authorized(request, "t.forget", |it| &it.topic)?;
+        let DeleteGroupRequest { topic, group } =
+            authorized(request, "t.forget", |body| &body.topic)?;
         let deleted = self.topics()?.change(&topic, &group.into(), TopicGroupWrite::Delete).await?;
         Ok(Response::new(DeleteGroupResponse { deleted: parse(deleted)? }))
     }

@@ -1,5 +1,4 @@
-//! Counts the reply bytes that the client of a connection has not read yet, and detects a stalled
-//! client.
+//! Tracks the reply bytes that a connection's client has not read yet, and detects stalled clients.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -8,19 +7,19 @@ use flin_dispatch::client_memory::progress_timeout;
 use flin_groups::snapshot::ProgressTimeout;
 use tokio::time::Instant;
 
-/// The reply bytes of one connection that are queued but not sent.
+/// The reply bytes on one connection that have been queued but not sent.
 #[derive(Debug)]
 pub(super) struct UnsentBytes {
     stall: Duration,
     backlog: Mutex<Option<Backlog>>,
 }
 
-/// Replies that wait for the client.
+/// The replies that are waiting for the client to read them.
 #[derive(Debug)]
 struct Backlog {
     bytes: u64,
     progress_timeout: ProgressTimeout,
-    /// Until when the waiting is accounted for.
+    /// The time up to which the wait has been charged to `progress_timeout`.
     checked_at: Instant,
 }
 

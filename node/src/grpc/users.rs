@@ -1,4 +1,4 @@
-//! Users over gRPC.
+//! The gRPC service for managing users.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::auth::{Account, Auth, Edit, EditError};
 
 const MANAGER_BYTES_MAX: usize = 512;
 
-/// `flin.admin.v1.Users`.
+/// The `flin.admin.v1.Users` service.
 pub(super) struct UsersService(pub(super) Arc<Auth>);
 
 #[tonic::async_trait]
@@ -47,22 +47,26 @@ impl Users for UsersService {
 fn edit_of(request: &PutUserRequest) -> Result<Edit, Status> {
     if request.managed_by.len() > MANAGER_BYTES_MAX || request.managed_by.contains(char::is_control)
     {
-        let words = format!("managed_by is one line of at most {MANAGER_BYTES_MAX} bytes");
-        return Err(Status::invalid_argument(words));
+        let message = format!("managed_by is one line of at most {MANAGER_BYTES_MAX} bytes");
+        return Err(Status::invalid_argument(message));
     }
     if request.passwords.iter().any(String::is_empty) {
         return Err(Status::invalid_argument("a password is empty"));
     }
+
     let role = (!request.role.is_empty()).then(|| format!("role:{}", request.role));
     let rules = role
         .into_iter()
         .chain(request.keys.iter().map(|pattern| format!("~{pattern}")))
         .chain(request.channels.iter().map(|pattern| format!("&{pattern}")))
         .chain(request.passwords.iter().map(|password| format!(">{password}")))
-        .chain(request.rules.iter().flat_map(|it| it.split_ascii_whitespace()).map(str::to_owned))
-        // More are too long in any case.
+        .chain(
+            request.rules.iter().flat_map(|line| line.split_ascii_whitespace()).map(str::to_owned),
+        )
+        // Any more rules than this would exceed the size limit anyway.
         .take(flin_acl::RULES_BYTES_MAX)
         .map(Bytes::from);
+
     Ok(match request.update {
         true => Edit::Update(rules.collect()),
         false => Edit::Set(["reset".into(), "on".into()].into_iter().chain(rules).collect()),
@@ -83,14 +87,14 @@ fn describe(account: &Account) -> User {
 
 impl From<EditError> for Status {
     fn from(error: EditError) -> Status {
-        let words = error.to_string();
+        let message = error.to_string();
         match error {
             EditError::BadName | EditError::Reserved(_) | EditError::Rule(_) => {
-                Status::invalid_argument(words)
+                Status::invalid_argument(message)
             }
-            EditError::NotFound(_) => Status::not_found(words),
-            EditError::Managed { .. } => Status::failed_precondition(words),
-            EditError::Request(RequestError::Unknown(_)) => Status::unknown(words),
+            EditError::NotFound(_) => Status::not_found(message),
+            EditError::Managed { .. } => Status::failed_precondition(message),
+            EditError::Request(RequestError::Unknown(_)) => Status::unknown(message),
             EditError::Request(error) => AdminError::from(error).into(),
         }
     }

@@ -1,4 +1,4 @@
-//! The metrics of TLS.
+//! TLS metrics.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use prometheus_client::registry::Registry;
 
 type Label = (&'static str, &'static str);
 
-/// The metrics of TLS, and of the files that a node reloads. Clones share them.
+/// Metrics for TLS and for the files that a node reloads. Clones share the same metrics.
 #[derive(Clone, Default)]
 pub(crate) struct TlsMetrics {
     mode: Family<[Label; 1], Gauge>,
@@ -25,13 +25,16 @@ impl TlsMetrics {
     pub(crate) fn register(registry: &mut Registry) -> TlsMetrics {
         let metrics = TlsMetrics::default();
         let TlsMetrics { mode, expiry, reload_failed, plain, tls, refusals } = metrics.clone();
+
         registry.register("tls_mode", "1 for the mode in effect", mode);
         registry.register("tls_certificate_expiry_timestamp_seconds", "When it expires", expiry);
         registry.register("reload_failed", "1 while changed files cannot be used", reload_failed);
         registry.register("plain_connections", "Open connections without TLS", plain);
         registry.register("tls_connections", "Open connections with TLS", tls);
         registry.register("tls_refusals", "Connections that either side refused", refusals);
-        // A family without a series is not listed. The node sets these before it serves them.
+
+        // Create initial series, because a family without any series is not listed. The node sets
+        // the real values before it serves metrics.
         metrics.set_configuration(&Configuration::default());
         metrics.set_expiry("node", UNIX_EPOCH);
         metrics.set_reload_failed("tls", false);
@@ -39,7 +42,7 @@ impl TlsMetrics {
         metrics
     }
 
-    /// Shows the configuration in effect.
+    /// Updates the metrics to reflect the configuration in effect.
     pub(crate) fn set_configuration(&self, configuration: &Configuration) {
         for mode in Mode::ALL {
             self.mode
@@ -77,7 +80,7 @@ pub(crate) struct PortMetrics {
 }
 
 impl PortMetrics {
-    /// Counts a refusal, and returns how many there were for this reason.
+    /// Counts a rejection, and returns the total number of rejections for this reason.
     pub(super) fn count(&self, refusal: Refusal) -> u64 {
         self.refusals.get_or_create(&[self.label, ("reason", refusal.label())]).inc() + 1
     }

@@ -1,8 +1,8 @@
-//! Accepts the connections of a port, with or without TLS as the mode of the node allows.
+//! Accepts a port's connections, with or without TLS, as the node's TLS mode allows.
 //!
-//! The first byte of a connection tells which it is. A plain client of a node that requires TLS
-//! gets an error in its own protocol: here for RESP, and for each request of gRPC and HTTP
-//! ([`Origin::check`]).
+//! The first byte of a connection shows whether it uses TLS. If the node requires TLS, a plaintext
+//! client receives an error in its own protocol. This module sends that error for RESP, while gRPC
+//! and HTTP check each request with [`Origin::check`].
 
 mod metrics;
 mod port;
@@ -28,15 +28,15 @@ pub(crate) use socket::Socket;
 use flin_dispatch::client_memory::ClientMemory;
 use port::{Port, resp_error};
 
-/// How long to wait when the system has no descriptor left for another connection.
+/// How long to wait when the system has run out of file descriptors for new connections.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The keys and the read buffer of a TLS connection. Its other buffers exist only while a request
-/// or reply passes.
+/// The memory for a TLS connection's keys and read buffer. Its other buffers exist only while a
+/// request or reply is in transit.
 const TLS_CONNECTION_BYTES: u64 = 12 << 10;
-/// The most connections of the ports that have no setting for it.
+/// The maximum number of connections on ports that have no setting for it.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 
-/// A listening port. One that is made from a [`TcpListener`] has no TLS.
+/// A listening port. A listener created from a [`TcpListener`] does not use TLS.
 pub struct Listener {
     tcp: TcpListener,
     port: Arc<Port>,
@@ -57,18 +57,18 @@ impl Listener {
         self.tcp.local_addr()
     }
 
-    /// The TLS mode, and its changes.
+    /// Returns a receiver for the current TLS mode and its changes.
     pub(crate) fn modes(&self) -> watch::Receiver<Mode> {
         self.port.tls.modes()
     }
 
-    /// Waits for the next connection. It can be cancelled without losing one.
+    /// Waits for the next connection. This method is cancel-safe.
     pub(crate) async fn accept(&self) -> Incoming {
         loop {
             match self.tcp.accept().await {
                 Ok((tcp, address)) => {
-                    // With Nagle's algorithm a reply may wait 40 ms for the acknowledgement of the
-                    // one before.
+                    // With Nagle's algorithm, a reply can wait 40 ms for the previous reply to be
+                    // acknowledged.
                     let _ = tcp.set_nodelay(true);
                     return Incoming { tcp, address, port: self.port.clone() };
                 }
@@ -80,8 +80,8 @@ impl Listener {
         }
     }
 
-    /// Established connections. While `connections_max` are open or in their handshake, more wait
-    /// in the system's queue.
+    /// Returns a source of established connections. While `connections_max` connections are open or
+    /// handshaking, new ones wait in the operating system's backlog.
     pub(crate) fn sockets(self, connections_max: usize) -> Sockets {
         let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
         Sockets { listener: self, permits, handshakes: JoinSet::new(), diversion: None }
@@ -96,7 +96,7 @@ impl From<TcpListener> for Listener {
     }
 }
 
-/// A connection before its handshake.
+/// A connection that has not completed its handshake yet.
 pub(crate) struct Incoming {
     pub(crate) tcp: TcpStream,
     pub(crate) address: SocketAddr,
@@ -104,7 +104,8 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// Does the handshake, if the client begins one. `None`: it left, or was refused.
+    /// Performs the TLS handshake if the client starts one. Returns `None` if the client
+    /// disconnected or was rejected.
     pub(crate) async fn establish(self) -> Option<Socket> {
         let wants_tls = self.wants_tls().await?;
         let Incoming { tcp, address, port } = self;
@@ -114,6 +115,7 @@ impl Incoming {
         } else {
             Stream::Plain(tcp)
         };
+
         let admitted = if wants_tls && port.kind.is_for_clients() {
             port.memory.reserve_connection(TLS_CONNECTION_BYTES).map(Some).ok_or(Refusal::Memory)
         } else if port.kind.is_resp() && origin.lacks_tls() {
@@ -121,6 +123,7 @@ impl Incoming {
         } else {
             Ok(None)
         };
+
         match admitted {
             Ok(memory) => Some(Socket::new(stream, origin, memory)),
             Err(refusal) => {
@@ -131,12 +134,13 @@ impl Incoming {
         }
     }
 
-    /// The same connection, whose events the runtime of the caller gets.
+    /// Moves the connection to the caller's runtime, which then receives its I/O events.
     pub(crate) fn into_current_runtime(self) -> io::Result<Incoming> {
         Ok(Incoming { tcp: TcpStream::from_std(self.tcp.into_std()?)?, ..self })
     }
 
-    /// Reads the first byte if it is `prefix`, and returns whether it is; `None` if none comes.
+    /// Consumes the first byte if it is `prefix`, and returns whether it was. Returns `None` if no
+    /// byte arrives.
     async fn take_prefix(&mut self, prefix: u8) -> Option<bool> {
         let mut first = [0];
         timeout(Acceptor::TIMEOUT, self.tcp.peek(&mut first)).await.ok()?.ok()?;
@@ -146,12 +150,14 @@ impl Incoming {
         Some(first == [prefix])
     }
 
-    /// Looks at the first byte; `None` if none comes.
+    /// Peeks at the first byte and returns whether it starts a TLS handshake. Returns `None` if no
+    /// byte arrives.
     async fn wants_tls(&self) -> Option<bool> {
         let mut first = [0];
         let peeked = match self.port.tls.mode() {
             Mode::Off => return Some(false),
-            // Pools of plain Redis clients connect long before their first command.
+            // Wait without a timeout, because plaintext Redis connection pools connect long before
+            // they send their first command.
             Mode::Optional if self.port.kind.is_resp() => self.tcp.peek(&mut first).await,
             _ => timeout(Acceptor::TIMEOUT, self.tcp.peek(&mut first)).await.ok()?,
         };
@@ -159,8 +165,8 @@ impl Incoming {
     }
 }
 
-/// The established connections of a port. Each handshake is a task, so that a slow one delays no
-/// other.
+/// A port's established connections. Each handshake runs in its own task, so that a slow handshake
+/// does not delay the others.
 pub(crate) struct Sockets {
     listener: Listener,
     permits: Arc<Semaphore>,
@@ -171,7 +177,7 @@ pub(crate) struct Sockets {
 type Accept = dyn Fn(Incoming) + Send + Sync;
 
 impl Sockets {
-    /// Gives the connections that begin with `byte` to `accept` instead, without that byte.
+    /// Diverts connections that start with `byte` to `accept`, after consuming that byte.
     pub(crate) fn diverting(
         self,
         byte: u8,
@@ -180,7 +186,7 @@ impl Sockets {
         Sockets { diversion: Some((byte, Arc::new(accept))), ..self }
     }
 
-    /// The connections as tonic takes them.
+    /// Returns the connections as a stream, which is the form that tonic expects.
     pub(crate) fn into_stream(self) -> impl futures::Stream<Item = io::Result<Socket>> {
         futures::stream::unfold(self, async |mut sockets| Some((Ok(sockets.next().await), sockets)))
     }

@@ -1,4 +1,4 @@
-//! What the connections of a port share, and how their refusals are reported.
+//! The state that a port's connections share, and the reporting of rejected connections.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,11 +14,11 @@ use tracing::warn;
 
 use super::metrics::PortMetrics;
 
-/// How often a port logs refusals for the same reason.
+/// The minimum interval between a port's log messages about rejections for the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which port of a node it is, with the distance of its default number from the first.
-/// `flin-node dev` stores addresses with these distances.
+/// One of a node's ports. The discriminant is the offset of its default port number from the first
+/// port. `flin-node dev` stores addresses that use these offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum PortKind {
@@ -30,7 +30,7 @@ pub(crate) enum PortKind {
 }
 
 impl PortKind {
-    /// Its name in metrics, in the log, and in the setting with its address.
+    /// Returns the port's name, as used in metrics, in the log and in its address setting.
     pub(crate) fn name(self) -> &'static str {
         self.into()
     }
@@ -39,8 +39,8 @@ impl PortKind {
         matches!(self, PortKind::Resp | PortKind::ClusterResp)
     }
 
-    /// Whether its connections use the memory for clients. Nodes and health checks must get in
-    /// without it.
+    /// Returns whether this port's connections are charged to client memory. Other nodes and health
+    /// checks must be able to connect even when that memory is exhausted.
     pub(super) fn is_for_clients(self) -> bool {
         !matches!(self, PortKind::Http | PortKind::Peer)
     }
@@ -54,7 +54,7 @@ impl PortKind {
     }
 }
 
-/// What the connections of a port share.
+/// The state that a port's connections share.
 pub(super) struct Port {
     pub(super) kind: PortKind,
     pub(super) tls: NodeTls,
@@ -85,18 +85,18 @@ impl Port {
     }
 }
 
-/// Where a connection comes from, and whether it has TLS.
+/// A connection's source address, and whether it uses TLS.
 #[derive(Clone)]
 pub(crate) struct Origin {
-    /// The address of the client.
+    /// The client's address.
     pub(crate) address: SocketAddr,
-    /// Whether the connection has no TLS.
+    /// Whether the connection is plaintext.
     pub(crate) is_plain: bool,
     pub(super) port: Arc<Port>,
 }
 
 impl Origin {
-    /// Refuses a request on a plain connection while TLS is required.
+    /// Rejects a request on a plaintext connection while TLS is required.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         if self.lacks_tls() {
             self.record(Refusal::Plain);
@@ -105,22 +105,22 @@ impl Origin {
         Ok(())
     }
 
-    /// [`Origin::check`] for a gRPC call.
+    /// Runs [`Origin::check`] for a gRPC call.
     pub(crate) fn check_call(&self) -> Result<(), Status> {
         self.check().map_err(|refusal| Status::failed_precondition(refusal.to_string()))
     }
 
-    /// Whether the connection is plain while TLS is required.
+    /// Returns whether the connection is plaintext even though TLS is required.
     pub(super) fn lacks_tls(&self) -> bool {
         self.is_plain && self.port.tls.mode() == Mode::Required
     }
 
-    /// The gauge that counts the connection.
+    /// Returns the gauge that counts this connection.
     pub(super) fn gauge(&self) -> &Gauge {
         if self.is_plain { &self.port.metrics.plain } else { &self.port.metrics.tls }
     }
 
-    /// Counts a refusal, and logs it unless the port has just logged the same.
+    /// Counts a rejection, and logs it unless the port recently logged the same reason.
     pub(super) fn record(&self, refusal: Refusal) {
         let total = self.port.metrics.count(refusal);
         if self.port.may_log(refusal, Instant::now()) {
@@ -138,7 +138,7 @@ impl Origin {
     }
 }
 
-/// A refusal as an error of RESP.
+/// Formats a rejection as a RESP error.
 pub(super) fn resp_error(refusal: Refusal) -> String {
     format!("-ERR {refusal}\r\n")
 }

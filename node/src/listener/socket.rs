@@ -1,4 +1,4 @@
-//! An established connection of a port.
+//! An established connection on one of the node's ports.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -15,20 +15,21 @@ use tonic::transport::server::Connected;
 
 use super::port::{Origin, PortKind, resp_error};
 
-/// How long calls in progress on a plain gRPC connection may go on once TLS is required.
+/// How long in-flight calls on a plaintext gRPC connection may continue once TLS becomes required.
 const PLAIN_DRAIN_TIME: Duration = Duration::from_secs(10);
 
-/// An established connection, counted for as long as it is open.
+/// An established connection, which is counted in the metrics for as long as it is open.
 #[derive(Deref, DerefMut)]
 pub(crate) struct Socket {
     #[deref]
     #[deref_mut]
     stream: Stream,
     origin: Origin,
-    /// A plain connection of which nothing was read yet. While TLS is off, it may still turn out to
-    /// want it.
+    /// Whether this is a plaintext connection that has not been read from yet. While TLS is off,
+    /// its client may still turn out to be attempting a handshake.
     is_unread: bool,
-    /// A plain gRPC connection, whose streams never end by themselves.
+    /// Whether this is a plaintext gRPC connection. Its streams never end on their own, so it may
+    /// have to be closed forcibly.
     may_be_cut: bool,
     cut_at: Option<Instant>,
     _memory: Option<ConnectionMemory>,
@@ -51,7 +52,7 @@ impl Socket {
         }
     }
 
-    /// Keeps `permit` until the connection is closed.
+    /// Holds `permit` until the connection is closed.
     pub(super) fn holding(mut self, permit: OwnedSemaphorePermit) -> Socket {
         self._permit = Some(permit);
         self
@@ -61,8 +62,8 @@ impl Socket {
         &self.origin
     }
 
-    /// Fails once TLS has been required for a while. Keep-alive pings make idle connections come
-    /// here too.
+    /// Fails once TLS has been required for `PLAIN_DRAIN_TIME`. Keep-alive pings ensure that idle
+    /// connections reach this check too.
     fn check_mode(&mut self) -> io::Result<()> {
         if !self.origin.lacks_tls() {
             self.cut_at = None;
@@ -75,8 +76,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Fails if these first bytes are a handshake. Its client would wait for ever if they were
-    /// taken for half a request.
+    /// Fails if a connection's first bytes are a TLS handshake. If they were treated as an
+    /// incomplete request, the client would wait forever.
     #[cold]
     fn check_first(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.is_unread = false;

@@ -1,5 +1,5 @@
-//! What the Redis clients of this node did in the last second. It is a part of the node's reports
-//! to all others.
+//! Measures the load from this node's Redis clients over the last second. The node includes this
+//! load in its reports to all other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,21 @@ use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
 
 type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
 
-/// The counters of all commands at one moment.
+/// The counters for all commands at one point in time.
 #[derive(Default)]
 struct Totals {
     calls: u64,
     transactions: u64,
     spanning: u64,
     routed: u64,
-    /// The average over the event loops.
+    /// The busy time, averaged over the event loops.
     busy: Duration,
-    /// Without commands that can block, whose time is mostly that of waiting for data.
+    /// The latency histogram. It excludes blocking commands, which spend most of their time waiting
+    /// for data.
     latency: Buckets,
 }
 
-/// Measures for ever.
+/// Measures the load once per second. Never returns.
 pub(crate) async fn measure(
     metrics: Arc<Metrics>,
     services: Arc<Services>,

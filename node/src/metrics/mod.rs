@@ -1,9 +1,9 @@
-//! The metrics of a node, for `/metrics` in the OpenMetrics text format. Every name begins with
-//! `flin_`.
+//! A node's metrics, served at `/metrics` in the OpenMetrics text format. Every metric name starts
+//! with `flin_`.
 //!
-//! Replication has its metrics in [`RaftMetrics`], the balancer in [`RebalanceMetrics`]. The RESP
-//! ports have counters of their own, which [`resp`] reads for each scrape, as [`process`] reads
-//! those of the operating system.
+//! Replication metrics are in [`RaftMetrics`], and balancer metrics are in [`RebalanceMetrics`].
+//! The RESP ports keep their own counters, which [`resp`] reads on each scrape. Likewise,
+//! [`process`] reads the operating system's counters.
 
 pub(crate) mod load;
 mod process;
@@ -25,19 +25,19 @@ use crate::auth::AuthMetrics;
 use crate::listener::TlsMetrics;
 use crate::resp::Stats;
 
-/// All metrics of a node, and the registry that encodes them.
+/// All of a node's metrics, and the registry that encodes them.
 pub struct Metrics {
-    /// Those of replication.
+    /// The replication metrics.
     pub core: RaftMetrics,
-    /// Those of the balancer.
+    /// The balancer's metrics.
     pub rebalance: RebalanceMetrics,
-    /// Those of logins.
+    /// The authentication metrics.
     pub auth: AuthMetrics,
-    /// Those of the RESP ports.
+    /// The metrics of the RESP ports.
     pub resp: Arc<Stats>,
     /// The memory that clients use.
     pub client_memory: Arc<ClientMemory>,
-    /// What [`crate::http::routes`] serves.
+    /// The registry that [`crate::http::routes`] serves.
     pub registry: Arc<Registry>,
     pub(crate) tls: TlsMetrics,
     pub(crate) running: running::RunningCollector,
@@ -47,13 +47,14 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// All metrics at zero; clients may use `client_memory_bytes`.
+    /// Creates all metrics at zero, with a client memory limit of `client_memory_bytes`.
     pub fn new(client_memory_bytes: u64) -> Arc<Self> {
         let resp = Arc::new(Stats::default());
         let client_memory = ClientMemory::new(client_memory_bytes);
         let mut registry = Registry::with_prefix("flin");
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "The version that runs", build);
+
         let core = RaftMetrics::register(&mut registry);
         let auth = AuthMetrics::register(&mut registry);
         let rebalance = RebalanceMetrics::register(&mut registry);
@@ -63,6 +64,7 @@ impl Metrics {
         }));
         registry.register_collector(Box::new(process::ProcessCollector));
         resp.transactions.register(&mut registry);
+
         let running = running::RunningCollector::default();
         let leaderless = Gauge::default();
         registry.register_collector(Box::new(running.clone()));
@@ -74,6 +76,7 @@ impl Metrics {
         let help = "Time that the event loops were busy, on average";
         registry.register("event_loop_busy_seconds", help, loops_busy_seconds.clone());
         let tls = TlsMetrics::register(&mut registry);
+
         let registry = Arc::new(registry);
         Arc::new(Metrics {
             auth,

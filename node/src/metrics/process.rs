@@ -1,4 +1,4 @@
-//! Metrics of the process, from the operating system.
+//! Process metrics from the operating system.
 
 use std::{fmt, fs};
 
@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::procfs::process_bytes;
 
-/// Reads `/proc` for each scrape; without one there are no such metrics.
+/// A collector that reads `/proc` on each scrape. Without `/proc`, these metrics are omitted.
 #[derive(Debug)]
 pub(super) struct ProcessCollector;
 

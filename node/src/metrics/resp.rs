@@ -1,4 +1,4 @@
-//! The counters of the RESP ports and of the memory of clients, read for each scrape.
+//! Exports the counters for the RESP ports and for client memory, which are read on each scrape.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::resp::{LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
-/// Encodes the counters of the RESP ports, and the memory that clients use.
+/// A collector for the RESP ports' counters and for client memory usage.
 #[derive(Debug)]
 pub(super) struct RespCollector {
     pub(super) stats: Arc<Stats>,
@@ -45,10 +45,12 @@ impl Collector for RespCollector {
         ] {
             counter(name, help, count.get())?;
         }
+
         let refusals = memory.refusals();
         let slow_clients = memory.slow_clients();
         counter("client_memory_refusals", "Requests refused for lack of client memory", refusals)?;
         counter("clients_let_go", "Clients disconnected for making no progress", slow_clients)?;
+
         self.encode_commands(&mut encoder)?;
         self.encode_latency(&mut encoder)
     }

@@ -1,5 +1,5 @@
-//! Metrics of the parts that exist only once a node has opened its data: its volume, and publish
-//! and subscribe.
+//! Metrics for the components that exist only after a node has opened its data: its volume and
+//! pub/sub.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -12,8 +12,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::pubsub::Broker;
 
-/// Its metrics have no values until [`RunningCollector::attach`]: a zero would look like a full
-/// disk.
+/// A collector whose metrics have no values until [`RunningCollector::attach`] is called, because a
+/// value of zero would look like a full disk.
 #[derive(Clone, Default, derive_more::Debug)]
 #[debug("RunningCollector")]
 pub(crate) struct RunningCollector(Arc<OnceLock<(Arc<ClusterView>, Arc<Broker>)>>);
@@ -33,18 +33,28 @@ impl Collector for RunningCollector {
         let disk = self.disk();
         let broker = self.0.get().map(|(_, broker)| broker);
         let subscriptions = broker.map(|broker| broker.subscriptions().total());
+
         for (name, help, value) in [
             ("disk_size_bytes", "Size of the data volume", disk.map(|disk| disk.total)),
             ("disk_free_bytes", "Its free space", disk.map(|disk| disk.free)),
-            ("disk_full", "Whether only the reserve is free", disk.map(|it| it.is_short.into())),
+            (
+                "disk_full",
+                "Whether only the reserve is free",
+                disk.map(|disk| disk.is_short.into()),
+            ),
             ("pubsub_subscriptions", "Subscriptions to channels and patterns", subscriptions),
         ] {
             let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             value.map_or(Ok(()), |value| ConstGauge::new(value.cast_signed()).encode(family))?;
         }
+
         for (name, help, counter) in [
-            ("pubsub_published", "Messages published here", broker.map(|it| &it.published)),
-            ("pubsub_delivered", "Messages for subscribers here", broker.map(|it| &it.delivered)),
+            ("pubsub_published", "Messages published here", broker.map(|broker| &broker.published)),
+            (
+                "pubsub_delivered",
+                "Messages for subscribers here",
+                broker.map(|broker| &broker.delivered),
+            ),
         ] {
             let family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             counter.map_or(Ok(()), |counter| counter.encode(family))?;

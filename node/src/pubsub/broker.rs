@@ -1,4 +1,4 @@
-//! Delivers messages to the subscribers of this node, and passes them on to all others.
+//! Delivers messages to this node's subscribers and forwards them to all other nodes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -21,13 +21,14 @@ use super::monitors::Monitors;
 use super::peer_subscribers::PeerSubscribers;
 use super::subscriptions::Subscriptions;
 
-/// The most lists of clients that are fetched at a time. They can be large, and have to fit into
-/// one message.
+/// The maximum number of concurrent requests for client lists. The lists can be large, and all of
+/// them must fit into one message.
 const PORT_REQUESTS_MAX: usize = 4;
-/// How long another one waits for its turn, before the other nodes count as missing.
+/// How long a request for client lists waits for a permit before it reports the other nodes as
+/// missing.
 const PERMIT_TIME: Duration = Duration::from_secs(1);
 
-/// Executes the requests of other nodes for port 6380.
+/// A handler that executes requests from other nodes on behalf of port 6380.
 type PortHandler = Box<dyn Fn(&PortRequest) -> Option<PortReply> + Send + Sync>;
 
 struct PortPermits(Semaphore);
@@ -38,19 +39,19 @@ impl Default for PortPermits {
     }
 }
 
-/// Publish and subscribe on one node; its ports share it.
+/// A node's pub/sub broker, shared by all of its ports.
 #[derive(Default)]
 pub struct Broker {
     subscriptions: Mutex<Subscriptions>,
     links: Mutex<Vec<Arc<Link>>>,
-    /// The sender and the sequence number of the last batch from each node.
+    /// The sender id and sequence number of the last batch received from each node.
     last_batches: Mutex<HashMap<NodeId, (u64, u64)>>,
     peer_subscribers: Mutex<HashMap<NodeId, PeerSubscribers>>,
     pub(crate) port_handler: OnceLock<PortHandler>,
     port_permits: PortPermits,
     pub(crate) monitors: Monitors,
     pub(crate) event_setting: EventSetting,
-    /// Messages that were published on this node, and that were queued for its subscribers.
+    /// The number of messages published on this node, and the number queued for its subscribers.
     pub(crate) published: Counter,
     pub(crate) delivered: Counter,
 }
@@ -60,7 +61,7 @@ impl Broker {
         self.subscriptions.lock().expect(POISON)
     }
 
-    /// Adds another node, until the receiver is dropped.
+    /// Adds a link to another node. The link stays open until the receiver is dropped.
     pub(super) fn add_link(&self, node: NodeId) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
         let (link, requests) = Link::new(node);
         let mut links = self.links.lock().expect(POISON);
@@ -69,8 +70,8 @@ impl Broker {
         (link, requests)
     }
 
-    /// Executes a batch of another node, unless a later one has overtaken it: TCP may still deliver
-    /// what was sent over a connection that the sender has given up.
+    /// Executes a batch from another node, unless a later batch has overtaken it. That can happen
+    /// because TCP may still deliver data from a connection that the sender has abandoned.
     pub(crate) fn receive(&self, from: NodeId, batch: &BrokerBatch) -> BrokerResponses {
         let mut last_batches = self.last_batches.lock().expect(POISON);
         let (sender, sequence) = last_batches.entry(from).or_default();
@@ -78,10 +79,12 @@ impl Broker {
             return BrokerResponses::default();
         }
         (*sender, *sequence) = (batch.sender, batch.sequence);
+
         let peers = self.links.lock().expect(POISON).len();
         let mut subscribers = self.peer_subscribers.lock().expect(POISON);
         let lacks_subscribers = !subscribers.entry(from).or_default().update(batch, peers);
         drop(subscribers);
+
         let responses = batch.requests.iter().map(|request| self.execute(request));
         BrokerResponses { responses: responses.collect(), lacks_subscribers }
     }
@@ -90,7 +93,8 @@ impl Broker {
         self.peer_subscribers.lock().expect(POISON).remove(&node);
     }
 
-    /// How many would receive a message, on this node and on those that respond.
+    /// Returns the number of subscribers that would receive a message, on this node and on all
+    /// responsive nodes.
     pub(super) fn count_subscribers(&self, publication: &Publication) -> u64 {
         let own = self.subscriptions().count(publication);
         let links = self.open_links();
@@ -100,23 +104,26 @@ impl Broker {
         own + others.map(|peer| peer.count(publication)).sum::<u64>()
     }
 
-    /// The nodes that are left out of all counts, because they are down or slow.
+    /// Returns the nodes that are excluded from all counts because they are down or slow.
     pub(crate) fn unresponsive_nodes(&self) -> Vec<NodeId> {
         let links = self.open_links();
         links.iter().filter(|link| !link.is_responsive()).map(|link| link.node).collect()
     }
 
-    /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it
-    /// would act much later.
+    /// Sends a request to every other node and returns each node's reply if it arrives in time.
+    /// Unresponsive nodes are skipped because they would execute the request much too late.
     pub(crate) async fn ask_ports(&self, request: PortRequest) -> Vec<(NodeId, Option<PortReply>)> {
         let permit = match request.subcommand.as_str() {
             "list" => timeout(PERMIT_TIME, self.port_permits.0.acquire()).await.map(Some),
             _ => Ok(None),
         };
-        // A pause may still wait in the queue of such a node.
+
+        // An unpause is sent even to unresponsive nodes, because a pause may still be queued for
+        // them.
         let may_ask = permit.is_ok();
         let ends_pause = request.subcommand == "unpause";
         let request = &BrokerRequest { port_request: Some(request), ..BrokerRequest::default() };
+
         let ask = |link: Arc<Link>| async move {
             let response = if ends_pause || (may_ask && link.is_responsive()) {
                 link.call(request).await
@@ -138,6 +145,7 @@ impl Broker {
             let port_reply = self.port_handler.get().and_then(|execute| execute(request));
             return BrokerResponse { port_reply, ..BrokerResponse::default() };
         }
+
         if let Some(bits) = request.event_filter {
             self.event_setting.set(EventFilter(bits));
         }
@@ -145,10 +153,12 @@ impl Broker {
             self.monitors.renew();
         }
         request.monitor_line.iter().for_each(|line| self.monitors.deliver(line));
+
         let subscriptions = self.subscriptions();
         if let Some(query) = &request.query {
             return subscriptions.query(query);
         }
+
         let counts =
             request.publications.iter().map(|publication| subscriptions.deliver(publication));
         let counts: Vec<u64> = counts.collect();
@@ -160,6 +170,7 @@ impl Broker {
     pub(crate) async fn broadcast(&self, request: BrokerRequest) -> BrokerResponse {
         self.published.inc_by(request.publications.len() as u64);
         let mut merged = self.execute(&request);
+
         let links = self.open_links();
         for response in
             join_all(links.iter().map(|link| link.call(&request))).await.into_iter().flatten()
@@ -167,6 +178,7 @@ impl Broker {
             merged.counts.iter_mut().zip(response.counts).for_each(|(sum, count)| *sum += count);
             merged.names.extend(response.names);
         }
+
         merged.names.sort_unstable();
         merged.names.dedup();
         merged
@@ -178,7 +190,8 @@ impl Broker {
         self.send(&BrokerRequest { publications, ..BrokerRequest::default() });
     }
 
-    /// Gives a line to the monitors of all nodes, unless it would take the room of messages.
+    /// Sends a line to the monitors on all nodes. Busy links are skipped so that monitor lines do
+    /// not crowd out messages.
     pub(crate) fn feed_monitors(&self, line: Bytes) {
         self.monitors.deliver(&line);
         let request = BrokerRequest { monitor_line: Some(line), ..BrokerRequest::default() };

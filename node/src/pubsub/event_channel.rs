@@ -1,17 +1,17 @@
-//! Which key a channel of keyspace events, or a message on it, is about.
+//! Extracts the key from a keyspace event's channel name or message.
 
-/// The key in the name of a channel such as `__keyspace@0__:key`.
+/// Returns the key in a channel name such as `__keyspace@0__:key`.
 pub(crate) fn key_in_channel(channel: &[u8]) -> Option<&[u8]> {
     after_database(channel.strip_prefix(b"__keyspace@")?)
 }
 
-/// The key of a message if it is a keyspace event.
+/// Returns the key that a message refers to, if the message is a keyspace event.
 pub(super) fn key_of_event<'a>(channel: &'a [u8], payload: &'a [u8]) -> Option<&'a [u8]> {
     let event = channel.strip_prefix(b"__keyevent@").and_then(after_database);
     event.map(|_| payload).or_else(|| key_in_channel(channel))
 }
 
-/// `rest` for `12__:rest`.
+/// Strips the database number and separator, so that `12__:rest` becomes `rest`.
 fn after_database(text: &[u8]) -> Option<&[u8]> {
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     text[digits..].strip_prefix(b"__:")

@@ -1,4 +1,4 @@
-//! The setting `notify-keyspace-events`. It is stored as a key, so that it holds for the whole
+//! The `notify-keyspace-events` setting. It is stored as a key so that it applies to the whole
 //! cluster and survives restarts.
 
 use std::fmt;
@@ -14,18 +14,20 @@ use flin_dispatch::keyspace::Keyspace;
 
 pub(crate) const NAME: &str = "notify-keyspace-events";
 
-/// One for each bit of a filter, the lowest first. Nodes exchange the bits, so the order stays.
+/// The letter for each bit of a filter, lowest bit first. Nodes exchange the bits, so the order
+/// must not change.
 const LETTERS: &str = "g$lshzxetdnKEm";
-/// What `A` stands for.
+/// The event classes that `A` stands for.
 const ALL_CLASSES: &str = "g$lshzxetd";
 
-/// Nodes are told of a change at once. One that has missed it learns it after this time.
+/// How often the setting is reloaded. Nodes are notified of changes immediately, so this only
+/// matters to a node that missed the notification.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// A standby refuses the read until its promotion.
+/// The retry delay after a rejected read. A standby rejects the read until it is promoted.
 const REFUSED_DELAY: Duration = Duration::from_secs(1);
 
-/// Which keyspace events are published.
+/// A bit set that selects the keyspace events to publish.
 #[derive(Clone, Copy)]
 pub(crate) struct EventFilter(pub(crate) u32);
 
@@ -67,7 +69,7 @@ impl EventSetting {
         self.0.store(filter.0, Relaxed);
     }
 
-    /// Keeps the copy up to date; never returns.
+    /// Keeps this node's copy up to date. Never returns.
     pub(crate) async fn follow(&self, services: Arc<Services>) {
         loop {
             let before = self.get();
@@ -77,10 +79,12 @@ impl EventSetting {
                 Ok(Reply::Refused(_)) | Err(_) => None,
                 Ok(_) => Some(EventFilter(0)),
             };
+
             if let Some(stored) = stored {
-                // A change that has arrived meanwhile may be newer.
+                // Don't overwrite a change that arrived during the read, since it may be newer.
                 let _ = self.0.compare_exchange(before.0, stored.0, Relaxed, Relaxed);
             }
+
             let pause = match (stored, reply) {
                 (Some(_), _) => RELOAD_INTERVAL,
                 (None, Ok(_)) => REFUSED_DELAY,

@@ -1,4 +1,4 @@
-//! Publishes keyspace events on the channels that Redis has for them.
+//! Publishes keyspace events on the same channels as Redis.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -9,7 +9,7 @@ use flin_proto::peer::Publication;
 use super::broker::Broker;
 use super::event_filter::EventFilter;
 
-/// So many events fit into a request to another node, also with the longest keys.
+/// The number of events that fit into one request to another node, even with maximum-length keys.
 const EVENTS_PER_REQUEST: usize = 64;
 
 impl EventSink for Broker {
@@ -46,7 +46,7 @@ fn publications(event: &KeyEvent, filter: EventFilter) -> [Option<Publication>; 
     )
 }
 
-/// The letter of `notify-keyspace-events` that enables an event.
+/// Returns the `notify-keyspace-events` letter that enables an event.
 fn class(name: &str) -> char {
     match name.as_bytes() {
         b"expired" => 'x',
@@ -60,10 +60,10 @@ fn class(name: &str) -> char {
     }
 }
 
-/// Replaces the events of the writes that a command is made of by those of the command.
+/// Replaces the events of a command's individual writes with the events for the command as a whole.
 pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec<KeyEvent> {
     let name = match command {
-        // Unlike for SET, Redis announces the expiry first.
+        // Redis publishes the `expire` events first for MSETEX, unlike for SET.
         "msetex" => {
             steps.sort_by_key(|event| event.name != "expire");
             return steps;
@@ -73,6 +73,7 @@ pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec
         _ if command.ends_with("store") && command != "restore" => command,
         _ => return steps,
     };
+
     let last =
         steps.pop().map(|last| if last.name == "del" { last } else { KeyEvent { name, ..last } });
     last.into_iter().collect::<Vec<_>>()

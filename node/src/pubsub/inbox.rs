@@ -1,4 +1,4 @@
-//! The messages that wait for one subscriber or monitor.
+//! The queue of pending messages for one subscriber or monitor.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,31 +10,32 @@ use flin_resp::Protocol;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-/// A subscriber that is so far behind is disconnected, as in Redis.
+/// A subscriber that falls this many bytes behind is disconnected, as in Redis.
 const BYTES_MAX: usize = 32 << 20;
-/// Memory is reserved in steps, since all threads share its counter.
+/// Memory is reserved in steps of this size because all threads contend for the same counter.
 const STEP_BYTES: u64 = 16 << 10;
 
-/// A write to a socket costs as much as hundreds of messages, and a busy channel would spend all
-/// processor time on small writes to its subscribers. So after a write of so many messages, each
-/// for so many subscribers, the next ones are gathered for a while.
+/// A socket write costs as much as hundreds of messages, so a busy channel could spend all CPU time
+/// on small writes to its subscribers. To avoid that, if a write contained at least `BUSY_MESSAGES`
+/// messages that each went to at least `BUSY_SUBSCRIBERS` subscribers, the following messages are
+/// buffered for `GATHER_TIME`.
 const BUSY_MESSAGES: usize = 4;
 const BUSY_SUBSCRIBERS: usize = 10;
 const GATHER_TIME: Duration = Duration::from_millis(2);
 
-/// What a message reveals beyond what its receiver was allowed to ask for.
+/// Information that a message reveals beyond what the receiver was authorized to request.
 #[derive(Clone, Copy)]
 pub(crate) enum Subject<'a> {
-    /// The name of a key, in a keyspace event.
+    /// The key name in a keyspace event.
     Key(&'a [u8]),
-    /// Any channel with its messages, in a line for monitors.
+    /// Arbitrary channels and their messages, which can appear in a monitor line.
     AnyChannel,
 }
 
-/// Whether the receiver may learn of a subject now.
+/// A callback that checks whether the receiver is currently allowed to see a subject.
 pub(crate) type RightsCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
 
-/// Encoded messages, which a connection sends with one write.
+/// A buffer of encoded messages that a connection sends in a single write.
 pub(crate) struct Inbox {
     state: Mutex<State>,
     reservation: MemoryReservation,
@@ -44,12 +45,12 @@ pub(crate) struct Inbox {
 
 #[derive(Default)]
 struct State {
-    /// `None` once a message did not fit.
+    /// The pending messages, or `None` after the buffer has overflowed.
     buffer: Option<BytesMut>,
-    /// How many of its messages went to [`BUSY_SUBSCRIBERS`].
+    /// The number of buffered messages that went to at least [`BUSY_SUBSCRIBERS`] subscribers.
     shared_messages: usize,
     gathers_until: Option<Instant>,
-    /// Without one, no subject is allowed.
+    /// The receiver's permission check. If it is `None`, every subject is denied.
     rights: Option<RightsCheck>,
 }
 
@@ -71,20 +72,21 @@ impl Inbox {
         self.state().rights = rights;
     }
 
-    /// Whether the receiver may get a message about `subject`, if it has one.
+    /// Returns whether the receiver may see a message about `subject`. Messages without a subject
+    /// are always allowed.
     pub(super) fn admits(&self, subject: Option<Subject<'_>>) -> bool {
         subject.is_none_or(|subject| self.state().rights.as_mut().is_some_and(|may| may(subject)))
     }
 
-    /// Adds an encoded message without its first byte, the only one in which the protocols differ.
-    /// So many `subscribers` get it.
+    /// Adds an encoded message that is being delivered to `subscribers` subscribers. `message`
+    /// excludes the first byte, which is the only byte that differs between RESP2 and RESP3.
     pub(super) fn push(&self, message: &[u8], subscribers: usize) {
         let mut state = self.state();
         state.shared_messages += usize::from(subscribers >= BUSY_SUBSCRIBERS);
         self.append(&mut state, if self.is_resp3.load(Relaxed) { b'>' } else { b'*' }, message);
     }
 
-    /// Adds a line that ends with CRLF as a simple string.
+    /// Adds a CRLF-terminated line as a simple string.
     pub(super) fn push_line(&self, line: &[u8]) {
         self.append(&mut self.state(), b'+', line);
     }
@@ -94,6 +96,7 @@ impl Inbox {
         if buffer.is_empty() {
             self.filled.notify_one();
         }
+
         let bytes = ((buffer.len() + 1 + message.len()) as u64).next_multiple_of(STEP_BYTES);
         let has_memory =
             bytes <= self.reservation.bytes() || self.reservation.try_resize(bytes).is_ok();
@@ -106,7 +109,7 @@ impl Inbox {
         }
     }
 
-    /// Waits until there may be something to take.
+    /// Waits until messages may be available.
     pub(crate) async fn filled(&self) {
         let gathers_until = self.state().gathers_until;
         if let Some(until) = gathers_until {
@@ -115,7 +118,8 @@ impl Inbox {
         self.filled.notified().await;
     }
 
-    /// Takes all messages; `None` if some were lost, which the client learns by being disconnected.
+    /// Takes all pending messages. Returns `None` if messages were lost, in which case the client
+    /// is disconnected so that it notices the loss.
     pub(crate) fn take(&self) -> Option<BytesMut> {
         let mut state = self.state();
         let is_busy = std::mem::take(&mut state.shared_messages) >= BUSY_MESSAGES;

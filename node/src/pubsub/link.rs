@@ -1,4 +1,4 @@
-//! The queue from this node's broker to that of another node.
+//! The request queue from this node's broker to another node's broker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,10 +10,11 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-/// What may wait for one node; more is dropped.
+/// The limits of the queue for one node. Requests beyond these limits are dropped.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const QUEUE_REQUESTS_MAX: usize = 1 << 16;
-/// Nobody waits for a node that has taken longer, until it has caught up.
+/// The response timeout. Once a node has exceeded it, clients stop waiting for that node until it
+/// has caught up.
 pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(500);
 
 /// The sending end of the queue.
@@ -24,7 +25,7 @@ pub(super) struct Link {
     is_responsive: AtomicBool,
 }
 
-/// A request and its share of the queue.
+/// A queued request, with the queue capacity that it occupies.
 pub(super) struct QueuedRequest {
     pub(super) request: BrokerRequest,
     pub(super) response: oneshot::Sender<BrokerResponse>,
@@ -42,7 +43,7 @@ impl Link {
         self.queue.is_closed()
     }
 
-    /// Whether more than a quarter of the queue is in use.
+    /// Returns whether the queue is more than 25% full.
     pub(super) fn is_busy(&self) -> bool {
         self.queue.capacity() < QUEUE_REQUESTS_MAX / 4 * 3
             || self.room.available_permits() < QUEUE_BYTES_MAX / 4 * 3

@@ -1,4 +1,4 @@
-//! The broker as transactions use it.
+//! The broker's interface for transactions.
 
 use bytes::Bytes;
 use flin_commands::{Command, Messages};
@@ -21,7 +21,7 @@ impl Messages for Broker {
     }
 
     fn delivered(&self) -> BoxFuture<'_, ()> {
-        // Each node executes the requests of this one in their order.
+        // Every node executes this node's requests in order, so an empty request acts as a barrier.
         Box::pin(async { drop(self.broadcast(BrokerRequest::default()).await) })
     }
 

@@ -1,7 +1,7 @@
-//! Publish and subscribe over the whole cluster (ADR 37).
+//! Cluster-wide pub/sub (see docs/internals/execution.md).
 //!
-//! Every message goes to every node, at most once, and in order for each publisher. The same links
-//! carry the numbers of subscribers, and the commands that concern the clients of all nodes.
+//! Every message is sent to every node, at most once and in order per publisher. The same links
+//! also carry subscriber counts and the commands that affect clients on all nodes.
 
 mod broker;
 pub(crate) mod event_channel;

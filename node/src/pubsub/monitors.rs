@@ -1,7 +1,7 @@
-//! The clients of this node that have sent MONITOR, and whether any node has such a client.
+//! Tracks this node's MONITOR clients, and whether any node in the cluster has such a client.
 //!
-//! Nodes report their requests only while a monitor renews its interest, so a node that fails
-//! leaves no cost behind.
+//! Nodes report their requests only while a monitor keeps renewing its lease, so monitors on a
+//! failed node cause no lasting overhead.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -15,21 +15,21 @@ use tokio::time::Instant;
 
 use super::inbox::{Inbox, Subject};
 
-/// How often a monitor tells all nodes that it is still there.
+/// How often a monitor renews its lease on all nodes.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node reports its requests after that.
+/// How long a node keeps reporting its requests after a renewal.
 const LEASE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Monitors {
-    /// Spares requests the lock while nobody monitors.
+    /// Lets requests skip the lock while there are no monitors.
     has_lease: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// By the id of their connection.
+    /// The monitors' inboxes, by connection id.
     inboxes: BTreeMap<u64, Arc<Inbox>>,
     renewed: Option<Instant>,
 }
@@ -43,7 +43,7 @@ impl Monitors {
         lock(&self.state).inboxes.remove(&id);
     }
 
-    /// Whether some node has a monitor.
+    /// Returns whether any node has a monitor.
     pub(crate) fn are_listening(&self) -> bool {
         self.has_lease.load(Relaxed) && {
             let state = lock(&self.state);
@@ -59,7 +59,7 @@ impl Monitors {
         self.has_lease.store(true, Relaxed);
     }
 
-    /// Gives a line, which ends with CRLF, to the monitors of this node.
+    /// Delivers a CRLF-terminated line to this node's monitors.
     pub(super) fn deliver(&self, line: &Bytes) {
         let state = lock(&self.state);
         let subject = subject_of(line);
@@ -68,8 +68,8 @@ impl Monitors {
     }
 }
 
-/// Requests of publish and subscribe contain channels and messages, and the arguments of scripts
-/// may. The command is the first quoted word of a line.
+/// Returns the subject that a monitor line reveals. Pub/sub requests contain channels and messages,
+/// and script arguments may contain them too. The command is the first quoted word of the line.
 fn subject_of(line: &[u8]) -> Option<Subject<'static>> {
     let command = line.split(|byte| *byte == b'"').nth(1).and_then(Command::find);
     let has_channels =

@@ -1,30 +1,30 @@
-//! How many subscribers another node has. A transaction needs the reply of PUBLISH before its
-//! message leaves, and cannot wait.
+//! A local copy of another node's subscriber counts. A transaction needs the reply to PUBLISH
+//! before the message is sent, and it cannot wait for other nodes.
 
 use std::collections::HashMap;
 
 use flin_data::read::matches;
 use flin_proto::peer::{BrokerBatch, Publication};
 
-/// The most memory for the names of all other nodes. Each has an equal share, beyond which its
-/// names are not counted.
+/// The memory budget for the subscription names of all other nodes. Each node gets an equal share,
+/// and names that exceed the share are not counted.
 const BYTES_MAX: usize = 64 << 20;
-/// About the memory of an entry beside its name.
+/// The approximate memory usage of an entry, excluding its name.
 const ENTRY_BYTES: usize = 64;
 
-/// What one node has reported.
+/// The subscriber counts that one node has reported.
 #[derive(Default)]
 pub(super) struct PeerSubscribers {
-    /// For each kind of subscription.
+    /// The subscriber count by name, for each kind of subscription.
     counts: [HashMap<Box<[u8]>, u64>; 3],
     bytes: usize,
-    /// The sender and sequence number of the batch that continues the reports.
+    /// The sender id and sequence number of the next expected batch.
     expected: Option<(u64, u64)>,
 }
 
 impl PeerSubscribers {
-    /// Takes the changes in `batch`, of one of so many `peers`. Returns false if earlier ones are
-    /// missing.
+    /// Applies the changes in `batch`. `peers` is the number of nodes that share the memory budget.
+    /// Returns false if earlier changes were missed.
     pub(super) fn update(&mut self, batch: &BrokerBatch, peers: usize) -> bool {
         if batch.resets_subscribers {
             *self = PeerSubscribers::default();
@@ -32,6 +32,7 @@ impl PeerSubscribers {
             return false;
         }
         self.expected = Some((batch.sender, batch.sequence.wrapping_add(1)));
+
         for change in &batch.subscribers {
             let counts = &mut self.counts[change.kind() as usize];
             let name = &change.name[..];
@@ -47,7 +48,7 @@ impl PeerSubscribers {
         true
     }
 
-    /// How many would receive a message.
+    /// Returns the number of subscribers that would receive a message.
     pub(super) fn count(&self, publication: &Publication) -> u64 {
         let [channels, patterns, shard_channels] = &self.counts;
         let channel = &publication.channel[..];

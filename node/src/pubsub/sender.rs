@@ -1,4 +1,4 @@
-//! Sends what waits in a link to the other node: one batch at a time, and none twice.
+//! Sends a link's queued requests to the other node, one batch at a time. No batch is sent twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use tonic::Status;
 use super::Broker;
 use super::link::{Link, QueuedRequest};
 
-/// A batch is full at this size.
+/// The size at which a batch is full.
 const BATCH_BYTES: usize = 1 << 20;
-/// A node that responds within this time is waited for, even if its queue is never empty.
+/// A node that responds within this time counts as responsive even if its queue never becomes
+/// empty.
 const QUICK_CALL: Duration = Duration::from_millis(100);
 
-/// The receiving end of a link's queue. It outlives connections, and numbers its batches across
-/// them.
+/// The receiving end of a link's queue. It outlives individual connections, and its batch sequence
+/// numbers continue across them.
 pub(crate) struct Sender {
     broker: Arc<Broker>,
     link: Arc<Link>,
@@ -29,15 +30,15 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Adds another node to `broker`, until the sender is dropped.
+    /// Links `broker` to another node until the sender is dropped.
     pub(crate) fn new(broker: &Arc<Broker>, node: NodeId, keep_alive_interval: Duration) -> Self {
         let (link, queue) = broker.add_link(node);
         let broker = broker.clone();
         Sender { broker, link, queue, keep_alive_interval, id: rand::random(), sequence: 0 }
     }
 
-    /// Sends batches with `call` until one fails. The first is empty: a node of the first release
-    /// refuses it, and gets nothing else.
+    /// Sends batches with `call` until a call fails. The first batch is empty, so a node that runs
+    /// the first Flin release rejects it and never receives any requests.
     pub(crate) async fn send_batches<F>(&mut self, mut call: impl FnMut(BrokerBatch) -> F) -> Status
     where
         F: Future<Output = Result<BrokerResponses, Status>>,
@@ -56,10 +57,12 @@ impl Sender {
                 subscribers: self.broker.subscriptions().take_changes(self.id),
                 resets_subscribers,
             };
+
             let BrokerResponses { responses, lacks_subscribers } = match call(numbered).await {
                 Ok(responses) => responses,
                 Err(status) => return status,
             };
+
             for (waiter, response) in waiters.into_iter().zip(responses) {
                 let _ = waiter.send(response);
             }
@@ -80,17 +83,19 @@ impl Sender {
         }
     }
 
-    /// Drops what waits for the node, and lets no client wait for it until it has responded again.
+    /// Drops the requests queued for the node, and stops clients from waiting for the node until it
+    /// responds again.
     pub(crate) fn mark_unreachable(&mut self) {
         self.link.set_responsive(false);
         self.broker.subscriptions().stop_reporting(self.id);
-        // The gap tells the node that it has missed changes, even if the last batch has arrived.
+        // Skip a sequence number. The gap tells the node that it has missed changes, even if it
+        // received the last batch.
         self.sequence += 1;
         (0..self.queue.len()).for_each(|_| drop(self.queue.try_recv()));
     }
 
-    /// What waits in the queue. After an idle time the batch is empty, so that no message is lost
-    /// to find a broken connection.
+    /// Returns the next batch of queued requests. If the link stays idle, returns an empty batch as
+    /// a keep-alive, so that a broken connection is detected without losing a message.
     async fn next_batch(&mut self) -> Vec<QueuedRequest> {
         let mut batch = Vec::new();
         let mut bytes = 0;

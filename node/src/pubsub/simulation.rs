@@ -1,5 +1,5 @@
-//! Brokers and their senders in virtual time, over a network that loses and delays batches. A seed
-//! determines a run.
+//! Simulates brokers and their senders in virtual time, over a network that loses and delays
+//! batches. Each run is determined by its seed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const NODES: usize = 3;
 const PUBLISHERS: usize = 2 * NODES;
 const CHANNEL: &str = "news";
 
-/// The times of a run, from its start. When it is calm, no delayed batch is on its way any more.
+/// The phases of a run, measured from its start. By `CALM`, no delayed batches are in flight.
 const FAULTS_END: Duration = Duration::from_secs(10);
 const CALM: Duration = Duration::from_secs(14);
 const END: Duration = Duration::from_secs(15);
@@ -38,17 +38,17 @@ enum Fault {
     Slow,
     LostBatch,
     LostResponse,
-    /// The call fails, and the batch arrives all the same.
+    /// The call fails, but the batch still arrives.
     LateBatch,
 }
 
-/// The network from one node to another.
+/// The network path from one node to another.
 struct Route {
     from: NodeId,
     to: Arc<Broker>,
     random: SmallRng,
     start: Instant,
-    /// A deliberate bug.
+    /// Injects a deliberate bug.
     erases_sequence: bool,
 }
 
@@ -73,12 +73,14 @@ impl Route {
         if self.erases_sequence {
             batch.sequence = 0;
         }
+
         let from = self.from;
         let to = self.to.clone();
         let arrival = async move {
             sleep(Duration::from_millis(delay_ms)).await;
             to.receive(from, &batch)
         };
+
         async move {
             match fault {
                 None | Some(Fault::Slow) => return Ok(arrival.await),
@@ -91,7 +93,7 @@ impl Route {
     }
 }
 
-/// What a publisher saw of one message.
+/// The outcome of one message as its publisher observed it.
 struct Published {
     sent: Duration,
     waited: Duration,
@@ -125,22 +127,24 @@ fn subscribe(broker: &Broker) -> Arc<Inbox> {
     inbox
 }
 
-/// The numbers of the messages in `inbox`, by publisher.
+/// Returns the message numbers in `inbox`, grouped by publisher.
 fn received(inbox: &Inbox) -> BTreeMap<usize, Vec<usize>> {
     let encoded = inbox.take().unwrap();
     let mut numbers = BTreeMap::<_, Vec<_>>::new();
-    let payloads = str::from_utf8(&encoded).unwrap().lines().filter_map(|it| it.split_once(':'));
+    let payloads =
+        str::from_utf8(&encoded).unwrap().lines().filter_map(|line| line.split_once(':'));
     for (publisher, number) in payloads {
         numbers.entry(publisher.parse().unwrap()).or_default().push(number.parse().unwrap());
     }
     numbers
 }
 
-/// Checks one publisher's messages against the numbers that each node has delivered.
+/// Checks one publisher's messages against the message numbers that each node delivered.
 fn check(published: &[Published], delivered: &[&Vec<usize>]) -> Result<(), &'static str> {
     if !delivered.iter().all(|numbers| numbers.is_sorted_by(|a, b| a < b)) {
         return Err("a message came twice or out of order");
     }
+
     for (number, message) in published.iter().enumerate() {
         let nodes = delivered.iter().filter(|numbers| numbers.binary_search(&number).is_ok());
         if message.receivers > nodes.count() as u64 {
@@ -161,6 +165,7 @@ async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
     let start = Instant::now();
     let brokers: [Arc<Broker>; NODES] = Default::default();
     let inboxes = brokers.each_ref().map(|broker| subscribe(broker));
+
     let mut routes = tokio::task::JoinSet::new();
     for (node, broker) in (1..).zip(&brokers) {
         for (other, to) in (1..).zip(brokers.clone()).filter(|(other, _)| *other != node) {
@@ -169,10 +174,12 @@ async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
             routes.spawn(route.run(Sender::new(broker, NodeId(other), KEEP_ALIVE_INTERVAL)));
         }
     }
+
     let publishers = (0..PUBLISHERS).map(|publisher| {
         publish(&brokers[publisher % NODES], publisher, SmallRng::from_rng(&mut seeds), start)
     });
     let published = join_all(publishers).await;
+
     let received = inboxes.each_ref().map(|inbox| received(inbox));
     published.iter().enumerate().try_for_each(|(publisher, published)| {
         check(published, &received.each_ref().map(|numbers| &numbers[&publisher]))

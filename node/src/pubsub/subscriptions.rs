@@ -1,4 +1,4 @@
-//! Which connections of this node subscribe to what.
+//! Tracks the subscriptions of this node's connections.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use flin_resp::{Protocol, Value};
 use super::event_channel::key_of_event;
 use super::inbox::{Inbox, Subject};
 
-/// Inboxes by the id of their connection.
+/// Inboxes by connection id.
 type Subscribers = BTreeMap<u64, Arc<Inbox>>;
 
-/// About the most bytes of changes that another node gets at a time.
+/// The approximate maximum size of the changes sent to another node in one batch.
 const CHANGES_BYTES: usize = 4 << 20;
 
 /// The subscriptions of this node.
@@ -24,8 +24,8 @@ const CHANGES_BYTES: usize = 4 << 20;
 pub(crate) struct Subscriptions {
     /// The subscribers of each name, for each [`SubscriptionKind`].
     by_kind: [HashMap<Bytes, Subscribers>; 3],
-    /// The kinds and names that have changed since the last batch of each sender. One whose call
-    /// times out is removed.
+    /// For each sender, the subscription kinds and names that have changed since its last batch. A
+    /// sender is removed when its call times out.
     unreported: HashMap<u64, BTreeSet<(usize, Bytes)>>,
 }
 
@@ -57,7 +57,8 @@ impl Subscriptions {
         }
     }
 
-    /// Lets `sender` report all subscriptions, and their changes from now on.
+    /// Marks all subscriptions as unreported for `sender`, and starts tracking further changes for
+    /// it.
     pub(super) fn start_reporting(&mut self, sender: u64) {
         let kinds = self.by_kind.iter().enumerate();
         let all =
@@ -73,7 +74,7 @@ impl Subscriptions {
         self.unreported.get(&sender).is_some_and(|changes| !changes.is_empty())
     }
 
-    /// The changes for the next batch of `sender`.
+    /// Takes the changes to include in the next batch of `sender`.
     pub(super) fn take_changes(&mut self, sender: u64) -> Vec<SubscriberCount> {
         let mut taken = Vec::new();
         let mut bytes = 0;
@@ -89,23 +90,23 @@ impl Subscriptions {
         taken
     }
 
-    /// The numbers of channels, patterns and shard channels that have subscribers.
+    /// Returns the number of channels, patterns and shard channels that have subscribers.
     pub(crate) fn name_counts(&self) -> [usize; 3] {
         self.by_kind.each_ref().map(HashMap::len)
     }
 
-    /// The number of all subscriptions.
+    /// Returns the total number of subscriptions.
     pub(crate) fn total(&self) -> u64 {
         self.by_kind.iter().flat_map(HashMap::values).map(Subscribers::len).sum::<usize>() as u64
     }
 
-    /// How many would receive a message.
+    /// Returns the number of subscribers that would receive a message.
     pub(crate) fn count(&self, publication: &Publication) -> u64 {
         self.receivers(publication).map(|(_, subscribers)| subscribers.len() as u64).sum()
     }
 
-    /// Puts a message into the inboxes of its subscribers, and returns their number. A keyspace
-    /// event goes only to those who see its key.
+    /// Adds a message to its subscribers' inboxes and returns the number of receivers. A keyspace
+    /// event is only delivered to subscribers that may see its key.
     pub(super) fn deliver(&self, publication: &Publication) -> u64 {
         let subject = key_of_event(&publication.channel, &publication.payload).map(Subject::Key);
         let mut count = 0;
@@ -133,7 +134,7 @@ impl Subscriptions {
         }
     }
 
-    /// The subscribers of the channel, then those of each pattern that matches it.
+    /// Returns the channel's subscribers, followed by the subscribers of each matching pattern.
     fn receivers(
         &self,
         publication: &Publication,

@@ -1,5 +1,5 @@
-//! The rights of a connection: when a request arrives, and again when they change while it is
-//! queued, blocked or subscribed.
+//! Checks a connection's permissions. They are checked when a request arrives, and again if they
+//! change while the request is queued or blocked, or while the connection is subscribed.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::transaction::QueuedRequests;
 use crate::auth::{Auth, Denied, RequestContext};
 
 impl Session {
-    /// Takes the latest rights; returns false if the connection has lost its login or the right to
-    /// what it listens to, and must be closed.
+    /// Refreshes the session's permissions. Returns false if the connection must be closed because
+    /// it has lost its login, or the permission for its subscriptions or for MONITOR.
     pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
         auth.observe(topology.cluster.as_deref());
         let Some(login) = &mut self.login else { return true };
@@ -31,7 +31,7 @@ impl Session {
         }
     }
 
-    /// Returns once [`Session::renew`] has something to do.
+    /// Waits until the login is outdated and [`Session::renew`] needs to be called.
     pub(super) async fn outdated(&self) {
         match &self.login {
             Some(login) => login.outdated().await,
@@ -39,7 +39,7 @@ impl Session {
         }
     }
 
-    /// Checks a request that has arrived.
+    /// Authorizes an incoming request.
     pub(super) fn authorize(&mut self, command: &Command, request: &[Bytes]) -> Result<(), Value> {
         let Some(login) = &self.login else {
             return if command.has(Flag::NoAuth) { Ok(()) } else { Err(NOAUTH) };
@@ -53,7 +53,7 @@ impl Session {
         Ok(())
     }
 
-    /// What EXEC is to execute, if all of it is still allowed.
+    /// Takes the queued requests for EXEC, provided that all of them are still allowed.
     pub(super) fn take_transaction(&mut self) -> Result<QueuedRequests, Value> {
         let queued = self.transaction.take()?;
         let login = self.login.as_ref().ok_or(NOAUTH)?;
@@ -63,14 +63,15 @@ impl Session {
         Ok(queued)
     }
 
-    /// Ends a blocking request. If it has taken nothing and is not allowed any more, its `reply`
-    /// becomes an error.
+    /// Finishes a blocking request. If the request consumed nothing and is no longer allowed, its
+    /// `reply` is replaced with an error.
     pub(super) fn finish_blocking(&self, request: &[Bytes], reply: &mut Value) {
         let is_empty = [Value::Null, Value::NullArray, Value::Array(Vec::new())].contains(reply);
         if request.is_empty() || !is_empty {
             return;
         }
-        // A clone, so that `renew` still sees the change.
+
+        // Renew a clone, so that the session's own `renew` still sees the change.
         let Some(mut login) = self.login.clone() else { return };
         let command = String::from_utf8_lossy(&request[0]).to_ascii_lowercase();
         if login.renew().is_ok()
@@ -87,7 +88,7 @@ impl From<Denied> for Value {
     }
 }
 
-/// Closes the connections of `port` whose logins end, also those that send nothing.
+/// Closes the connections on `port` whose logins are revoked, including idle connections.
 pub(super) async fn close_revoked(port: Arc<Port>) {
     let mut changes = pin!(port.options.auth.changes());
     while changes.next().await.is_some() {

@@ -1,28 +1,28 @@
-//! A busy event loop sends the replies to reads in bursts.
+//! Makes a busy event loop send read replies in bursts.
 //!
-//! It first runs the requests of all connections that are ready, and then sends. The code of each
-//! step stays in the processor's caches, and a client with many connections wakes up once for many
-//! replies. Writes are gathered by their commit anyway.
+//! The loop first executes the requests of all ready connections, and then sends the replies. This
+//! keeps each step's code in the CPU caches, and a client with many connections wakes up once for
+//! many replies. Write replies are already batched by their commit.
 
 use std::cell::Cell;
 
 use flin_groups::clock::yield_now;
 
-/// So many replies leave at once after a loop has slept. With few clients, giving way would only
-/// wake another loop.
+/// The number of replies that are sent immediately after a loop wakes up. With few clients,
+/// yielding would only wake another loop.
 const DIRECT_REPLIES: u32 = 2;
 
 thread_local! {
-    /// The replies since this thread last had nothing to do.
+    /// The number of replies since this thread was last idle.
     static REPLIES: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Says that the loop on this thread has nothing to do.
+/// Records that this thread's event loop is idle.
 pub(crate) fn note_idle() {
     REPLIES.set(0);
 }
 
-/// Precedes the sending of a reply. On a busy loop it lets the other connections run first.
+/// Yields to the other connections if the loop is busy. Call this before sending a reply.
 pub(super) async fn join() {
     if REPLIES.replace(REPLIES.get().saturating_add(1)) >= DIRECT_REPLIES {
         yield_now().await;

@@ -1,4 +1,4 @@
-//! A connection as its running commands see it.
+//! The view of a connection that running commands have.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use super::commands::local;
 use super::session::Session;
 use crate::auth::Login;
 
-/// Requests that the client has sent make the stream readable, too, so that waiting for that would
-/// not help.
+/// How often to poll whether the client has closed the connection. Waiting for the stream to become
+/// readable would not work, because pending requests make it readable too.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The client of a pipeline.
+/// The client that sent a pipeline.
 pub(super) struct ConnectedClient<'a> {
     pub(super) port: &'a Arc<Port>,
     pub(super) stream: &'a TcpStream,
@@ -35,8 +35,8 @@ impl Client for ConnectedClient<'_> {
         Some(Arc::new(PortCaller { port: self.port.clone(), login: self.session.login.clone()? }))
     }
 
-    /// Resolves once the client has closed its side, or the connection is to be closed. Also after
-    /// CLIENT UNBLOCK, and when the user loses the right to its request.
+    /// Resolves when the client closes its side, the connection is marked for closing, CLIENT
+    /// UNBLOCK is called, or the user loses permission for the request.
     fn gone(&self) -> BoxFuture<'_, ()> {
         let Session { info, login, blocking_request, .. } = self.session;
         Box::pin(async {
@@ -45,7 +45,7 @@ impl Client for ConnectedClient<'_> {
             tokio::select! {
                 _ = OptionFuture::from(revoked) => {}
                 _ = info.close.run_until_cancelled(closed(self.stream)) => {}
-                _ = blocking.wait_for(|it| matches!(it, Blocking::TimedOut | Blocking::Failed)) => {}
+                _ = blocking.wait_for(|state| matches!(state, Blocking::TimedOut | Blocking::Failed)) => {}
             }
         })
     }
@@ -53,12 +53,13 @@ impl Client for ConnectedClient<'_> {
 
 /// Resolves once the client has closed its side.
 pub(super) async fn closed(stream: &TcpStream) {
-    while !stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
+    while !stream.ready(Interest::READABLE).await.is_ok_and(|readiness| readiness.is_read_closed())
+    {
         sleep(LOOK_INTERVAL).await;
     }
 }
 
-/// A user at a port.
+/// A user who is logged in on a port.
 struct PortCaller {
     port: Arc<Port>,
     login: Login,

@@ -1,4 +1,4 @@
-//! Who is connected to a port, for CLIENT LIST and CLIENT KILL.
+//! Tracks the clients connected to a port, for CLIENT LIST and CLIENT KILL.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 use super::tracking::invalidations::Invalidations;
 use crate::auth::{DEFAULT_USER, Login};
 
-/// The id of a node's connection with this number. No other node has it, so that a client behind a
-/// load balancer cannot address somebody else by mistake.
+/// Returns the id for a node's connection with the given number. Ids are unique across nodes, so a
+/// client behind a load balancer cannot address the wrong connection by mistake.
 pub(super) fn connection_id(node: NodeId, number: u64) -> u64 {
     node.0.saturating_sub(1) % 1_000 * 1_000_000_000_000 + number
 }
 
-/// What a connection shows of itself to others.
+/// The connection state that is visible to other connections.
 pub(super) struct ConnectionInfo {
     pub(super) id: u64,
     pub(super) peer: SocketAddr,
@@ -28,9 +28,9 @@ pub(super) struct ConnectionInfo {
     pub(super) opened: Instant,
     /// Milliseconds from `opened` to the last request.
     pub(super) last_request_ms: AtomicU64,
-    /// The last command's place in the table; [`usize::MAX`] before the first.
+    /// The last command's index in the command table, or [`usize::MAX`] before the first command.
     pub(super) last_command: AtomicUsize,
-    /// 2 or 3.
+    /// The RESP version, 2 or 3.
     pub(super) protocol: AtomicU64,
     labels: Mutex<Labels>,
     pub(super) blocking: watch::Sender<Blocking>,
@@ -39,7 +39,8 @@ pub(super) struct ConnectionInfo {
     pub(super) close: CancellationToken,
 }
 
-/// Whether a connection is in a blocking command, and how CLIENT UNBLOCK has ended that.
+/// Whether a connection is in a blocking command and, after CLIENT UNBLOCK, how the command was
+/// ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blocking {
     No,
@@ -48,18 +49,18 @@ pub(super) enum Blocking {
     Failed,
 }
 
-/// What a client says of itself.
+/// The connection attributes that are set by the client's own commands.
 #[derive(Clone, Default)]
 pub(super) struct Labels {
     pub(super) login: Option<Login>,
     pub(super) name: String,
     pub(super) library: String,
     pub(super) library_version: String,
-    /// The numbers of its channels, patterns and shard channels.
+    /// The number of subscribed channels, patterns and shard channels.
     pub(super) subscriptions: [usize; 3],
     pub(super) is_monitor: bool,
     pub(super) database: u8,
-    /// How many requests it has queued since MULTI.
+    /// The number of requests queued since MULTI.
     pub(super) queued: Option<usize>,
 }
 
@@ -90,7 +91,7 @@ impl Connections {
         self.lock().get(&id).cloned()
     }
 
-    /// Every connection, the oldest first.
+    /// Returns all connections, oldest first.
     pub(super) fn cards(&self) -> Vec<Arc<ConnectionInfo>> {
         self.lock().values().cloned().collect()
     }
@@ -122,22 +123,22 @@ impl ConnectionInfo {
         }
     }
 
-    /// What the client said of itself, to read or to change; not to be held for long.
+    /// Locks the labels for reading or writing. The guard must only be held briefly.
     pub(super) fn labels(&self) -> MutexGuard<'_, Labels> {
         self.labels.lock().expect("no thread panics while it holds a connection's labels")
     }
 
-    /// Notes when requests have arrived.
+    /// Records the time at which requests were received.
     pub(super) fn received(&self, now: Instant) {
         self.last_request_ms.store((now - self.opened).as_millis() as u64, Relaxed);
     }
 
-    /// Notes a request: `command` is its place in the table.
+    /// Records a request. `command` is the command's index in the command table.
     pub(super) fn requested(&self, command: Option<usize>) {
         self.last_command.store(command.unwrap_or(usize::MAX), Relaxed);
     }
 
-    /// The line that CLIENT LIST and CLIENT INFO answer, without a line break.
+    /// Formats the connection's line for CLIENT LIST and CLIENT INFO, without a line break.
     pub(super) fn line(&self) -> String {
         let labels = self.labels().clone();
         let age_ms = self.opened.elapsed().as_millis() as u64;
@@ -154,6 +155,7 @@ impl ConnectionInfo {
             _ if sub + psub + ssub > 0 => 'P',
             _ => 'N',
         };
+
         format!(
             "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
              sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user={} \

@@ -1,10 +1,12 @@
-//! One client's connection: read, decode, run, answer, in that order, until one side has enough.
+//! Handles one client connection: reads, decodes and executes requests and sends the replies, until
+//! either side closes the connection.
 //!
-//! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one
-//! pipeline by the constants below. Nothing more is executed until its replies are taken, and
-//! requests are read ahead only while there is memory for them. All connections together are
-//! bounded by [`ClientMemory`](flin_dispatch::client_memory::ClientMemory): a request that does not
-//! fit is answered at once, and skipped as it comes.
+//! A connection's memory usage is bounded. A single request is limited by [`flin_resp::Limits`],
+//! and a pipeline by the constants below. No further requests are executed until the client has
+//! accepted the pipeline's replies, and requests are only read ahead while memory is available. The
+//! total for all connections is limited by
+//! [`ClientMemory`](flin_dispatch::client_memory::ClientMemory). A request that does not fit is
+//! rejected immediately, and the rest of it is discarded as it arrives.
 
 mod dispatch;
 mod input;
@@ -44,26 +46,27 @@ use super::stats::Latency;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::listener::Socket;
 
-/// The most requests answered together.
+/// The maximum number of requests in one pipeline.
 const PIPELINE_REQUESTS_MAX: usize = 1_024;
-/// A pipeline has room for as many requests as the last one, up to this.
+/// A pipeline preallocates space for as many requests as the previous pipeline had, up to this
+/// limit.
 const RESERVED_REQUESTS_MAX: usize = 64;
-/// A pipeline takes no more requests once it holds this many bytes of arguments.
+/// A pipeline stops accepting requests once it holds this many bytes of arguments.
 const PIPELINE_BYTES_MAX: usize = 4 << 20;
-/// How many values a pipeline asks for at first. Their sizes are known only afterwards, so the
-/// number grows while replies are small and shrinks when they are large.
+/// The initial limit on reads per pipeline. Value sizes are not known in advance, so the limit
+/// grows while replies are small and shrinks when they are large.
 const READS_MIN: usize = 8;
-/// Replies of more bytes than this halve the number of values asked for together.
+/// If a pipeline's replies exceed this size, the number of reads per pipeline is halved.
 const REPLIES_BYTES_GOAL: usize = 1 << 20;
-/// Encoded replies are sent once there are this many bytes, and at the end of the pipeline.
+/// Encoded replies are flushed when they reach this size, and at the end of the pipeline.
 const OUTPUT_BYTES: usize = 256 << 10;
-/// How long a client that is being disconnected may go on sending.
+/// How long a client that is being disconnected may keep sending.
 const PARTING_TIME: Duration = Duration::from_secs(1);
-/// How long a stopping node waits for the next request of a client. A busy one has already sent it,
-/// and is disconnected with the reply.
+/// How long a stopping node waits for a client's next request. A busy client has already sent that
+/// request, and is disconnected together with the reply.
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
-/// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
+/// Serves one client until it disconnects or violates the protocol, or until `close` is cancelled.
 pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToken) {
     let stats = port.options.stats.clone();
     let peer = stream.origin().address;
@@ -71,6 +74,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
     let local = stream.tcp().local_addr().unwrap_or(port.address);
     let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
     port.connections.insert(info.clone());
+
     let mut connection = Connection {
         session: Session::new(info, &port.options),
         decoder: RequestDecoder::new(port.options.limits),
@@ -96,6 +100,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
     if let Err(error) = connection.serve().await {
         tracing::debug!(%peer, %error, "connection broke");
     }
+
     port.connections.remove(id);
     stats.connection_closed();
 }
@@ -110,39 +115,41 @@ struct Connection<'a> {
     reads_max: usize,
     last_pipeline_len: usize,
     sampler: Sampler,
-    /// A request that was received with others and has to be answered by itself.
+    /// A request that was received together with earlier requests but must wait for the next
+    /// pipeline.
     postponed: Option<Vec<Bytes>>,
-    /// The messages that leave when the pipeline has run, each with the place of its reply.
+    /// The messages to publish after the pipeline has run, each with the index of its reply.
     publications: Vec<(usize, Publication)>,
     has_changed_subscriptions: bool,
-    /// The commands on all nodes in the EXEC that ends the pipeline, each with its place in the
-    /// reply.
+    /// The cluster-wide commands in the EXEC that ends the pipeline, each with its index in the
+    /// EXEC reply.
     after_exec: Vec<(usize, LaterReply)>,
-    /// Whether CLIENT PAUSE holds back the postponed request.
+    /// Whether the postponed request is delayed by CLIENT PAUSE.
     is_paused: bool,
-    /// The places of the replies that CLIENT REPLY leaves out, ascending.
+    /// The indexes of the replies that CLIENT REPLY suppresses, in ascending order.
     muted: Vec<usize>,
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
-    /// The hashes of keys that its last transactions have named.
+    /// The hashes of the keys that the connection's recent transactions accessed.
     transaction_keys: BTreeSet<u64>,
-    /// The memory of the request that is being received or reply.
+    /// The memory reserved for the request that is being received or answered.
     reservation: MemoryReservation,
-    /// The memory of an input buffer that has grown for a long pipeline.
+    /// The memory reserved for an input buffer that has grown to hold a long pipeline.
     backlog: Option<MemoryReservation>,
-    /// How long the rest of a request may still take to come.
+    /// The time left for the rest of a request to arrive.
     progress_timeout: ProgressTimeout,
 }
 
-/// Whether a connection goes on.
+/// How a connection proceeds after a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flow {
     Go,
-    /// The request may have to wait: it is taken by itself, after what came before it is reply.
+    /// The request may have to wait, so it is processed on its own after the preceding requests
+    /// have been answered.
     Alone,
-    /// The replies so far are sent, then the connection is closed.
+    /// The pending replies are sent, and then the connection is closed.
     Close,
-    /// The connection is closed without another word.
+    /// The connection is closed without sending anything else.
     Drop,
 }
 
@@ -156,7 +163,10 @@ impl Connection<'_> {
                 sleep(LAST_REQUEST_TIME).await;
             }
         });
+
         loop {
+            // Wait for input or pub/sub messages. The progress timeout only applies while a partial
+            // request holds memory.
             let waiting_since = self.reservation.is_open().then(Instant::now);
             let progress_timeout = self.progress_timeout.left();
             tokio::select! {
@@ -183,8 +193,10 @@ impl Connection<'_> {
                     }
                 }
             }
+
             self.receive_backlog();
             self.send_messages().await?;
+
             while !self.input.is_empty() || self.postponed.is_some() {
                 let began = Instant::now();
                 self.session.info.received(began);
@@ -192,51 +204,59 @@ impl Connection<'_> {
                 if flow == Flow::Drop {
                     return Ok(());
                 }
-                let more = !pipeline.is_empty();
+
+                let has_requests = !pipeline.is_empty();
                 let has_reads = pipeline.reads() > 0;
-                if more {
+                if has_requests {
                     self.answer(&mut pipeline, began).await?;
                 }
                 if has_reads {
                     bursts::join().await;
                 }
+
                 let is_last = flow == Flow::Close || self.is_closing();
                 if is_last {
-                    // The last replies and the end of the connection go out in one packet: a client
-                    // that has read the replies knows that it must not send another request.
+                    // Cork the socket so that the last replies and the FIN go out in one packet. A
+                    // client that has read the replies then knows that it must not send another
+                    // request.
                     sockopt::set_tcp_cork(self.stream.tcp(), true)?;
                 }
                 self.send().await?;
-                if more {
+                if has_requests {
                     self.port.options.stats.took(began.elapsed());
                 }
                 if is_last {
                     return self.part().await;
                 }
+
                 if mem::take(&mut self.is_paused) {
                     if !Box::pin(self.wait_out_pause()).await? {
                         return Ok(());
                     }
-                } else if !more {
+                } else if !has_requests {
                     break;
                 }
-                // Reads from memory never wait, so a long backlog of them would keep the thread.
+
+                // Reads served from memory never yield, so a long backlog of them would monopolize
+                // the thread.
                 coop::consume_budget().await;
             }
+
             self.make_room().await?;
             self.release_input();
         }
     }
 
-    /// Whether the connection is closed now. A node that stops first answers everything that it has
-    /// received.
+    /// Returns whether to close the connection now. A stopping node first answers all requests that
+    /// it has received.
     fn is_closing(&self) -> bool {
         let has_answered_all = || self.input.is_empty() && self.postponed.is_none();
         self.session.info.close.is_cancelled()
             && (!self.port.shutdown.is_cancelled() || has_answered_all())
     }
 
-    /// Takes requests off the input until there is no whole one left or a bound is met.
+    /// Decodes requests from the input until no complete request is left or a pipeline limit is
+    /// reached.
     fn decode(&mut self) -> (Pipeline, Flow) {
         let options = &self.port.options;
         let mut pipeline = Pipeline::new(options.mode, self.port.services.clone());
@@ -258,6 +278,7 @@ impl Connection<'_> {
                 Some(arguments) => Ok(Some(arguments)),
                 None => self.decoder.decode(&mut self.input),
             };
+
             match next {
                 Ok(None) => break,
                 Ok(Some(mut arguments)) => {
@@ -290,18 +311,21 @@ impl Connection<'_> {
         (pipeline, Flow::Go)
     }
 
-    /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.
+    /// Runs a pipeline and encodes its replies. The output is flushed whenever the buffer fills up,
+    /// and the caller sends the remainder.
     async fn answer(&mut self, pipeline: &mut Pipeline, began: Instant) -> io::Result<()> {
         self.begin_pipeline(pipeline).await;
         let stats = &self.port.options.stats;
         let reads = pipeline.reads();
         let requests = pipeline.len();
         self.last_pipeline_len = requests;
-        // Until the last reply is sent.
+
+        // The reservation is held until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
         let client =
             &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
         let replies = pipeline.run(&reservation, client).await;
+
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
             may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
@@ -309,23 +333,25 @@ impl Connection<'_> {
         let muted = mem::take(&mut self.muted);
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
+
         let elapsed = began.elapsed();
         let duration = (!may_block).then_some(elapsed);
         self.sampler.finish(&self.port.options, &self.session.info, duration);
         let latency = Latency::new(elapsed);
+
         let mut sent = 0;
         let mut has_failed = false;
-        for (place, mut reply) in replies.enumerate() {
+        for (index, mut reply) in replies.enumerate() {
             let after_exec =
-                if place + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
+                if index + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
             if let Some(value) = reply.value() {
-                if let Some((_, count)) = receivers.next_if(|(published, _)| *published == place) {
+                if let Some((_, count)) = receivers.next_if(|(published, _)| *published == index) {
                     *value = Value::Integer(count.cast_signed());
                 }
-                if may_block && place == 0 {
+                if may_block && index == 0 {
                     self.session.finish_blocking(&blocking_request, value);
                 }
-                if is_unblocked && place == 0 && matches!(value, Value::Null | Value::NullArray) {
+                if is_unblocked && index == 0 && matches!(value, Value::Null | Value::NullArray) {
                     *value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
                 }
                 if !after_exec.is_empty() {
@@ -338,7 +364,7 @@ impl Connection<'_> {
             if let Some(position) = reply.command {
                 stats.called(position, is_error, latency);
             }
-            if muted.binary_search(&place).is_err() || matches!(reply.value(), Some(Value::Push(_)))
+            if muted.binary_search(&index).is_err() || matches!(reply.value(), Some(Value::Push(_)))
             {
                 reply.encode(&mut self.output);
             }
@@ -348,6 +374,8 @@ impl Connection<'_> {
             }
         }
         self.end_pipeline(has_failed).await;
+
+        // Adapt the next pipeline's read limit to the size of these replies.
         if sent + self.output.len() > REPLIES_BYTES_GOAL {
             self.reads_max = (reads / 2).max(1);
         } else if reads >= self.reads_max {
@@ -356,9 +384,9 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Closes after the last reply. What still arrives is read and thrown away for a moment,
-    /// because a socket closed with unread input resets the connection, and the client would never
-    /// see the reply.
+    /// Closes the connection after the last reply. Further input is read and discarded for a short
+    /// time, because closing a socket with unread input resets the connection and the client would
+    /// never see the reply.
     async fn part(&mut self) -> io::Result<()> {
         timeout(PARTING_TIME, self.stream.shutdown()).await??;
         let discard = async {
@@ -374,7 +402,8 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Why the connection ends although the client is there.
+    /// Records that a client is being disconnected for being too slow, and returns the error that
+    /// closes the connection.
     fn record_slow_client(&self, reason: &'static str) -> io::Error {
         tracing::info!(peer = %self.session.info.peer, reason, "let a client go");
         self.port.options.memory.record_slow_client();

@@ -1,9 +1,10 @@
-//! The RESP server: Redis clients on port 6380, topology-aware ones on 6384.
+//! The RESP server. It serves ordinary Redis clients on port 6380 and topology-aware clients on
+//! port 6384.
 //!
-//! One task for each connection ([`connection`]) decodes everything that has arrived into one
-//! [pipeline](flin_dispatch::pipeline), and sends the replies in the order of the requests with as
-//! few writes to the socket as possible. Only the [`commands`] on the connection and the node are
-//! defined here.
+//! Each connection has its own task ([`connection`]), which decodes all received requests into a
+//! [pipeline](flin_dispatch::pipeline) and sends the replies in request order, using as few socket
+//! writes as possible. Only the [`commands`] that act on the connection or the node are defined
+//! here.
 
 mod access;
 pub(crate) mod bursts;
@@ -58,44 +59,45 @@ use tracking::tracker::Tracker;
 /// The options of a RESP port.
 #[derive(Clone)]
 pub struct RespOptions {
-    /// What it does with keys that another node leads.
+    /// How the port handles keys whose leader is another node.
     pub mode: Mode,
-    /// The name of the server in the reply to HELLO.
+    /// The server name reported by HELLO.
     pub server_name: &'static str,
-    /// The users; the ports of a node share them.
+    /// The users, shared by all of a node's ports.
     pub auth: Arc<Auth>,
-    /// The limits of one request.
+    /// The size limits for a single request.
     pub limits: Limits,
-    /// The most clients of this port; one more gets an error and is disconnected.
+    /// The maximum number of clients on this port. Additional clients receive an error and are
+    /// disconnected.
     pub connections_max: usize,
-    /// How long a client that holds memory may make no progress; see
+    /// How long a client that holds memory may stall without making progress. See
     /// [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
-    /// The memory for requests and replies; the ports of a node share it.
+    /// The memory budget for requests and replies, shared by all of a node's ports.
     pub memory: Arc<ClientMemory>,
-    /// The reply of CONFIG GET: names and values, none of them secret.
+    /// The setting names and values reported by CONFIG GET. Contains no secrets.
     pub settings: Arc<Vec<(String, String)>>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// The counters; the ports of a node share them.
+    /// The statistics counters, shared by all of a node's ports.
     pub stats: Arc<Stats>,
-    /// The counters of replication, for INFO.
+    /// The replication metrics reported by INFO.
     pub raft_metrics: RaftMetrics,
-    /// Publish and subscribe; the ports of a node share it.
+    /// The pub/sub broker, shared by all of a node's ports.
     pub broker: Arc<Broker>,
-    /// Where TLS handshakes run. Thousands of them would hold up the clients of an event loop for
-    /// seconds.
+    /// The runtime for TLS handshakes. On an event loop, thousands of handshakes would block the
+    /// loop's clients for seconds.
     pub handshakes: Handle,
 }
 
 impl RespOptions {
-    /// How HELLO and INFO name the mode.
+    /// Returns the mode name that HELLO and INFO report.
     fn redis_mode(&self) -> &'static str {
         if self.mode == Mode::Redirect { "cluster" } else { "standalone" }
     }
 }
 
-/// What all connections of a port share.
+/// The state shared by all connections on a port.
 struct Port {
     options: RespOptions,
     connections: Arc<Connections>,
@@ -108,27 +110,29 @@ struct Port {
     rates: Rates,
 }
 
-/// The least room made for a read. Every connection has so much for requests, and for replies,
-/// without borrowing it.
+/// The minimum buffer space reserved for a read. Every connection may use this much for requests,
+/// and this much for replies, without borrowing from the shared budget.
 const INPUT_BYTES_MIN: usize = 16 << 10;
 
-/// An idle connection is probed after this long, this often, and given up after this many probes.
+/// The TCP keep-alive settings: the idle time before the first probe, the interval between probes,
+/// and the number of unanswered probes after which the connection is dropped.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
 
-/// How long one who is turned away may take to read why.
+/// How long a rejected client has to read the error message.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
-/// How many are being turned away at once; others are just dropped.
+/// The maximum number of connections being rejected concurrently. Further connections are dropped
+/// without an error message.
 const REFUSALS_MAX: usize = 64;
 
-/// Serves clients on `listener` until `shutdown`: then it accepts no more, lets each connection
-/// answer what it has begun, and returns when all are closed. Dropping the future closes them at
-/// once.
+/// Serves clients on `listener` until `shutdown` is cancelled. It then stops accepting connections,
+/// lets each connection finish its current requests, and returns once all connections are closed.
+/// Dropping the future closes them immediately.
 ///
 /// # Errors
-/// Only when the listener itself cannot tell its address.
+/// Fails only if the listener's local address cannot be determined.
 pub async fn serve(
     listener: impl Into<Listener>,
     services: Arc<Services>,
@@ -148,6 +152,7 @@ pub async fn serve(
         tracker: Arc::default(),
         rates: Rates::default(),
     });
+
     let mut background = JoinSet::new();
     let tracker = port.tracker.clone();
     let requests = services.router().clone();
@@ -158,19 +163,22 @@ pub async fn serve(
     if port.options.mode == Mode::Proxy {
         commands::all_nodes::serve_peers(&port);
     }
+
     port.options.auth.started().await;
     accept(listener, port).await;
+
     background.shutdown().await;
     services.transactions().idle().await;
     Ok(())
 }
 
-/// Accepts connections until the node stops, and waits until all are closed.
+/// Accepts connections until the node stops, then waits for all of them to close.
 async fn accept(listener: Listener, port: Arc<Port>) {
     let mut connections = JoinSet::new();
     let mut refusals = JoinSet::new();
     let mut modes = listener.modes();
     let mut close_plain = port.shutdown.child_token();
+
     loop {
         let incoming = tokio::select! {
             biased;
@@ -188,6 +196,7 @@ async fn accept(listener: Listener, port: Arc<Port>) {
             Some(_) = refusals.join_next() => continue,
             incoming = listener.accept() => incoming,
         };
+
         if connections.len() < port.options.connections_max {
             connections.spawn(serve_client(port.clone(), incoming, close_plain.clone()));
         } else {
@@ -198,16 +207,18 @@ async fn accept(listener: Listener, port: Arc<Port>) {
             }
         }
     }
+
     drop(listener);
     while let Some(ended) = connections.join_next().await {
         report_panic(ended);
     }
 }
 
-/// Serves a client; one without TLS only until `close_plain`.
+/// Serves a client. A plaintext connection is closed when `close_plain` is cancelled.
 async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: CancellationToken) {
     let peer = incoming.address;
     prepare(&incoming.tcp);
+
     let handshake = AbortOnDropHandle::new(port.options.handshakes.spawn(incoming.establish()));
     let established = tokio::select! {
         biased;
@@ -215,13 +226,14 @@ async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: Cancella
         () = port.shutdown.cancelled() => None,
     };
     let Some(socket) = established else { return };
+
     debug!(%peer, address = %port.address, "client connected");
     let close = if socket.is_plain() { &close_plain } else { &port.shutdown }.child_token();
     connection::run(port, socket, close).await;
 }
 
-/// Lets the system notice a peer that vanished without a word: an idle client may
-/// stay as long as it likes, a dead one must not keep its place.
+/// Enables TCP keep-alive so that the kernel detects peers that vanish silently. An idle client may
+/// stay connected indefinitely, but a dead client must not keep its connection slot.
 fn prepare(stream: &TcpStream) {
     let prepared = sockopt::set_socket_keepalive(stream, true).and_then(|()| {
         sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;

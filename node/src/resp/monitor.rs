@@ -1,4 +1,5 @@
-//! MONITOR: a connection that is sent the requests of all nodes, and the line that shows a request.
+//! Implements MONITOR, which streams the requests of all nodes to a connection, one line per
+//! request.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -17,11 +18,11 @@ use crate::pubsub::Broker;
 use crate::pubsub::inbox::Inbox;
 use crate::pubsub::monitors::RENEWAL_INTERVAL;
 
-/// A request is cut after so many bytes of arguments: a few large values would disconnect every
-/// monitor.
+/// A request is truncated after this many bytes of arguments. Otherwise a few large values would
+/// disconnect every monitor.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
-/// A connection as a monitor, until this is dropped.
+/// A guard that keeps a connection registered as a monitor until it is dropped.
 pub(super) struct Monitor {
     id: u64,
     broker: Arc<Broker>,
@@ -30,7 +31,7 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    /// Gets requests once the nodes have executed [`renewal`].
+    /// Registers a monitor. It starts receiving requests once the nodes have executed [`renewal`].
     pub(super) fn new(id: u64, options: &RespOptions) -> Self {
         let broker = options.broker.clone();
         let inbox = Arc::new(Inbox::new(&options.memory));
@@ -45,7 +46,8 @@ impl Monitor {
         Monitor { id, broker, inbox, _renewal: AbortOnDropHandle::new(task) }
     }
 
-    /// Unlike in Redis it also takes the right to read every key, since it shows their values.
+    /// Returns whether the user may run MONITOR. Unlike in Redis, this also requires permission to
+    /// read every key, because MONITOR reveals values.
     pub(super) fn is_allowed(login: &Login) -> bool {
         login.allows(&["monitor".into()]) && login.user().reads_all_under(b"")
     }
@@ -57,13 +59,13 @@ impl Drop for Monitor {
     }
 }
 
-/// Asks a node to report its requests for a while.
+/// Returns the request that asks a node to report its requests for one lease period.
 pub(super) fn renewal() -> BrokerRequest {
     BrokerRequest { renews_monitor: true, ..BrokerRequest::default() }
 }
 
-/// The line for a request from `source`. `None` if there are no monitors, and as in Redis for
-/// administrative commands, whose arguments may be secrets.
+/// Returns the monitor line for a request from `source`. Returns `None` if there are no monitors
+/// and, as in Redis, for administrative commands, whose arguments may contain secrets.
 pub(crate) fn report(
     broker: &Broker,
     (database, source): (Database, impl Display),
@@ -90,12 +92,14 @@ fn line(
     let micros = now.subsec_micros();
     let database = database.number();
     let mut line = format!("{seconds}.{micros:06} [{database} {source}]").into_bytes();
-    // The name of HELLO and its version come before its credentials.
+
+    // In HELLO, the command name and protocol version come before the credentials.
     let public = match command.name {
         "auth" => 1,
         "hello" => 2,
         _ => arguments.len(),
     };
+
     let mut room = REQUEST_BYTES_MAX;
     for (position, argument) in arguments.iter().enumerate() {
         let argument = if position < public { &argument[..] } else { b"(redacted)" };
@@ -106,11 +110,13 @@ fn line(
         };
         room = left;
     }
+
     line.extend(b"\r\n");
     line
 }
 
-/// Appends a space and `bytes` with the escapes of Redis, which clients parse.
+/// Appends a space and `bytes` as a quoted string. The escapes match Redis because clients parse
+/// them.
 fn push_quoted(line: &mut Vec<u8>, bytes: &[u8]) {
     line.extend(b" \"");
     for byte in bytes {

@@ -1,4 +1,4 @@
-//! CLIENT PAUSE on one node.
+//! The node-local state of CLIENT PAUSE.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use flin_commands::{Command, Flag};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// The longest pause: a year.
+/// The maximum length of a pause, one year.
 const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// Until when requests are held back.
+/// The deadlines until which requests are paused.
 #[derive(Debug, Default)]
 pub(super) struct Pause {
-    /// Whether there is a deadline. Requests look only at this while there is none.
+    /// Whether a deadline is set. While it is false, requests check only this flag.
     is_set: AtomicBool,
     deadlines: watch::Sender<Deadlines>,
 }
@@ -22,7 +22,7 @@ pub(super) struct Pause {
 #[derive(Clone, Copy, Debug, Default)]
 struct Deadlines {
     writes: Option<Instant>,
-    /// Never later than that of writes.
+    /// The deadline for non-write requests, which is never later than the deadline for writes.
     others: Option<Instant>,
 }
 
@@ -31,7 +31,7 @@ impl Pause {
         self.is_set.load(Relaxed)
     }
 
-    /// Begins a pause. It never shortens another one.
+    /// Begins a pause. An existing pause is never shortened.
     pub(super) fn begin(&self, time: Duration, only_writes: bool) {
         let end = Some(Instant::now() + time.min(TIME_MAX));
         self.deadlines.send_modify(|deadlines| {
@@ -45,16 +45,17 @@ impl Pause {
         self.deadlines.send_replace(Deadlines::default());
     }
 
-    /// Until when a write, or another request, is held back; `None` if it is not.
+    /// Returns the time until which writes (or other requests, if `is_write` is false) are paused,
+    /// or `None` if they are not paused.
     pub(super) fn deadline(&self, is_write: bool) -> Option<Instant> {
         let deadlines = self.deadlines.borrow();
         let now = Instant::now();
-        // The borrow keeps `begin` out.
+        // Holding the borrow prevents a race with `begin`.
         self.is_set.store(deadlines.writes > Some(now), Relaxed);
         if is_write { deadlines.writes } else { deadlines.others }.filter(|end| *end > now)
     }
 
-    /// Returns when such a request is no longer held back.
+    /// Waits until this kind of request is no longer paused.
     pub(super) async fn ended(&self, is_write: bool) {
         let mut changes = self.deadlines.subscribe();
         while let Some(end) = self.deadline(is_write) {
@@ -63,8 +64,9 @@ impl Pause {
     }
 }
 
-/// Whether a pause of writes holds `request` back.
+/// Returns whether `request` is delayed by a write pause.
 pub(super) fn is_write(request: &[Bytes]) -> bool {
     let command = Command::find(&request[0]).and_then(|command| command.innermost(request));
-    command.is_some_and(|it| it.has(Flag::Write) || matches!(it.name, "publish" | "spublish"))
+    command
+        .is_some_and(|found| found.has(Flag::Write) || matches!(found.name, "publish" | "spublish"))
 }

@@ -1,4 +1,4 @@
-//! Commands and bytes per second, for INFO.
+//! Measures commands and bytes per second, for INFO.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::stats::Stats;
 
-/// The commands, received bytes and sent bytes of the last second.
+/// The number of commands, bytes received and bytes sent during the last second.
 #[derive(Default)]
 pub(super) struct Rates([AtomicU64; 3]);
 
@@ -16,9 +16,9 @@ impl Rates {
         self.0.each_ref().map(|rate| rate.load(Relaxed))
     }
 
-    /// Measures for ever.
+    /// Updates the rates once per second. Never returns.
     pub(super) async fn measure(&self, stats: &Stats) {
-        let calls = || stats.commands().map(|it| it.calls).sum();
+        let calls = || stats.commands().map(|counts| counts.calls).sum();
         let totals = || [calls(), stats.input_bytes.get(), stats.output_bytes.get()];
         loop {
             let before = totals();

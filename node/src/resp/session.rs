@@ -1,4 +1,4 @@
-//! What a connection has said about itself so far, and the commands that change it.
+//! A connection's session state, and the commands that change it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,11 +19,11 @@ use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
 use crate::pubsub::inbox::{Inbox, RightsCheck, Subject};
 
-/// The version of Redis whose replies and commands Flin's follow, for clients that ask which they
-/// may use.
+/// The Redis version that Flin's commands and replies are compatible with. It is reported to
+/// clients that use it to detect features.
 pub(super) const REDIS_VERSION: &str = "7.4.0";
 
-/// The longest name of a connection or a library.
+/// The maximum length of a connection name or library name.
 const LABEL_BYTES_MAX: usize = 256;
 
 /// The state of one connection.
@@ -33,20 +33,20 @@ pub(super) struct Session {
     pub(super) info: Arc<ConnectionInfo>,
     pub(super) stale_reads: StaleReads,
     pub(super) transaction: Transaction,
-    /// `None` without subscriptions.
+    /// The connection's subscriptions, if it has any.
     pub(super) subscriber: Option<Subscriber>,
-    /// `None` without MONITOR.
+    /// The connection's monitor, if it has sent MONITOR.
     pub(super) monitor: Option<Monitor>,
-    /// `None` without CLIENT TRACKING.
+    /// The tracking registration, if CLIENT TRACKING is on.
     pub(super) tracking: Option<Registration>,
     pub(super) reply_mode: ReplyMode,
-    /// `None` before the client has authenticated.
+    /// The login, or `None` until the client has authenticated.
     pub(super) login: Option<Login>,
-    /// The blocking request that runs; empty if there is none.
+    /// The blocking request in progress, or empty if there is none.
     pub(super) blocking_request: Vec<Bytes>,
 }
 
-/// What CLIENT REPLY has asked for.
+/// The mode set by CLIENT REPLY.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplyMode {
     On,
@@ -56,7 +56,7 @@ pub(super) enum ReplyMode {
 }
 
 impl ReplyMode {
-    /// Ends a request; returns whether its reply is left out.
+    /// Advances to the next request, and returns whether the current request's reply is suppressed.
     pub(super) fn advance(&mut self) -> bool {
         match self {
             ReplyMode::On => return false,
@@ -89,13 +89,13 @@ impl Session {
         session
     }
 
-    /// Shows database and transaction to CLIENT LIST.
+    /// Updates the database and transaction state that CLIENT LIST shows.
     pub(super) fn update_labels(&self) {
         let mut labels = self.info.labels();
         (labels.database, labels.queued) = (self.database.number(), self.transaction.queued());
     }
 
-    /// Where messages and monitored requests wait for this connection.
+    /// Returns the inboxes for this connection's pub/sub messages and monitor lines.
     pub(super) fn inboxes(&self) -> [Option<&Inbox>; 2] {
         [
             self.subscriber.as_ref().map(|subscriber| &*subscriber.inbox),
@@ -103,23 +103,24 @@ impl Session {
         ]
     }
 
-    /// Whether it is sent something without asking, which needs its rights to be checked first.
+    /// Returns whether the connection receives unsolicited messages, which require a permission
+    /// check before they are sent.
     pub(super) fn is_listening(&self) -> bool {
         self.subscriber.is_some() || self.monitor.is_some() || self.tracking.is_some()
     }
 
-    /// The limits of the next request.
+    /// Returns the size limits for the next request.
     pub(super) fn limits(&self, options: &RespOptions) -> Limits {
         let limits = options.limits;
         if self.login.is_some() { limits } else { limits.min(Limits::UNAUTHENTICATED) }
     }
 
-    /// Whether a command with these flags may be done now.
+    /// Returns whether a command with these flags may run in the current authentication state.
     pub(super) fn admits(&self, flags: &[Flag]) -> bool {
         self.login.is_some() || flags.contains(&Flag::NoAuth)
     }
 
-    /// `AUTH [username] password`
+    /// Executes `AUTH [username] password`.
     pub(super) fn auth(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
         let (user, password) = match arguments {
             [_] if self.anonymous(options).is_some() => {
@@ -132,6 +133,7 @@ impl Session {
             [user, password] => (&user[..], password),
             _ => return errors::SYNTAX,
         };
+
         match Login::new(&options.auth, user, password, self.client()) {
             Ok(login) => {
                 login.record_login();
@@ -166,15 +168,15 @@ impl Session {
         self.guard_inboxes();
     }
 
-    /// Whether `login` allows the prefixes that the connection tracks, and its subscriptions.
+    /// Returns whether `login` permits the connection's tracked prefixes and subscriptions.
     pub(super) fn may_listen(&self, login: &Login) -> bool {
         let mut requests = self.subscriber.iter().flat_map(Subscriber::requests);
         self.tracking.as_ref().is_none_or(|tracking| tracking.options.are_allowed(login))
             && requests.all(|request| login.allows(&request))
     }
 
-    /// Has the inboxes leave out what the user may not see, by its rights at the time of each
-    /// message.
+    /// Makes the inboxes filter out messages that the user may not see. Each message is checked
+    /// against the user's permissions at that time.
     pub(super) fn guard_inboxes(&self) {
         let check = |mut login: Login| -> RightsCheck {
             Box::new(move |subject| {
@@ -190,7 +192,7 @@ impl Session {
         }
     }
 
-    /// `HELLO [protover [AUTH username password] [SETNAME name]]`
+    /// Executes `HELLO [protover [AUTH username password] [SETNAME name]]`.
     pub(super) fn hello(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
         let protocol = match arguments.first().map(|version| &version[..]) {
             None => self.protocol,
@@ -203,6 +205,7 @@ impl Session {
                 return errors::constant("ERR Protocol version is not an integer or out of range");
             }
         };
+
         let mut credentials = None;
         let mut name = None;
         let mut rest = arguments.get(1..).unwrap_or_default();
@@ -227,11 +230,12 @@ impl Session {
             Ok(name) => name,
             Err(error) => return error,
         };
+
         if let Some(credentials) = credentials
-            && let answer = self.auth(credentials, options)
-            && answer.is_error()
+            && let reply = self.auth(credentials, options)
+            && reply.is_error()
         {
-            return answer;
+            return reply;
         }
         if self.login.is_none() {
             return errors::constant(
@@ -240,6 +244,7 @@ impl Session {
                  and select the RESP protocol version at the same time",
             );
         }
+
         if let Some(name) = name {
             self.info.labels().name = name;
         }
@@ -247,7 +252,7 @@ impl Session {
         greeting(self.info.id, protocol, options)
     }
 
-    /// `RESET`
+    /// Executes `RESET`.
     pub(super) fn reset(&mut self, options: &RespOptions) -> Value {
         self.speak(Protocol::Resp2);
         self.stale_reads.is_allowed = false;
@@ -284,10 +289,10 @@ fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
     ])
 }
 
-/// A name that fits into a line of CLIENT LIST.
+/// Validates that a name can be shown in a CLIENT LIST line.
 ///
 /// # Errors
-/// The error reply for a name that does not.
+/// Returns the error reply for an invalid name.
 pub(super) fn label(name: &Bytes) -> Result<String, Value> {
     let printable = name.iter().all(u8::is_ascii_graphic);
     match std::str::from_utf8(name) {

@@ -1,27 +1,29 @@
-//! Whether a connection's reads may be answered by a replica that does not lead.
+//! Decides whether a follower replica may serve a connection's reads.
 //!
-//! READONLY allows that, READWRITE and RESET end it. A connection still sees what it wrote itself.
-//! On port 6384 that is so because a node writes as the leader, except for family keys, and has
-//! then applied it. What another node wrote for the connection may not be here yet: until it surely
-//! is, its reads are answered by leaders.
+//! READONLY enables stale reads, and READWRITE and RESET disable them. A connection still reads its
+//! own writes. On port 6384 this holds because the node executes writes as the leader (except for
+//! family keys), so it has already applied them. A write that another node executed for the
+//! connection may not have arrived here yet, so leaders serve the connection's reads until the
+//! write is certain to have arrived.
 
 use flin_commands::{Command, Flag, Mode, Scope};
 use flin_groups::STALENESS_MAX;
 use tokio::time::Instant;
 
-/// What a connection has said and done so far.
+/// A connection's stale read setting and its recent writes.
 #[derive(Debug, Default)]
 pub(super) struct StaleReads {
-    /// Whether the connection said READONLY. A change holds from the next request on.
+    /// Whether the connection has sent READONLY. A change takes effect with the next request.
     pub(super) is_allowed: bool,
-    /// Whether the pipeline that is being gathered writes through other nodes.
+    /// Whether the pipeline that is being assembled writes through other nodes.
     writing: bool,
-    /// When the last one that did was answered.
+    /// When the last such pipeline was answered.
     wrote: Option<Instant>,
 }
 
 impl StaleReads {
-    /// Whether a replica may answer `command`, the next request on a port of this `mode`.
+    /// Returns whether a follower may serve `command`, which is the next request on a port in the
+    /// given `mode`.
     pub(super) fn admits(&mut self, command: &Command, mode: Mode) -> bool {
         if command.has(Flag::Write) {
             self.writing |= mode == Mode::Proxy || command.scope == Scope::Cluster;
@@ -30,7 +32,7 @@ impl StaleReads {
         self.is_allowed && command.has(Flag::ReadOnly) && !self.writing && is_settled()
     }
 
-    /// Every request so far has been answered.
+    /// Records that all requests so far have been answered.
     pub(super) fn note_replies(&mut self) {
         if std::mem::take(&mut self.writing) {
             self.wrote = Some(Instant::now());
@@ -50,12 +52,14 @@ mod tests {
             let command = Command::find(name.as_bytes());
             command.expect("the command exists")
         });
+
         let mut stale_reads = StaleReads::default();
         assert!(!stale_reads.admits(get, Mode::Proxy), "nobody has asked for it");
         stale_reads.is_allowed = true;
         assert!(stale_reads.admits(get, Mode::Proxy));
         assert!(!stale_reads.admits(set, Mode::Redirect));
         assert!(stale_reads.admits(get, Mode::Redirect), "what is written here is applied here");
+
         for (write, mode) in [(set, Mode::Proxy), (flush, Mode::Redirect)] {
             assert!(!stale_reads.admits(write, mode));
             assert!(!stale_reads.admits(get, mode), "{} is in the same pipeline", write.name);

@@ -1,5 +1,5 @@
-//! What the RESP ports count, for metrics and INFO. Counters only grow, except for open
-//! connections.
+//! Statistics of the RESP ports, for metrics and INFO. All counters are monotonic, except for the
+//! number of open connections.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -16,18 +16,19 @@ use super::diagnostics::hot_keys::HotKeys;
 use super::diagnostics::slow_log::SlowLog;
 use super::pause::Pause;
 
-/// The upper bounds of the latency buckets, in microseconds; the last bucket has none.
+/// The upper bounds of the latency buckets, in microseconds. The last bucket is unbounded.
 pub const LATENCY_BOUNDS_US: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 5_000_000,
 ];
 
-/// Scripts can make up codes of errors. Those beyond these limits count as `ERR`.
+/// Limits on the tracked error codes, since scripts can make up arbitrary codes. Codes beyond these
+/// limits are counted as `ERR`.
 const ERROR_CODES_MAX: usize = 128;
 const ERROR_CODE_BYTES_MAX: usize = 32;
 
-/// The time within which so many thousandths of the calls have ended; 0 without calls. It
-/// interpolates within a bucket, as `histogram_quantile` of Prometheus does.
+/// Returns the latency at the quantile `permille` / 1000, or 0 if there were no calls. Interpolates
+/// within a bucket, like Prometheus's `histogram_quantile`.
 pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
     let mut rank = (buckets.iter().sum::<u64>() * permille).div_ceil(1_000);
     let mut lower = 0;
@@ -44,33 +45,33 @@ pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
 #[derive(Debug, Default)]
 pub struct Stats {
     connections: AtomicU64,
-    /// Connections ever accepted.
+    /// The total number of accepted connections.
     pub connections_accepted: Counter,
-    /// Connections turned away because there were too many.
+    /// The number of connections rejected because of the connection limit.
     pub connections_refused: Counter,
     commands: CountsByCommand,
-    /// Requests whose command does not exist.
+    /// The number of requests for unknown commands.
     pub unknown_commands: Counter,
-    /// Connections ended because what they sent was not RESP, or too much.
+    /// The number of connections closed for sending invalid RESP or an oversized request.
     pub protocol_errors: Counter,
-    /// Attempts to authenticate that failed.
+    /// The number of failed authentication attempts.
     pub wrong_passwords: Counter,
-    /// Bytes received.
+    /// The number of bytes received.
     pub input_bytes: Counter,
-    /// Bytes sent.
+    /// The number of bytes sent.
     pub output_bytes: Counter,
     latency: Histogram,
     pub(crate) transactions: TransactionMetrics,
     pub(crate) slow_log: SlowLog,
     pub(super) hot_keys: HotKeys,
     pub(super) pause: Pause,
-    /// The error replies by their first word.
+    /// The number of error replies by error code, which is the reply's first word.
     error_codes: Mutex<BTreeMap<String, u64>>,
     /// The clients of each port.
     ports: Mutex<Vec<Weak<Connections>>>,
 }
 
-/// By position in the command table.
+/// Per-command counters, indexed by position in the command table.
 #[derive(Debug)]
 struct CountsByCommand(Vec<Counts>);
 
@@ -82,7 +83,7 @@ impl Default for CountsByCommand {
 
 #[derive(Debug, Default)]
 struct Counts {
-    /// Its buckets add up to the number of calls.
+    /// The latency histogram. Its buckets add up to the number of calls.
     latency: Histogram,
     errors: AtomicU64,
 }
@@ -101,13 +102,14 @@ impl Histogram {
 
     fn counts(&self) -> LatencyCounts {
         LatencyCounts {
-            buckets: std::array::from_fn(|at| self.buckets[at].load(Relaxed)),
+            buckets: std::array::from_fn(|index| self.buckets[index].load(Relaxed)),
             sum_us: self.sum_us.load(Relaxed),
         }
     }
 }
 
-/// A duration with its bucket, which is looked up once for all commands of a pipeline.
+/// A duration and its histogram bucket. The bucket is looked up once for all commands in a
+/// pipeline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Latency {
     us: u64,
@@ -121,36 +123,38 @@ impl Latency {
     }
 }
 
-/// How often a command was called, and how often it was answered with an error.
+/// The call, error and latency statistics of one command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandCounts {
-    /// Its name in lower case.
+    /// The command name in lowercase.
     pub name: &'static str,
-    /// All calls.
+    /// The total number of calls.
     pub calls: u64,
-    /// Those answered with an error.
+    /// The number of calls that returned an error.
     pub errors: u64,
-    /// How long the calls took until the replies of their pipelines were ready.
+    /// The latency of the calls, measured until their pipeline's replies were ready.
     pub latency: LatencyCounts,
 }
 
-/// How long pipelines or commands took.
+/// A latency histogram for pipelines or commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatencyCounts {
-    /// How many took at most the bound at the same place of [`LATENCY_BOUNDS_US`] and longer than
-    /// the one before; the last counts the rest.
+    /// The number of observations in each bucket. A bucket covers durations above the previous
+    /// bound in [`LATENCY_BOUNDS_US`], up to and including the bound at its own index. The last
+    /// bucket counts all longer durations.
     pub buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
-    /// All of them together, in microseconds.
+    /// The sum of all durations, in microseconds.
     pub sum_us: u64,
 }
 
 impl Stats {
-    /// Connections that are open now.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> u64 {
         self.connections.load(Relaxed)
     }
 
-    /// Every command of the table, called or not, ordered by name.
+    /// Returns the statistics of every command in the table, including unused commands, ordered by
+    /// name.
     pub fn commands(&self) -> impl Iterator<Item = CommandCounts> + '_ {
         Command::all().iter().zip(&self.commands.0).map(|(command, counts)| {
             let latency = counts.latency.counts();
@@ -160,25 +164,25 @@ impl Stats {
         })
     }
 
-    /// How long pipelines took from decoded to answered, encoding included.
+    /// Returns the pipeline latency, measured from decoding to replying and including encoding.
     pub fn latency(&self) -> LatencyCounts {
         self.latency.counts()
     }
 
-    /// An empty list of clients for a new port.
+    /// Registers a new port and returns its empty client list.
     pub(super) fn add_port(&self) -> Arc<Connections> {
         let connections = Arc::default();
         lock(&self.ports).push(Arc::downgrade(&connections));
         connections
     }
 
-    /// The clients of all ports.
+    /// Returns the clients of all ports.
     pub(super) fn clients(&self) -> Vec<Arc<ConnectionInfo>> {
         let ports = lock(&self.ports);
         ports.iter().filter_map(Weak::upgrade).flat_map(|port| port.cards()).collect()
     }
 
-    /// Counts an accepted connection and answers its id, never used before.
+    /// Counts an accepted connection and returns a unique id for it.
     pub(super) fn connection_opened(&self) -> u64 {
         self.connections.fetch_add(1, Relaxed);
         self.connections_accepted.inc() + 1
@@ -188,7 +192,7 @@ impl Stats {
         self.connections.fetch_sub(1, Relaxed);
     }
 
-    /// Counts a request; `position` is that of its command in the table.
+    /// Counts a request. `position` is its command's index in the command table.
     pub(super) fn called(&self, position: usize, failed: bool, latency: Latency) {
         let counts = &self.commands.0[position];
         counts.latency.observe(latency);
@@ -197,7 +201,7 @@ impl Stats {
         }
     }
 
-    /// Counts an error reply with this `text`.
+    /// Counts an error reply with the given `text`.
     pub(super) fn replied_error(&self, text: &[u8]) {
         let mut codes = lock(&self.error_codes);
         let word = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();

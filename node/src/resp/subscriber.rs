@@ -14,15 +14,15 @@ use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::pubsub::Broker;
 use crate::pubsub::inbox::Inbox;
 
-/// About the memory of a subscription beside its name.
+/// The approximate memory usage of a subscription, excluding its name.
 const SUBSCRIPTION_BYTES: usize = 320;
 
-/// A connection as a subscriber. Dropping it ends its subscriptions.
+/// A connection's subscriber state. Dropping it removes the subscriptions.
 pub(super) struct Subscriber {
     id: u64,
     broker: Arc<Broker>,
     pub(super) inbox: Arc<Inbox>,
-    /// For each [`SubscriptionKind`].
+    /// The subscribed names for each [`SubscriptionKind`].
     names: [BTreeSet<Bytes>; 3],
     reservation: MemoryReservation,
 }
@@ -38,12 +38,12 @@ impl Subscriber {
         }
     }
 
-    /// The numbers of channels, patterns and shard channels.
+    /// Returns the number of subscribed channels, patterns and shard channels.
     pub(super) fn counts(&self) -> [usize; 3] {
         self.names.each_ref().map(BTreeSet::len)
     }
 
-    /// For each subscription a request that makes it.
+    /// Returns, for each subscription, a request that would create it.
     pub(super) fn requests(&self) -> impl Iterator<Item = [Bytes; 2]> {
         let kinds = ["subscribe", "psubscribe", "ssubscribe"].into_iter().zip(&self.names);
         kinds.flat_map(|(command, names)| {
@@ -51,13 +51,14 @@ impl Subscriber {
         })
     }
 
-    /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their kin; there is a reply for each name.
+    /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their variants, and returns one reply per name.
     pub(super) fn execute(&mut self, command: &Command, names: &[Bytes]) -> Vec<Value> {
         let kind = match command.name {
             "psubscribe" | "punsubscribe" => SubscriptionKind::Pattern,
             "ssubscribe" | "sunsubscribe" => SubscriptionKind::ShardChannel,
             _ => SubscriptionKind::Channel,
         };
+
         let names = match names {
             [] => self.names[kind as usize].iter().cloned().collect(),
             names => names.to_vec(),
@@ -65,6 +66,7 @@ impl Subscriber {
         if names.is_empty() {
             return vec![self.confirmation(command, kind, Value::Null)];
         }
+
         let change = |name: Bytes| {
             if command.name.ends_with("unsubscribe") {
                 self.remove(kind, &name);
@@ -81,7 +83,7 @@ impl Subscriber {
         if !self.names[kind as usize].contains(name) {
             let bytes = self.reservation.bytes() + (SUBSCRIPTION_BYTES + name.len()) as u64;
             self.reservation.try_resize(bytes).map_err(flin_dispatch::errors::exhausted)?;
-            // A slice would keep the whole input buffer.
+            // Copy the name, because a slice would keep the whole input buffer alive.
             let name = Bytes::copy_from_slice(name);
             self.names[kind as usize].insert(name.clone());
             self.broker.subscriptions().insert(kind, name, self.id, self.inbox.clone());
@@ -116,13 +118,14 @@ impl Drop for Subscriber {
             names.iter().for_each(|name| self.broker.subscriptions().remove(kind, name, self.id));
         }
         if self.counts() != [0; 3] {
-            // Any batch carries the changes to the other nodes.
+            // Trigger a batch, since every batch carries the subscription changes to the other
+            // nodes.
             self.broker.send(&BrokerRequest::default());
         }
     }
 }
 
-/// The reply to a subscriber that speaks RESP2, where it differs from that to other clients.
+/// Returns the reply for a RESP2 subscriber if it differs from the reply for other clients.
 pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Value> {
     match command.name {
         "ping" if rest.len() < 2 => {
@@ -133,7 +136,7 @@ pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Valu
         name if name.ends_with("subscribe") => None,
         name => {
             let subcommand = rest.first().and_then(|name| command.subcommand(name));
-            let suffix = subcommand.map_or(String::new(), |it| format!("|{}", it.name));
+            let suffix = subcommand.map_or(String::new(), |found| format!("|{}", found.name));
             Some(Value::error(format!(
                 "ERR Can't execute '{name}{suffix}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING \
                  / QUIT / RESET are allowed in this context"

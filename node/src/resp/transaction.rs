@@ -1,4 +1,5 @@
-//! MULTI, DISCARD and WATCH: what a connection has queued for EXEC.
+//! Implements MULTI, DISCARD and WATCH, and holds the requests that a connection has queued for
+//! EXEC.
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::errors;
@@ -8,24 +9,24 @@ use flin_resp::Value;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
 
-/// The most memory that the requests of one transaction take, which is what it may use when it
-/// runs. The memory for clients is no limit for them, because the only reservation on a node may
-/// exceed it.
+/// The maximum memory for one transaction's queued requests, which matches the memory that the
+/// transaction may use when it runs. The client memory budget does not bound these requests,
+/// because a reservation may exceed the budget if it is the only one on the node.
 const QUEUED_BYTES_MAX: u64 = 256 << 20;
 
-/// The requests since MULTI, and the keys that are watched.
+/// The requests queued since MULTI, and the watched keys.
 pub(super) struct Transaction {
-    /// `None`: outside of MULTI.
+    /// The queued requests, or `None` outside of MULTI.
     requests: Option<Vec<Vec<Bytes>>>,
-    /// Whether one of the requests was refused, so that EXEC does nothing.
+    /// Whether a request was rejected, in which case EXEC executes nothing.
     is_aborted: bool,
-    /// Keys with their versions when they were first watched.
+    /// The watched keys, each with its version at the time it was first watched.
     watched: Vec<(Bytes, u64)>,
-    /// The memory of the requests.
+    /// The memory reserved for the queued requests.
     reservation: MemoryReservation,
 }
 
-/// What EXEC executes.
+/// The requests and watched keys that are passed to EXEC.
 #[derive(Debug, Default)]
 pub(super) struct QueuedRequests {
     pub(super) requests: Vec<Vec<Bytes>>,
@@ -37,12 +38,12 @@ impl Transaction {
         Transaction { requests: None, is_aborted: false, watched: Vec::new(), reservation }
     }
 
-    /// Whether requests are queued.
+    /// Returns whether the connection is inside MULTI.
     pub(super) fn is_open(&self) -> bool {
         self.requests.is_some()
     }
 
-    /// How many are; `None` outside of MULTI.
+    /// Returns the number of queued requests, or `None` outside of MULTI.
     pub(super) fn queued(&self) -> Option<usize> {
         self.requests.as_ref().map(Vec::len)
     }
@@ -51,7 +52,7 @@ impl Transaction {
         self.requests.as_deref().unwrap_or_default()
     }
 
-    /// `MULTI`
+    /// Executes `MULTI`.
     pub(super) fn begin(&mut self) -> Value {
         if self.is_open() {
             return errors::constant("ERR MULTI calls can not be nested");
@@ -60,7 +61,7 @@ impl Transaction {
         Value::OK
     }
 
-    /// `DISCARD`
+    /// Executes `DISCARD`.
     pub(super) fn discard(&mut self) -> Value {
         if !self.is_open() {
             return errors::constant("ERR DISCARD without MULTI");
@@ -69,13 +70,13 @@ impl Transaction {
         Value::OK
     }
 
-    /// `UNWATCH`
+    /// Executes `UNWATCH`.
     pub(super) fn unwatch(&mut self) -> Value {
         self.watched.clear();
         Value::OK
     }
 
-    /// Returns what was queued and watched, and forgets it.
+    /// Ends the transaction and returns its queued requests and watched keys.
     pub(super) fn end(&mut self) -> QueuedRequests {
         self.is_aborted = false;
         self.reservation.resize(0);
@@ -83,7 +84,8 @@ impl Transaction {
         QueuedRequests { requests, watched: std::mem::take(&mut self.watched) }
     }
 
-    /// A request was refused: EXEC will execute nothing, so the queued requests are freed at once.
+    /// Aborts the transaction after a request was rejected. EXEC will execute nothing, so the
+    /// queued requests are freed immediately.
     pub(super) fn abort(&mut self) {
         if let Some(requests) = &mut self.requests {
             *requests = Vec::new();
@@ -92,11 +94,13 @@ impl Transaction {
         }
     }
 
-    /// Queues a request. As in Redis, an aborted transaction replies `QUEUED` and keeps nothing.
+    /// Queues a request. As in Redis, an aborted transaction replies `QUEUED` but discards the
+    /// request.
     pub(super) fn queue(&mut self, arguments: &[Bytes]) -> Value {
         if self.is_aborted {
             return QUEUED;
         }
+
         let bytes =
             arguments.iter().map(|argument| argument.len() + size_of::<Bytes>()).sum::<usize>();
         let queued_bytes = self.reservation.bytes() + bytes as u64;
@@ -112,6 +116,7 @@ impl Transaction {
             self.abort();
             return exhausted(error);
         }
+
         self.requests.get_or_insert_default().push(copy_of(arguments));
         QUEUED
     }
@@ -120,16 +125,16 @@ impl Transaction {
     pub(super) fn watch(&mut self, versions: Vec<(Bytes, u64)>) {
         for (key, version) in versions {
             if self.watched.iter().all(|(known, _)| *known != key) {
-                // A slice would keep the whole input buffer.
+                // Copy the key, because a slice would keep the whole input buffer alive.
                 self.watched.push((Bytes::copy_from_slice(&key), version));
             }
         }
     }
 
-    /// What EXEC is to execute.
+    /// Takes the requests for EXEC to execute.
     ///
     /// # Errors
-    /// The error reply if there is nothing to execute.
+    /// Returns the error reply if no transaction is open or the transaction was aborted.
     pub(super) fn take(&mut self) -> Result<QueuedRequests, Value> {
         if !self.is_open() {
             return Err(errors::constant("ERR EXEC without MULTI"));
@@ -145,8 +150,8 @@ impl Transaction {
     }
 }
 
-/// Copies arguments into one allocation of their size. As slices of the input they would keep its
-/// buffers, which can be twice as large as what the reservation counts.
+/// Copies the arguments into a single allocation of exactly their size. Slices would keep the input
+/// buffers alive, and those can be twice as large as the reservation accounts for.
 fn copy_of(arguments: &[Bytes]) -> Vec<Bytes> {
     let mut buffer = BytesMut::with_capacity(arguments.iter().map(Bytes::len).sum());
     let copy = |argument: &Bytes| {

@@ -1,7 +1,7 @@
-//! Tells a bad block from a disk that is away.
+//! Distinguishes a bad block from a disk that is temporarily unavailable.
 //!
-//! Both make reads fail with `EIO`. A block counts as bad only if it keeps failing for minutes, and
-//! the disk serves other reads during all that time.
+//! Both make reads fail with `EIO`. A block only counts as bad if it keeps failing for minutes
+//! while the disk continues to serve other reads.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,28 +11,29 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::Advice;
 
-/// How long a block must fail. Paths to network disks come back or fail over in less time.
+/// How long a block must keep failing to count as bad. Paths to network disks recover or fail over
+/// in less time.
 const BAD_AFTER: Duration = Duration::from_secs(120);
 
 /// The size of one read.
 const BLOCK_BYTES: usize = 256 << 10;
 
-/// What the reads of a suspect file have shown so far.
+/// The conclusion from reading a suspect file so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The file can be read, or the error names no file.
+    /// The file is readable, or the error does not name a file.
     Readable,
-    /// A block fails, but not yet for long enough, or other reads fail too.
+    /// A block is failing, but either not for long enough yet or together with other reads.
     Failing,
     /// One block has failed for minutes while other reads succeeded, and has just failed again.
     Bad,
 }
 
-/// Follows the read errors of one data directory.
+/// A tracker for the read errors in one data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct BadBlockWatch {
     data_dir: PathBuf,
-    /// The block that fails while others can be read, and since when.
+    /// The block that fails while other blocks are readable, and the time when it started failing.
     suspect: Option<(Block, Instant)>,
 }
 
@@ -47,7 +48,8 @@ impl BadBlockWatch {
         Self { data_dir: data_dir.to_owned(), suspect: None }
     }
 
-    /// Reads the file that the text of an I/O `error` names. Call it again after each failure.
+    /// Reads the file named in the I/O `error` message and returns a verdict. Call this again after
+    /// each failure.
     pub(crate) async fn check(&mut self, error: &str) -> Verdict {
         let Some(file) = file_in(error, &self.data_dir) else {
             return self.judge(None, Instant::now());
@@ -64,12 +66,13 @@ impl BadBlockWatch {
         self.judge(failure, Instant::now())
     }
 
-    /// Starts over after a read has succeeded.
+    /// Resets the state after a successful read.
     pub(crate) fn forget(&mut self) {
         self.suspect = None;
     }
 
-    /// Takes the block that fails now, if any, and whether other reads succeed.
+    /// Updates the state and returns the verdict. `failure` contains whether other reads succeed
+    /// and the block that currently fails, or is `None` if no block fails.
     fn judge(&mut self, failure: Option<(bool, Block)>, now: Instant) -> Verdict {
         let earlier = self.suspect.take();
         let Some((is_disk_readable, block)) = failure else { return Verdict::Readable };
@@ -84,7 +87,7 @@ impl BadBlockWatch {
     }
 }
 
-/// The last path below `data_dir` in the text of an error.
+/// Returns the last path under `data_dir` that appears in an error message.
 fn file_in(error: &str, data_dir: &Path) -> Option<PathBuf> {
     let prefix = data_dir.join("").display().to_string();
     let is_of_name =
@@ -96,7 +99,7 @@ fn file_in(error: &str, data_dir: &Path) -> Option<PathBuf> {
     paths.filter(|path| path.extension().is_some() || path.is_file()).last()
 }
 
-/// The offset of the first block from `from` on that cannot be read.
+/// Returns the offset of the first unreadable block at or after `from`.
 fn first_failure(path: &Path, from: u64) -> Option<u64> {
     let file = File::open(path).ok()?;
     let mut buffer = vec![0; BLOCK_BYTES];
@@ -110,7 +113,8 @@ fn first_failure(path: &Path, from: u64) -> Option<u64> {
     }
 }
 
-/// Whether the disk serves a read of another block: of the same file, or of one of the same kind.
+/// Returns whether the disk can read another block, either from the same file or from a file of the
+/// same type.
 fn is_disk_readable(failing: &Path, offset: u64) -> bool {
     let entries = failing.parent().and_then(|parent| fs::read_dir(parent).ok());
     let mut siblings = entries.into_iter().flatten().flatten().map(|entry| entry.path());
@@ -121,7 +125,8 @@ fn is_disk_readable(failing: &Path, offset: u64) -> bool {
         || siblings.any(|path| is_alike(&path) && read_uncached(&path, 0).is_ok())
 }
 
-/// Reads one byte from the disk. The page cache would answer even while the disk is away.
+/// Reads one byte from the disk, bypassing the page cache, which would serve the read even while
+/// the disk is unavailable.
 fn read_uncached(path: &Path, offset: u64) -> io::Result<()> {
     let file = File::open(path)?;
     file.sync_data()?;
@@ -133,8 +138,8 @@ fn read_uncached(path: &Path, offset: u64) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// The verdict after observations a minute apart. Each is the offset that fails, and whether
-    /// other reads succeed.
+    /// Returns the verdict after a series of observations one minute apart. Each observation
+    /// contains the failing offset and whether other reads succeed.
     fn verdict(observations: &[Option<(u64, bool)>]) -> Verdict {
         let mut watch = BadBlockWatch::new(Path::new("/data"));
         let start = Instant::now();
@@ -162,12 +167,13 @@ mod tests {
     #[test]
     fn file_is_found_in_errors_of_the_engine_and_of_the_log() {
         let file = |error| file_in(error, Path::new("/my data"));
-        let of_engine = "open the engine /my data/state: IO error: While pread offset 9 len 4: \
+        let engine_error = "open the engine /my data/state: IO error: While pread offset 9 len 4: \
                          /my data/state/db/000007.sst: Input/output error";
-        let of_log = "read 64 bytes of the log at /my data/log/0001.log:4096: Input/output error";
+        let log_error =
+            "read 64 bytes of the log at /my data/log/0001.log:4096: Input/output error";
 
-        assert_eq!(file(of_engine), Some("/my data/state/db/000007.sst".into()));
-        assert_eq!(file(of_log), Some("/my data/log/0001.log".into()));
+        assert_eq!(file(engine_error), Some("/my data/state/db/000007.sst".into()));
+        assert_eq!(file(log_error), Some("/my data/log/0001.log".into()));
         assert_eq!(file("list /my data/log: Too many open files"), None);
     }
 }

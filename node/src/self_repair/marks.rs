@@ -1,4 +1,4 @@
-//! Keeps the defects of a node in its data directory, so that a restart does not hide them.
+//! Persists a node's defects as marks in its data directory, so that a restart does not hide them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::error;
 
-/// The pause before a mark is written again, for example on a full disk.
+/// The delay before retrying a failed write of a mark, for example on a full disk.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Takes over the defects that earlier processes have found in `directory`.
+/// Loads the defects that earlier processes recorded in `directory`.
 pub(crate) fn load_marks(directory: &DataDir, view: &ClusterView) -> Result<(), DataDirError> {
     if let Some(cause) = directory.marked(Mark::Damaged)? {
         view.defects.note_damage(&cause);
@@ -23,7 +23,7 @@ pub(crate) fn load_marks(directory: &DataDir, view: &ClusterView) -> Result<(), 
     Ok(())
 }
 
-/// Makes the marks of `directory` follow the defects of this node.
+/// Keeps the marks in `directory` in sync with this node's defects.
 pub(crate) async fn save_marks(directory: Arc<DataDir>, view: Arc<ClusterView>) {
     let damaged = async {
         loop {
@@ -47,7 +47,8 @@ async fn keep_saving(directory: &Arc<DataDir>, mark: Mark, cause: Option<String>
     }
 }
 
-/// Writes a mark with its `cause`, or removes it if there is none. Returns whether that worked.
+/// Writes a mark with its `cause`, or removes the mark if `cause` is `None`. Returns whether the
+/// operation succeeded.
 pub(crate) async fn save_mark(directory: Arc<DataDir>, mark: Mark, cause: Option<String>) -> bool {
     let save = move || match cause {
         Some(cause) => directory.mark(mark, &cause),

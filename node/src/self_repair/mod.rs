@@ -1,12 +1,13 @@
-//! A node with corrupt files repairs itself: it gives up its data and joins as a new node (ADR 56).
+//! Lets a node with corrupted files repair itself by discarding its data and rejoining as a new
+//! node (docs/internals/membership.md).
 //!
-//! That is what follows the loss of a disk, so Raft stays safe. The danger is to give up data that
-//! is intact, or that the cluster still needs. So a repair needs two pieces of evidence, and both
-//! must be fresh:
+//! This is equivalent to losing a disk, so Raft remains safe. The risk is discarding data that is
+//! intact, or that the cluster still needs. A repair therefore requires two pieces of evidence,
+//! both of which must be fresh:
 //!
-//! 1. **The corruption is confirmed.** It was seen twice, the second time just now and by this
-//!    process ([`flin_membership::fault`], [`scrub`], [`bad_block`]). Other I/O errors are only
-//!    retried.
+//! 1. **The corruption is confirmed.** It was observed twice, and the second observation was just
+//!    made by this process ([`flin_membership::fault`], [`scrub`], [`bad_block`]). Other I/O errors
+//!    are only retried.
 //! 2. **The cluster has proved that it does not need the node,** after the node has stopped
 //!    ([`flin_membership::repair`]).
 //!
@@ -20,8 +21,8 @@
 //!                                     sets its data aside, joins
 //! ```
 //!
-//! A replica that differs from its leader is not repaired: the leader may be the
-//! wrong one.
+//! A replica that differs from its leader is not repaired, because the leader's copy may be the one
+//! that is wrong.
 
 mod bad_block;
 mod marks;

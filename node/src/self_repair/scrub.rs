@@ -1,5 +1,5 @@
-//! Reads all rows and log entries again and again, so that damage is found while other replicas
-//! are intact, and so that a suspicion is either confirmed or cleared.
+//! Continuously reads all rows and log entries, so that corruption is found while other replicas
+//! are still intact, and so that suspected corruption is either confirmed or ruled out.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -17,21 +17,23 @@ use tracing::{error, info, warn};
 use super::bad_block::{BadBlockWatch, Verdict};
 use crate::error_chain::error_chain;
 
-/// The pause before each regular pass. A node that has just started has other things to do.
+/// The pause before each regular pass. It keeps the scrubber from competing with a node's startup
+/// work.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// The pause before a read is repeated after an error.
+/// The delay before retrying a failed read.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The size of one step.
+/// The number of bytes read in one step.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The lowest rate of a pass that checks a suspicion. The node leads no group meanwhile.
+/// The minimum read rate for a pass that checks suspected corruption. The node does not lead any
+/// Raft group during such a pass.
 const URGENT_BYTES_PER_SECOND: u64 = 256 << 20;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// The files of a node, and where to report on them.
+/// The scrubber, which holds a node's storage and the handles for reporting results.
 pub(crate) struct Scrubber {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<dyn Log>,
@@ -41,25 +43,25 @@ pub(crate) struct Scrubber {
     pub(crate) bad_blocks: BadBlockWatch,
 }
 
-/// A part of the data that is read in one call.
+/// A portion of the data that is read in one call.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// The rows from this key on.
+    /// The rows starting at this key.
     Rows(Vec<u8>),
-    /// The entries of a group that are before `end`.
+    /// A Raft group's log entries from `from` up to, but excluding, `end`.
     Entries { group: GroupId, from: LogIndex, end: LogIndex },
 }
 
-/// How a pass has ended.
+/// The outcome of a pass.
 enum Pass {
     Clean,
     Damaged(Step),
-    /// An error has left the pass incomplete, and says nothing about the data.
+    /// The pass was cut short by an error that says nothing about the state of the data.
     Aborted,
 }
 
 impl Scrubber {
-    /// Runs passes until one finds damage, and returns the step that fails.
+    /// Runs passes until one finds corruption, and returns the step that failed.
     pub(crate) async fn find_damage(&mut self) -> Step {
         let cluster_view = self.cluster_view.clone();
         let defects = &cluster_view.defects;
@@ -74,7 +76,8 @@ impl Scrubber {
                 pass = regular => Some(pass),
             };
 
-            // Only a pass that began after the suspicion can clear it.
+            // Suspected corruption can only be ruled out by a pass that started after it was
+            // reported.
             let is_urgent = pass.is_none();
             let pass = match pass {
                 Some(pass) => pass,
@@ -94,7 +97,7 @@ impl Scrubber {
         }
     }
 
-    /// Reads a step that has failed before, and returns whether it is still damaged.
+    /// Rereads a step that failed earlier, and returns whether its data is still corrupted.
     pub(crate) async fn is_damaged(&mut self, step: &Step) -> bool {
         matches!(self.read_until_certain(step).await, Err(Pass::Damaged(_)))
     }
@@ -118,7 +121,7 @@ impl Scrubber {
         Pass::Clean
     }
 
-    /// Repeats a step until it succeeds or its damage is certain. Returns the step that follows.
+    /// Retries a step until it succeeds or corruption is confirmed. Returns the next step.
     async fn read_until_certain(&mut self, step: &Step) -> Result<Option<Step>, Pass> {
         let mut last_fault = None;
         loop {
@@ -176,7 +179,8 @@ impl Scrubber {
     }
 }
 
-/// Reports `error` to the cluster if it is corruption. The scrubber then checks that immediately.
+/// Reports `error` to the cluster if it indicates corruption. The scrubber then verifies the data
+/// immediately.
 pub(crate) fn note_corruption(cluster_view: &ClusterView, error: &(dyn Error + 'static)) {
     if Fault::of(error) == Some(Fault::Corruption) {
         note_damage(cluster_view, &error_chain(error));

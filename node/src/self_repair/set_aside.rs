@@ -1,4 +1,5 @@
-//! Deletes the data that a node has set aside, once it is no longer needed or has no room.
+//! Deletes the data that a node has set aside, once that data is no longer needed or the disk has
+//! no space for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,13 @@ use tracing::{info, warn};
 
 use crate::cluster::load_cached;
 
-/// The pause between two checks of the cluster state and the free space. It grows slowly, because
-/// each check walks the old data, which may be kept for good.
+/// The interval between checks of the cluster state and free space. It grows slowly because each
+/// check walks the old data, which may be kept indefinitely.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(15);
 
-/// Returns once `directory` has no data that was set aside. The node is a member by now.
+/// Deletes the set-aside data in `directory` when it is due, and returns once there is none left.
+/// The node must already be a member.
 pub(crate) async fn delete_set_aside(
     directory: Arc<DataDir>,
     view: Arc<ClusterView>,
@@ -37,7 +39,7 @@ pub(crate) async fn delete_set_aside(
     }
 }
 
-/// Returns whether the data is gone.
+/// Deletes the set-aside data if it is due for deletion. Returns whether the data is gone.
 fn delete_if_due(directory: &DataDir, view: &ClusterView, reserve_bytes: Option<u64>) -> bool {
     if !directory.has_set_aside() {
         return true;
@@ -63,18 +65,19 @@ fn delete_if_due(directory: &DataDir, view: &ClusterView, reserve_bytes: Option<
     deleted.inspect_err(|error| warn!(%error, "cannot delete the data that was set aside")).is_ok()
 }
 
-/// Whether the predecessor of `node` has no replica left, because all were copied from others.
+/// Returns whether the predecessor of `node` has no replicas left because all of them were rebuilt
+/// from other nodes.
 fn is_replaced(state: &ClusterState, before: &ClusterState, node: NodeId) -> bool {
     let Some(own) = state.members.get(&node) else { return false };
     let namesakes = state.members.values().filter(|member| member.name == own.name).count();
 
-    // If another member has gone too, a forced recovery may have given up writes that exist only
+    // If another member was lost too, a forced recovery may have discarded writes that exist only
     // in the old data.
     let mut others = before.members.iter().filter(|(_, member)| member.name != own.name);
     let is_lost = |(other, member): (&NodeId, &Member)| {
-        let now = state.members.get(other);
+        let current = state.members.get(other);
         member.state == MemberState::Serving
-            && now.is_none_or(|member| member.state == MemberState::Replaced)
+            && current.is_none_or(|member| member.state == MemberState::Replaced)
     };
 
     namesakes == 1 && !others.any(is_lost)

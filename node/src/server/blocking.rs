@@ -1,4 +1,4 @@
-//! Runs work on the data directory outside the threads of the runtime.
+//! Runs blocking work on the data directory outside the runtime's worker threads.
 
 use super::ServerError;
 use super::data::DataError;

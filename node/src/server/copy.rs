@@ -1,4 +1,5 @@
-//! Keeps a node that is a copy of another from starting. [`flin_membership::copy`] has the rules.
+//! Prevents a node that is a copy of another node from starting. See [`flin_membership::copy`] for
+//! the rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +15,10 @@ use super::{NodeContext, ServerError};
 use crate::bootstrap::Bootstrap;
 use crate::settings::Settings;
 
-/// How often a copy reads its bootstrap file and its mark again.
+/// How often a copy rereads its bootstrap file and its mark.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reads which addresses this node may call.
+/// Builds the address book, which determines the addresses that this node may connect to.
 pub(super) fn address_book(
     directory: &DataDir,
     settings: &Settings,
@@ -27,9 +28,9 @@ pub(super) fn address_book(
     Ok(AddressBook::new(original, settings.join_address.as_deref(), &bootstrap.genesis))
 }
 
-/// Why this node must stay out of Raft, if it is known to be a copy.
+/// Returns the reason why this node must stay out of Raft, if it is known to be a copy.
 ///
-/// `recorded` is its address in the cluster state on its disk.
+/// `recorded` is the node's address in the cluster state stored on its disk.
 pub(super) fn fence(
     book: &AddressBook,
     recorded: Option<&str>,
@@ -39,7 +40,7 @@ pub(super) fn fence(
     let listed = bootstrap.namesake().map(|member| member.peer_address.as_str());
     let own = settings.advertised_peer_address.as_deref().or(listed);
 
-    // A copy that has become independent has recorded its new address.
+    // A copy that has become independent has already recorded its new address.
     let is_independent = recorded.is_some_and(|address| !book.is_foreign(address));
     let lacks_consent = !is_independent && book.lacks_consent(&settings.node_name, own);
     let original = book.fenced_by(recorded).or(recorded.filter(|_| lacks_consent));
@@ -62,7 +63,8 @@ pub(super) fn fence(
     Some(reason)
 }
 
-/// Records that the original of this node is running. The next process is then fenced.
+/// Records that the node that this one was copied from is running, so that the next process is
+/// fenced.
 pub(super) async fn mark(directory: Arc<DataDir>, original: Original) -> ServerError {
     let save = move || {
         let addresses: Vec<_> = original.0.iter().map(String::as_str).collect();
@@ -71,7 +73,7 @@ pub(super) async fn mark(directory: Arc<DataDir>, original: Original) -> ServerE
     run_blocking(save).await.err().unwrap_or(ServerError::Restarting)
 }
 
-/// Waits until a person has changed the bootstrap file or removed the mark.
+/// Waits until an administrator changes the bootstrap file or removes the mark.
 pub(super) async fn await_release(
     reason: String,
     directory: Arc<DataDir>,

@@ -1,4 +1,4 @@
-//! How a node starts and ends when its files fail. [`crate::self_repair`] has the whole picture.
+//! Handles file errors when a node starts and stops. See [`crate::self_repair`] for an overview.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,28 +19,28 @@ use crate::cluster::{PeerNetwork, applicant, load_cached, random_nonce};
 use crate::error_chain::error_chain;
 use crate::self_repair::{BadBlockWatch, Scrubber, Verdict, save_mark};
 
-/// The pause before a failed start or read is repeated.
+/// The delay before retrying a failed start or read.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The pause before a node restarts that will probably fail again.
+/// The delay before restarting a node that will probably fail again.
 const RESTART_PAUSE: Duration = Duration::from_secs(3);
 
-/// How long a node that cannot open its data waits for its repair. The others may start later, and
-/// its exit tells people of the damage.
+/// How long a node that cannot open its data waits for its repair before it exits. It waits because
+/// the other nodes may start later, and it exits to alert administrators to the corruption.
 const WAIT_TIME: Duration = Duration::from_secs(60);
 
-/// How often a running node that waits for its repair checks that it is still damaged.
+/// How often a running node that is waiting for its repair checks that its data is still corrupted.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Decides what becomes of a data directory whose files fail.
+/// Decides what happens to a data directory whose files cannot be read.
 pub(super) struct DamageHandler {
     directory: Arc<DataDir>,
     network: Arc<PeerNetwork>,
     name: String,
-    /// Whether the node knows how to join its cluster again.
+    /// Whether the node has a way to rejoin its cluster.
     can_rejoin: bool,
     readiness: Arc<Readiness>,
-    /// The corruption that the previous process has found.
+    /// The corruption that the previous process found, if any.
     earlier_cause: Option<String>,
 }
 
@@ -61,10 +61,10 @@ impl DamageHandler {
         }
     }
 
-    /// Repeats `open` until it succeeds, or until its error is lasting.
+    /// Retries `open` until it succeeds or fails permanently.
     ///
     /// # Errors
-    /// [`ServerError::Restarting`] if the node has given up its data.
+    /// Returns [`ServerError::Restarting`] if the node has discarded its data.
     pub(super) async fn open<T>(
         &self,
         mut open: impl AsyncFnMut() -> Result<T, ServerError>,
@@ -114,7 +114,7 @@ impl DamageHandler {
         }
     }
 
-    /// Returns once the running node has confirmed damage, and should stop for its repair.
+    /// Waits until the running node has confirmed corruption and should stop for its repair.
     pub(super) async fn until_repair_is_due(
         &self,
         mut scrubber: Scrubber,
@@ -125,7 +125,8 @@ impl DamageHandler {
             let step = scrubber.find_damage().await;
             loop {
                 let due = async {
-                    // The replication factor may be raised later.
+                    // Check again in every round, because the replication factor may be raised
+                    // later.
                     if self.check_repair_is_possible().is_err() {
                         std::future::pending().await
                     }
@@ -143,8 +144,9 @@ impl DamageHandler {
         }
     }
 
-    /// Marks the directory if `failure` is corruption. Stopping takes seconds, in which the process
-    /// may be killed, so this comes first. Returns whether it is marked.
+    /// Marks the directory if `failure` is corruption, and returns whether it was marked. This is
+    /// done before stopping, because stopping takes seconds and the process may be killed in the
+    /// meantime.
     pub(super) async fn mark(&self, failure: &ServerError) -> bool {
         if failure.fault() != Some(Fault::Corruption) {
             return false;
@@ -159,7 +161,7 @@ impl DamageHandler {
         save_mark(self.directory.clone(), mark, Some(cause)).await
     }
 
-    /// Decides how the process ends after `failure` has stopped its replicas.
+    /// Decides how the process exits after `failure` has stopped its replicas.
     pub(super) async fn after_stop(&self, failure: ServerError, is_marked: bool) -> ServerError {
         let cause = error_chain(&failure);
         let is_confirmed = match (&failure, failure.fault()) {
@@ -181,7 +183,7 @@ impl DamageHandler {
         ServerError::Restarting
     }
 
-    /// Whether the previous process has failed at the same place in the same file.
+    /// Returns whether the previous process failed at the same position in the same file.
     fn was_found_before(&self, failure: &ServerError) -> bool {
         let mut root: &dyn std::error::Error = failure;
         while let Some(source) = root.source() {
@@ -190,7 +192,7 @@ impl DamageHandler {
         self.earlier_cause.as_ref().is_some_and(|earlier| earlier.contains(&root.to_string()))
     }
 
-    /// Waits until the file that `cause` names can be read again, or has a bad block.
+    /// Waits until the file named in `cause` is readable again or is found to have a bad block.
     async fn await_disk(&self, cause: &str) -> Verdict {
         warn!(cause, "the disk has failed; restarting once it responds");
         self.readiness.set_stage(Stage::Unreadable(cause.to_owned()));
@@ -205,11 +207,12 @@ impl DamageHandler {
         }
     }
 
-    /// Gives up the data if the cluster proves that it is not needed. The caller has just confirmed
-    /// the damage, and takes no part in Raft. Returns what the cluster lacks otherwise.
+    /// Discards the data if the cluster proves that it is not needed. Otherwise, returns a
+    /// description of what the cluster lacks. The caller must have just confirmed the corruption
+    /// and must not be participating in Raft.
     ///
     /// # Errors
-    /// [`ServerError::Restarting`] if the data is given up.
+    /// Returns [`ServerError::Restarting`] if the data was discarded.
     async fn repair(&self) -> Result<String, ServerError> {
         if let Err(lacking) = self.check_repair_is_possible() {
             return Ok(lacking);

@@ -1,8 +1,9 @@
-//! The data directory of a node: its lock, the identity in it, and opening log and engine.
+//! Manages a node's data directory: locks it, stores the node's identity, and opens the log and the
+//! engine.
 //!
-//! An identity is written before anything else and never changes; [`super::identity`] decides which
-//! one a directory without one gets. A node that voted with a log must not vote again without it
-//! (ADR-0005).
+//! The identity is written before anything else and never changes. [`super::identity`] decides
+//! which identity a new directory gets. A node that has voted with a log must never vote again
+//! without that log (docs/internals/membership.md).
 
 use std::fs;
 use std::io;
@@ -34,11 +35,12 @@ use crate::cluster::{load_cached, store_cached, try_load_cached};
 use crate::recovery::{ForceRecoverError, force_recover};
 use crate::settings::Settings;
 
-/// What flushes and compactions of the engine may write, and delete, in a second. More, or one
-/// burst, would delay the log, for which every write waits.
+/// The rate limit for the data that the engine's flushes and compactions write and delete. A higher
+/// rate or a burst would delay the log, which every write waits for.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 256 << 20;
 
-/// Why a node's data cannot be used. A restart does not help; the message says what does.
+/// A reason why a node's data cannot be used. Restarting does not help, so the message explains how
+/// to fix the problem.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
     /// The directory cannot be used.
@@ -47,29 +49,29 @@ pub enum DataError {
     /// The identity is missing or corrupt, although the other files belong to this cluster.
     #[error(transparent)]
     IdentityLost(DataDirError),
-    /// A file or directory cannot be examined.
+    /// A file or directory cannot be read.
     #[error("read {path}")]
     Read { path: PathBuf, source: io::Error },
-    /// The data belong to another cluster.
+    /// The data belongs to another cluster.
     #[error(
         "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; \
          give it the right volume, or an empty one"
     )]
     OtherCluster { path: PathBuf, found: ClusterId, wanted: ClusterId },
-    /// The data belong to another node.
+    /// The data belongs to another node.
     #[error(
         "{path} holds data of node {found}, which is {owner}, but this node is {name}; volumes \
          were swapped or cloned: give each node its own, and a new node an empty one"
     )]
     OtherNode { path: PathBuf, name: String, found: NodeId, owner: String },
-    /// There is an identity and no log.
+    /// The directory has an identity but no log.
     #[error(
         "{path} has an identity but no log: the log was removed. The node will not vote without \
          it. Restore the volume; if it is gone for good, empty the directory, and the node joins \
          as a new one"
     )]
     LogGone { path: PathBuf },
-    /// An earlier process has learned that the log lacks entries, and has noted the `cause`.
+    /// An earlier process found that log entries are missing, and recorded the `cause`.
     #[error("{cause}")]
     LogLost { cause: String },
     /// The log cannot be used.
@@ -84,15 +86,15 @@ pub enum DataError {
     /// A forced recovery failed.
     #[error("recover")]
     Recovery(#[from] ForceRecoverError),
-    /// The marker of an unfinished first start, or the state that the node got when it joined,
-    /// could not be written.
+    /// A write failed, either of the marker for an unfinished first start or of the cluster state
+    /// that the node received when it joined.
     #[error("write {path}")]
     Mark { path: PathBuf, source: io::Error },
 }
 
 type Result<T, E = DataError> = std::result::Result<T, E>;
 
-/// A node's data directory with log and engine opened. Dropping it releases the lock.
+/// A node's data directory with its log and engine open. Dropping it releases the lock.
 pub(super) struct OpenData {
     pub(super) directory: Arc<DataDir>,
     pub(super) engine: Arc<dyn Engine>,
@@ -100,26 +102,28 @@ pub(super) struct OpenData {
     pub(super) cluster_cache: PathBuf,
 }
 
-/// A data directory that this process has locked, with nothing in it opened yet.
+/// A data directory that this process has locked but not opened yet.
 pub(super) struct LockedDataDir {
     pub(super) directory: DataDir,
-    /// The nonce of a request to join, if the node made one and has no identity yet.
+    /// The nonce of the join request, if the node has made one and has no identity yet.
     pub(super) nonce: Option<String>,
-    /// Whether its identity is missing or corrupt, although its other files belong to this cluster.
+    /// Whether the identity is missing or corrupt even though the other files belong to this
+    /// cluster.
     pub(super) has_lost_identity: bool,
-    /// The cluster state that the directory had when it was locked.
+    /// The cluster state that was cached in the directory when it was locked.
     pub(super) cached_state: Option<ClusterState>,
 }
 
 impl LockedDataDir {
-    /// Locks the directory of `settings`, unless it belongs to another node. The directory of a
-    /// removed node is emptied.
+    /// Locks the data directory named in `settings`, unless it belongs to another node. A removed
+    /// node's directory is emptied.
     pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self> {
         let path = &settings.data_dir;
         let cache = path.join(CLUSTER_STATE_FILE);
         let cluster_id = bootstrap.genesis.cluster_id;
         let is_of_cluster =
             || load_cached(&cache).is_some_and(|state| state.cluster_id == cluster_id);
+
         let (directory, has_lost_identity) = match DataDir::open(path) {
             Err(error) if is_identity_lost(&error) && is_of_cluster() => {
                 (DataDir::lock_damaged(path)?, true)
@@ -132,20 +136,21 @@ impl LockedDataDir {
 
         let nonce = directory.nonce()?;
 
-        // Without its recorded address, a copy would not find its original.
+        // Read errors are fatal here, because a copy needs its recorded address to find the
+        // original node.
         let cached_state =
             try_load_cached(&cache).map_err(|source| DataError::Read { path: cache, source })?;
 
-        let mut claim = LockedDataDir { directory, nonce, has_lost_identity, cached_state };
-        claim.refuse_other_owner(&settings.node_name, bootstrap)?;
-        if claim.nonce.is_some() && claim.node().is_some() {
-            claim.directory.clear_nonce()?;
-            claim.nonce = None;
+        let mut locked = LockedDataDir { directory, nonce, has_lost_identity, cached_state };
+        locked.refuse_other_owner(&settings.node_name, bootstrap)?;
+        if locked.nonce.is_some() && locked.node().is_some() {
+            locked.directory.clear_nonce()?;
+            locked.nonce = None;
         }
-        Ok(claim)
+        Ok(locked)
     }
 
-    /// The node that the data belong to; `None` in an empty directory.
+    /// Returns the node that owns the data, or `None` if the directory is empty.
     pub(super) fn node(&self) -> Option<NodeId> {
         self.directory.identity().map(|identity| identity.node_id)
     }
@@ -158,27 +163,29 @@ impl LockedDataDir {
         if identity.cluster_id != wanted {
             return Err(DataError::OtherCluster { path, found: identity.cluster_id, wanted });
         }
-        // Ids are never reused, so the data still belong to the member that had this one.
-        // The ids in a bootstrap file that was written for adopted volumes are only a guess.
+
+        // Ids are never reused, so the data still belongs to the member that had this id. Prefer
+        // the cached state, because the ids in a bootstrap file written for adopted volumes are
+        // only a guess.
         let member = self.cached_state.as_ref().and_then(|state| state.members.get(&found));
-        let first = bootstrap.genesis.members.iter().find(|member| member.node_id == found);
+        let initial = bootstrap.genesis.members.iter().find(|member| member.node_id == found);
         let owner = member
             .map(|member| member.name.clone())
-            .or_else(|| first.map(|member| member.name.clone()));
+            .or_else(|| initial.map(|member| member.name.clone()));
         match owner.filter(|owner| owner != name) {
             Some(owner) => Err(DataError::OtherNode { path, name: name.to_owned(), found, owner }),
             None => Ok(()),
         }
     }
 
-    /// Writes the identity of a first member.
+    /// Writes the identity of one of the cluster's initial members.
     pub(super) fn form_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<()> {
         self.write_identity(cluster, node, FeatureLevel::FIRST)?;
         info!(%cluster, %node, "created the data of a first member");
         Ok(())
     }
 
-    /// The nonce to join with: the one on disk, or `fresh` once that is written.
+    /// Returns the nonce to join with. If there is none on disk yet, saves and returns `fresh`.
     pub(super) fn save_nonce(&mut self, fresh: String) -> Result<String> {
         if self.nonce.is_none() {
             self.directory.save_nonce(&fresh)?;
@@ -186,8 +193,8 @@ impl LockedDataDir {
         Ok(self.nonce.get_or_insert(fresh).clone())
     }
 
-    /// Writes the identity that the cluster assigned to the nonce. A crash before that leaves the
-    /// nonce, and the next request with it gets the same identity.
+    /// Writes the identity that the cluster assigned to the nonce. If the node crashes before that,
+    /// the nonce remains on disk, and the next join request with it receives the same identity.
     pub(super) fn join(&mut self, cluster: ClusterId, joined: &Joined) -> Result<()> {
         self.write_identity(cluster, joined.node, joined.state.feature_level)?;
         let cache = self.directory.path().join(CLUSTER_STATE_FILE);
@@ -198,8 +205,8 @@ impl LockedDataDir {
         Ok(())
     }
 
-    /// A marker file exists from before the identity until the log has the first entries: it tells
-    /// a crash in between from a log that was lost.
+    /// Writes the identity. A marker file exists from before this write until the log has its first
+    /// entries, so that a crash in between can be distinguished from a lost log.
     fn write_identity(
         &mut self,
         cluster: ClusterId,
@@ -210,14 +217,14 @@ impl LockedDataDir {
         Ok(self.directory.write_identity(cluster, node, format)?)
     }
 
-    /// The directory, whose identity does not change any more.
+    /// Converts this into a shared directory handle. The identity can no longer change.
     pub(super) fn share(self) -> Arc<DataDir> {
         Arc::new(self.directory)
     }
 }
 
 impl OpenData {
-    /// Opens the data of `node`, whose identity is written.
+    /// Opens the data of `node`. Its identity must already have been written.
     pub(super) fn open(
         directory: Arc<DataDir>,
         node: NodeId,
@@ -228,12 +235,14 @@ impl OpenData {
         if let Some(cause) = directory.marked(Mark::LogLost)? {
             return Err(DataError::LogLost { cause });
         }
+
         let founding = path.join(BOOTSTRAP_MARKER_FILE);
         let log_dir = directory.log_dir();
         let is_founding = founding.try_exists().map_err(unreadable(&founding))?;
         if !is_founding && is_empty(&log_dir).map_err(unreadable(&log_dir))? {
             return Err(DataError::LogGone { path: path.to_owned() });
         }
+
         let memory = settings.memory();
         let options = LogOptions {
             cache_bytes: memory.log_cache_bytes,
@@ -242,6 +251,7 @@ impl OpenData {
             ..LogOptions::default()
         };
         let log = Arc::new(SharedLog::open(RealDisk, &log_dir, options)?);
+
         let options = RocksOptions {
             block_cache_bytes: in_memory(memory.block_cache_bytes),
             write_buffer_bytes: in_memory(memory.write_buffer_bytes),
@@ -252,6 +262,7 @@ impl OpenData {
         };
         lower_rocksdb_priority(&options);
         let engine = RocksEngine::open(directory.state_dir(), options)?;
+
         let options = TableOptions::beside_rocksdb(
             in_memory(memory.write_buffer_bytes),
             in_memory(memory.hot_record_bytes),
@@ -263,18 +274,21 @@ impl OpenData {
             0 => table,
             bytes => table.with_last_uses(in_memory(bytes)),
         });
+
         if is_founding {
             create_meta_replica(&*engine, &*log, bootstrap, node)?;
             unmark(&founding)?;
         }
+
         force_recover(path, node, &engine, &(log.clone() as Arc<dyn Log>))?;
         let cluster_cache = path.join(CLUSTER_STATE_FILE);
         Ok(OpenData { directory, engine, log, cluster_cache })
     }
 }
 
-/// Creates this node's replica of the meta group, if it is a first member that has one and it is
-/// not there yet. A node that joined later has an id that no first member has.
+/// Creates this node's replica of the meta group, if the node is an initial member that is assigned
+/// one and the replica does not exist yet. A node that joined later never has an initial member's
+/// id.
 fn create_meta_replica(
     engine: &dyn Engine,
     log: &dyn Log,
@@ -296,7 +310,8 @@ fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Whether a directory is missing or has no entries. A listing that fails proves neither.
+/// Returns whether a directory is missing or has no entries. A failed listing proves neither, so it
+/// is returned as an error.
 fn is_empty(directory: &Path) -> io::Result<bool> {
     let first = if_exists(fs::read_dir(directory))?.and_then(|mut entries| entries.next());
     Ok(first.transpose()?.is_none())
@@ -310,7 +325,7 @@ fn is_identity_lost(error: &DataDirError) -> bool {
     matches!(error, DataDirError::BadIdentity { .. } | DataDirError::Foreign { .. })
 }
 
-/// Reads the identity of a directory again after it was found to be lost.
+/// Rereads the identity of a directory after it was found to be lost.
 pub(super) fn check_identity(directory: &DataDir) -> Result<()> {
     directory.check_identity().map_err(|error| match is_identity_lost(&error) {
         true => DataError::IdentityLost(error),

@@ -1,8 +1,9 @@
-//! Watches the free space of the data volume, and keeps a reserve of it.
+//! Monitors the data volume's free space and keeps part of it in reserve.
 //!
-//! A node stops when its disk is full, and cannot start again to delete anything. So a part of each
-//! volume is reserved. While less than that is free, the groups of the node refuse writes that need
-//! space, on whichever node their leaders are, and the space of deleted keys is reclaimed at once.
+//! A node stops when its disk is full, and then cannot restart to delete anything. Part of each
+//! volume is therefore reserved. While the free space is below the reserve, the node's Raft groups
+//! reject writes that need space, no matter which node leads them, and the space of deleted keys is
+//! reclaimed immediately.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -21,17 +22,18 @@ use tracing::{info, warn};
 
 use super::idle_garbage::IdleGarbage;
 
-/// How often free space is measured: a fast disk writes the smallest reserve within seconds.
+/// How often free space is measured. A fast disk can fill the smallest reserve within seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two attempts to reclaim space.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(1);
 
-/// The reserve unless a setting says otherwise: a tenth of the volume within these bounds, and at
-/// most half of it. A compaction needs room for a second copy of its input: some hundred megabytes
-/// of a large state, and all of a small one.
+/// The bounds of the default reserve, which is 10% of the volume clamped to this range, and at most
+/// half of the volume. A compaction needs space for a second copy of its input. That is a few
+/// hundred megabytes for a large data set, or all of a small data set.
 const RESERVE_BYTES: RangeInclusive<u64> = 512 << 20..=1 << 30;
 
-/// More than a frame of a snapshot and the buffer of its file.
+/// The minimum margin between staged snapshots and the reserve. It exceeds the size of one snapshot
+/// frame plus the file's buffer.
 const STAGING_MARGIN_BYTES_MIN: u64 = 2 << 20;
 
 /// Publishes the free space of this node's volume.
@@ -57,38 +59,41 @@ pub(super) async fn watch_disk(
     }
 }
 
-/// Tells the engine how much space is free. Reclaims that of deleted keys, one partition after the
-/// other: while space is short, when the engine asks for it, and when an idle node has [mostly dead
-/// files](IdleGarbage).
+/// Keeps the engine informed of the free space, and reclaims the space of deleted keys one
+/// partition at a time. Space is reclaimed while the disk is short of it, when the engine requests
+/// it, and when an idle node has [mostly dead files](IdleGarbage).
 pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<ClusterView>) {
     let disk = || cluster_view.disk(cluster_view.node());
     let mut garbage = IdleGarbage::default();
     loop {
         let count = cluster_view.topology().groups.len();
         let partitions = move || (0..).map(PartitionId).take(count);
-        let looks = garbage.looks_now();
+
+        let is_check_due = garbage.looks_now();
         let ask = move |engine: &dyn Engine| {
             let held = || partitions().filter(|partition| is_held(engine, *partition));
-            let ranges = looks.then(|| held().map(partition_range).collect::<Vec<_>>());
+            let ranges = is_check_due.then(|| held().map(partition_range).collect::<Vec<_>>());
             let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
             (engine.take_reclaim_request(), usage)
         };
+
         let Ok((is_asked, usage)) = with_engine(&engine, disk(), ask).await else { return };
         let is_requested = usage.is_some_and(|usage| garbage.is_due(usage)) || is_asked;
 
         if is_requested {
-            // An old version of a large cluster state would keep all newer blob files.
+            // An old version of a large cluster state would prevent all newer blob files from being
+            // deleted.
             let (from, to) = group_range(GroupId::META);
-            let _ = with_engine(&engine, disk(), move |it| it.reclaim(&from, &to)).await;
+            let _ = with_engine(&engine, disk(), move |engine| engine.reclaim(&from, &to)).await;
         }
         for partition in partitions().take_while(|_| is_requested || disk().is_short) {
-            let _ = with_engine(&engine, disk(), move |it| reclaim(it, partition)).await;
+            let _ = with_engine(&engine, disk(), move |engine| reclaim(engine, partition)).await;
         }
         tokio::time::sleep(RECLAIM_PAUSE).await;
     }
 }
 
-/// Tells the engine the free space of the `disk`, and does `work` with it.
+/// Passes the free space of `disk` to the engine, and then runs `work` on a blocking thread.
 fn with_engine<T: Send + 'static>(
     engine: &Arc<dyn Engine>,
     disk: DiskSpace,
@@ -110,12 +115,13 @@ fn reclaim(engine: &dyn Engine, partition: PartitionId) {
     }
 }
 
-/// Whether this node has a replica of the partition. The installer frees the space of the others.
+/// Returns whether this node has a replica of the partition. The installer frees the space of other
+/// partitions.
 fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
     PartitionState::load(engine, partition).is_ok_and(|state| state.is_some())
 }
 
-/// The size and the free space of a volume.
+/// Returns the size and free space of a volume.
 pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
     let Volume { total_bytes, free_bytes } = Volume::measure(path)?;
     Ok(DiskSpace { total: total_bytes, free: free_bytes, is_short: false, reserve: 0 })
@@ -127,16 +133,16 @@ fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -
     DiskSpace { is_short: space::is_short(disk.free, reserve, was_short), reserve, ..disk }
 }
 
-/// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be
-/// measured.
+/// Returns how many more bytes of snapshots the volume at `path` can currently accept, or 0 if the
+/// free space cannot be measured.
 pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_short: bool) -> u64 {
     let free = |disk| free_beside_reserve(DiskSpace { is_short, ..disk }, reserve_bytes);
     measure(path).map_or(0, free)
 }
 
-/// Snapshots stop a little before the reserve, so that they do not make the disk short. If it is
-/// short already, they may use half of the reserve: the follower may need one to learn what was
-/// deleted.
+/// Returns the space available for snapshots. They stop slightly before the reserve so that they do
+/// not cause a space shortage. If space is already short, they may use half of the reserve, because
+/// the follower may need a snapshot to learn which data was deleted.
 fn free_beside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
     let reserve = reserve_of(disk, reserve_bytes);
     let margin = (reserve / 32).max(STAGING_MARGIN_BYTES_MIN);
@@ -145,8 +151,8 @@ fn free_beside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
 }
 
 fn reserve_of(disk: DiskSpace, setting: Option<u64>) -> u64 {
-    let (least, most) = RESERVE_BYTES.into_inner();
-    setting.unwrap_or((disk.total / 10).clamp(least, most).min(disk.total / 2))
+    let (min_bytes, max_bytes) = RESERVE_BYTES.into_inner();
+    setting.unwrap_or((disk.total / 10).clamp(min_bytes, max_bytes).min(disk.total / 2))
 }
 
 fn log_change(before: DiskSpace, now: DiskSpace) {
@@ -191,17 +197,20 @@ mod tests {
                 DiskSpace { total: total * MIB, free: free * MIB, is_short: false, reserve: 0 };
             check_reserve(disk, reserve, was).is_short
         };
-        // A tenth, and a quarter more once it was short.
+
+        // The reserve is 10% of the volume, and 25% larger once space has run short.
         assert!(!is_short(8_000, 800, None, false));
         assert!(is_short(8_000, 799, None, false));
         assert!(is_short(8_000, 999, None, true));
         assert!(!is_short(8_000, 1_000, None, true));
-        // Within bounds, and never more than half.
+
+        // The reserve is clamped to its bounds and never exceeds half of the volume.
         for (total, reserve) in [(100_000, 1_024), (2_000, 512), (100, 50)] {
             assert!(!is_short(total, reserve, None, false), "{total}");
             assert!(is_short(total, reserve - 1, None, false), "{total}");
         }
-        // As it was set.
+
+        // An explicit setting overrides the default.
         assert!(is_short(1_000, 299, Some(300 * MIB), false));
     }
 }

@@ -1,4 +1,4 @@
-//! Why a node stops.
+//! The errors that stop a node.
 
 use flin_groups::Fatal;
 use flin_groups::membership::feature_level::UnsupportedUpgrade;
@@ -10,7 +10,7 @@ use super::data::DataError;
 use crate::bootstrap::BootstrapError;
 use crate::cluster::JoinError;
 
-/// Why a node stopped without being told to.
+/// The reason why a node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The bootstrap file cannot be used.
@@ -25,36 +25,36 @@ pub enum ServerError {
     /// The node was started in a rolling upgrade from a version that is too old.
     #[error(transparent)]
     Upgrade(#[from] UnsupportedUpgrade),
-    /// The setting `key_families` contradicts the cluster.
+    /// The `key_families` setting does not match the cluster's key families.
     #[error(
         "key_families is {wanted}, but the key families of this cluster are {actual} and cannot be \
          changed: remove the setting (spec.keyFamilies), or restore a backup into a new cluster"
     )]
     OtherKeyFamilies { wanted: KeyFamilies, actual: KeyFamilies },
-    /// The cluster removed the node; its data directory is marked to be emptied.
+    /// The cluster removed the node, and its data directory is marked to be emptied.
     #[error("removed from the cluster; starts anew as a new node")]
     Removed,
-    /// Another node took this one's name while the cluster still counted on its data.
+    /// Another node took over this node's name while the cluster still relied on this node's data.
     #[error(
         "another node took the name of this one; its data are kept until the cluster has replaced \
          every replica elsewhere, then it is removed and joins as a new node"
     )]
     Replaced,
-    /// The node has to force the recovery of groups that lost their quorum, which it does at its
-    /// next start.
+    /// The node has to force the recovery of Raft groups that lost their quorum, which it does on
+    /// its next start.
     #[error("restarting to recover")]
     Recovering,
-    /// The node has confirmed damage, and stops to ask whether it may give up its data.
+    /// The node has confirmed corruption, and stops to ask whether it may discard its data.
     #[error("stopping to repair the data")]
     RepairDue,
-    /// The node starts over in a new process: to open its data again, or to empty its directory.
+    /// The node restarts in a new process, either to reopen its data or to empty its directory.
     #[error("restarting")]
     Restarting,
-    /// The data are too damaged to be opened, and the other nodes cannot replace them. `lacking`
-    /// says what those lack.
+    /// The data is too corrupted to open, and the other nodes cannot replace it. `lacking`
+    /// describes what the other nodes are missing.
     #[error("the data are damaged, and stay as they are because {lacking}")]
     Damaged { lacking: String, source: Box<ServerError> },
-    /// A port cannot be served.
+    /// The node cannot listen on a port.
     #[error("listen on {address} ({port}_address)")]
     Listen { port: &'static str, address: std::net::SocketAddr, source: std::io::Error },
     /// The replicas failed.
@@ -66,13 +66,13 @@ pub enum ServerError {
     /// A server failed.
     #[error("the {0} server ended")]
     Port(&'static str),
-    /// The system refused a thread or a signal handler.
+    /// The operating system failed to create a thread or install a signal handler.
     #[error("start")]
     Start(#[source] std::io::Error),
 }
 
 impl ServerError {
-    /// What it says about the files of the node.
+    /// Returns the kind of file fault that this error indicates, if any.
     pub(super) fn fault(&self) -> Option<Fault> {
         match self {
             ServerError::Data(

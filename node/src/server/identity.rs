@@ -1,5 +1,5 @@
-//! Determines which node this is: the one on its disk, a first member of a new cluster, or a new
-//! member of one.
+//! Determines this node's identity: the identity stored on its disk, an initial member of a new
+//! cluster, or a new member of an existing cluster.
 
 use flin_membership::join::is_formed;
 use flin_storage::ids::NodeId;
@@ -15,16 +15,17 @@ use crate::cluster::{PeerNetwork, applicant, random_nonce};
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StartMode {
-    /// Its disk has an identity.
+    /// The node's disk already has an identity.
     Existing(NodeId),
-    /// It forms the cluster with the other first members, unless the cluster exists already.
+    /// The node forms the cluster with the other initial members, unless the cluster already
+    /// exists.
     FormCluster(NodeId),
-    /// It asks to become a member of the cluster.
+    /// The node asks to join the cluster.
     JoinCluster,
 }
 
-/// Decides by the disk and the bootstrap file. A node with a nonce on its disk has asked to join
-/// before and does not form a cluster: it may be a member already.
+/// Chooses the start mode based on the disk and the bootstrap file. A node with a nonce on its disk
+/// has asked to join before, so it may already be a member and must not form a cluster.
 fn start_mode(
     identity: Option<NodeId>,
     has_nonce: bool,
@@ -38,7 +39,7 @@ fn start_mode(
     }
 }
 
-/// Determines the identity and writes it to disk. Joining the cluster is tried until it succeeds.
+/// Determines the identity and writes it to disk. Joining the cluster is retried until it succeeds.
 pub(super) async fn determine_identity(
     mut data_dir: LockedDataDir,
     network: &PeerNetwork,
@@ -88,11 +89,12 @@ mod tests {
             (None, false, Formed, own, JoinCluster),
             (None, false, Forming, None, JoinCluster),
             (None, false, Formed, None, JoinCluster),
-            // It has asked to join before: forming the cluster now would make it two nodes.
+            // The node has asked to join before, so forming the cluster would give it two
+            // identities.
             (None, true, Forming, own, JoinCluster),
             (own, false, Forming, own, Existing(NodeId(2))),
             (own, false, Formed, own, Existing(NodeId(2))),
-            // A first member that lost its disk came back under another id.
+            // An initial member that lost its disk rejoined with another id.
             (other, false, Formed, own, Existing(NodeId(7))),
             (other, false, Formed, None, Existing(NodeId(7))),
         ] {

@@ -1,34 +1,35 @@
-//! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its
-//! levels, so an idle node would keep the space of a `FLUSHALL`, or of a large deleted collection,
-//! for ever.
+//! Detects dead rows that no compaction would remove. RocksDB only compacts when writes fill its
+//! levels, so an idle node would never reclaim the space after a `FLUSHALL` or after deleting a
+//! large collection.
 
 use flin_engine::space;
 use flin_groups::disk_usage::DiskUsage;
 
-/// The sizes are compared at each so many calls, which come a second apart.
+/// The sizes are checked once per this many calls. Calls are one second apart.
 const CALLS_PER_LOOK: u32 = 30;
-/// The size of the files that is never worth a compaction.
+/// The amount of file space that is too small to be worth a compaction.
 const MARGIN_BYTES: u64 = 256 << 20;
-/// A node counts as idle if its files change by less than this between two looks.
+/// A node counts as idle if its total file size changes by less than this between two checks.
 const IDLE_BYTES_MAX: u64 = 16 << 20;
 
-/// What earlier looks have seen.
+/// The observations from earlier checks.
 #[derive(Debug, Default)]
 pub(super) struct IdleGarbage {
     calls: u32,
     last_disk_bytes: u64,
-    /// Whether the files were compacted, and have been mostly dead ever since without growing.
+    /// Whether the files were compacted and have since stayed mostly dead without growing.
     is_reclaimed: bool,
 }
 
 impl IdleGarbage {
-    /// Whether it is time for a look.
+    /// Returns whether it is time for a check.
     pub(super) fn looks_now(&mut self) -> bool {
         self.calls = (self.calls + 1) % CALLS_PER_LOOK;
         self.calls == 0
     }
 
-    /// Whether all partitions should be compacted now. That is not repeated if it gains nothing.
+    /// Returns whether all partitions should be compacted now. A compaction that freed nothing is
+    /// not repeated.
     pub(super) fn is_due(&mut self, DiskUsage { disk, live_bytes }: DiskUsage) -> bool {
         let disk_bytes = disk.rows + disk.shared;
         let before = std::mem::replace(&mut self.last_disk_bytes, disk_bytes);
@@ -48,8 +49,8 @@ mod tests {
 
     use super::*;
 
-    /// At which of these looks, each with the MiB of files and of live data, the partitions are
-    /// compacted.
+    /// Returns the indexes of the checks that trigger a compaction. Each check gives the file size
+    /// and the live data size in MiB.
     fn due(looks: &[(u64, u64)]) -> Vec<usize> {
         let mut garbage = IdleGarbage::default();
         let mut is_due = |(disk, live): (u64, u64)| {
@@ -58,7 +59,7 @@ mod tests {
                 live_bytes: live << 20,
             })
         };
-        (0..looks.len()).filter(|at| is_due(looks[*at])).collect()
+        (0..looks.len()).filter(|index| is_due(looks[*index])).collect()
     }
 
     #[test]

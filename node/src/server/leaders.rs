@@ -1,5 +1,5 @@
-//! Watches for partitions without a leader: their keys are not served until a majority of their
-//! replicas is back. Also notices when this node alone cannot reach the leaders.
+//! Watches for partitions without a leader, whose keys are unavailable until a majority of their
+//! replicas is back. Also detects when only this node is unable to reach the leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,15 @@ use crate::transport::peers::Peers;
 
 /// How often the partitions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A partition may be without a leader for this long before it is reported: an election takes less.
+/// How long a partition may be without a leader before it is reported. An election takes less time
+/// than this.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
-/// How often it is logged again while it lasts.
+/// How often an ongoing outage is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// After so many checks without a connection to any leader the node is not ready. A leader that has
-/// died is forgotten sooner.
+/// The number of consecutive checks without a connection to any leader after which the node is not
+/// ready. A dead leader is forgotten sooner than that.
 const CUT_OFF_CHECKS: u32 = 5;
-/// How many partitions a message names.
+/// The maximum number of partitions listed in a log message.
 const NAMED_MAX: usize = 8;
 
 /// Reports partitions without a leader to the log, `readiness` and `gauge`.
@@ -41,6 +42,7 @@ pub(super) async fn watch(
         tokio::time::sleep(CHECK_INTERVAL).await;
         let state = cluster_view.topology().cluster.clone();
         let Some(state) = state.filter(|state| state.formed) else { continue };
+
         let now_ms = clock.monotonic_ms();
         let leaderless = leaderless(&cluster_view, &state, now_ms);
         let report = outage.update(now_ms, !leaderless.is_empty());
@@ -56,6 +58,7 @@ pub(super) async fn watch(
             ),
             Report::Over => info!("every partition has a leader again"),
         }
+
         let count = if outage.is_reported() { leaderless.len() } else { 0 };
         gauge.set(count as i64);
         readiness.set_leaderless(count, state.partitions.into());
@@ -72,13 +75,13 @@ pub(super) async fn watch(
     }
 }
 
-/// The partitions of which no leader was heard lately.
+/// Returns the partitions whose leader has not been heard from recently.
 fn leaderless(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<PartitionId> {
     let partitions = (0..state.partitions).map(PartitionId);
     partitions.filter(|id| !has_leader(&cluster_view.partition_leadership(*id), now_ms)).collect()
 }
 
-/// The leaders of partitions that were heard lately.
+/// Returns the partition leaders that have been heard from recently.
 fn leaders(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<NodeId> {
     let known = (0..state.partitions).map(|id| cluster_view.partition_leadership(PartitionId(id)));
     known.filter(|known| has_leader(known, now_ms)).filter_map(|known| known.leader).collect()
@@ -88,7 +91,7 @@ fn is_cut_off(leaders: &[NodeId], can_reach: impl Fn(NodeId) -> bool) -> bool {
     !leaders.is_empty() && !leaders.iter().copied().any(can_reach)
 }
 
-/// The names of the members that were not heard of lately.
+/// Returns the names of the members that have not been heard from recently.
 fn silent_nodes(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> String {
     let silent = state.members.iter().filter(|(node, _)| !cluster_view.is_alive(**node, now_ms));
     silent.map(|(_, member)| member.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -100,14 +103,14 @@ fn named(partitions: &[PartitionId]) -> String {
     names.join(", ") + more
 }
 
-/// A time during which some partition has no leader.
+/// A period during which at least one partition has no leader.
 #[derive(Debug, Default)]
 struct Outage {
     since_ms: Option<u64>,
     logged_ms: Option<u64>,
 }
 
-/// What there is to log.
+/// The message to log after a check.
 #[derive(Debug, PartialEq, Eq)]
 enum Report {
     Nothing,
@@ -118,9 +121,10 @@ enum Report {
 impl Outage {
     fn update(&mut self, now_ms: u64, is_leaderless: bool) -> Report {
         if !is_leaderless {
-            let over = std::mem::take(self);
-            return if over.is_reported() { Report::Over } else { Report::Nothing };
+            let ended = std::mem::take(self);
+            return if ended.is_reported() { Report::Over } else { Report::Nothing };
         }
+
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let after = |from_ms, pause: Duration| u128::from(now_ms - from_ms) >= pause.as_millis();
         let is_due = match self.logged_ms {
@@ -130,11 +134,12 @@ impl Outage {
         if !is_due {
             return Report::Nothing;
         }
+
         self.logged_ms = Some(now_ms);
         Report::Lasts
     }
 
-    /// Whether it lasted for longer than an election.
+    /// Returns whether the outage has lasted longer than an election.
     fn is_reported(&self) -> bool {
         self.logged_ms.is_some()
     }

@@ -1,4 +1,4 @@
-//! Keeps the log within its size budget, and marks how far it reaches.
+//! Keeps the log within its size budget, and records where the log ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use tracing::{error, info};
 use super::disk_space;
 use crate::settings::Settings;
 
-/// The pause between two compactions of a log that grows slowly.
+/// The interval between log compactions when the log grows slowly.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often its growth is checked meanwhile. A second of fast writes can be several times a small
-/// budget.
+/// How often the log's growth is checked between compactions. One second of fast writes can exceed
+/// a small budget several times over.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The default of `log_budget_bytes`.
+/// The default value of `log_budget_bytes`.
 const DEFAULT_BYTES: u64 = 512 << 20;
 
-/// Lowers the default budget to what the data volume has room for. Otherwise the log alone could
-/// fill a small one.
+/// Lowers the default budget to fit the data volume. Otherwise the log alone could fill a small
+/// volume.
 pub(super) fn fit_log_budget(settings: &mut Settings) {
     let Ok(disk) = disk_space::measure(&settings.data_dir) else { return };
     let budget = fitting_bytes(settings.log_budget_bytes, settings.log_segment_bytes, disk.total);
@@ -43,8 +43,9 @@ fn fitting_bytes(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
     setting.min((volume_bytes / 8).max(4 * segment_bytes))
 }
 
-/// Flushes the engine whenever it lacks old entries of the log, and tells the worker which entries
-/// it may drop. Returns on the first failure: a node that cannot flush would fill its disk.
+/// Flushes the engine whenever old log entries are not yet durable in it, and tells the worker
+/// which entries it may drop. Returns on the first failure, because a node that cannot flush would
+/// fill its disk.
 pub(super) async fn enforce_log_budget(
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
@@ -57,6 +58,7 @@ pub(super) async fn enforce_log_budget(
             () = stop.cancelled() => return Ok(()),
             () = until_due(&*log, budget_bytes) => {}
         }
+
         let engine = engine.clone();
         let log = log.clone();
         let groups = groups.clone();
@@ -66,6 +68,7 @@ pub(super) async fn enforce_log_budget(
             }
             Ok(())
         });
+
         match flushed.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(error),
@@ -74,8 +77,8 @@ pub(super) async fn enforce_log_budget(
     }
 }
 
-/// Notes again and again how far the log is durable. An older copy of it is noticed unless it is of
-/// the last moment.
+/// Periodically records how far the log is durable. This lets the node detect that its log was
+/// replaced by an older copy, unless the copy was taken at the very last moment.
 pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     loop {
         sleep(LOOK_INTERVAL).await;
@@ -86,7 +89,7 @@ pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     }
 }
 
-/// Returns after the interval, or once the log has grown by a quarter of its budget.
+/// Waits until the interval has elapsed or the log has grown by 25% of its budget.
 async fn until_due(log: &dyn Log, budget_bytes: u64) {
     let due = Instant::now() + INTERVAL;
     let due_bytes = log.size_bytes() + budget_bytes / 4;
@@ -107,7 +110,10 @@ mod tests {
         given.flag("allow_no_auth", "true");
         let default = Settings::load(&given).unwrap().log_budget_bytes;
         let mib = |setting, volume: u64| fitting_bytes(setting, 16 << 20, volume << 20) >> 20;
-        assert_eq!([100, 974, 4_096, 100_000].map(|it| mib(default, it)), [64, 121, 512, 512]);
+        assert_eq!(
+            [100, 974, 4_096, 100_000].map(|volume_mib| mib(default, volume_mib)),
+            [64, 121, 512, 512]
+        );
         assert_eq!(mib(400 << 20, 974), 400);
     }
 }

@@ -59,15 +59,17 @@ use readiness::{Readiness, Stage};
 use startup::Prepared;
 use threads::{EventLoops, Threads};
 
-/// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to
-/// acknowledge them.
+/// The maximum size of the old log entries in flight to followers. This allows 200 MB/s if a
+/// follower takes 20 ms to acknowledge them.
 const CATCH_UP_BYTES: u64 = 4 << 20;
 
-/// Runs a node until `SIGTERM` or `SIGINT`, transfers its leaderships, and returns. The HTTP port
-/// answers all the while, also before the node has joined its cluster or read its log.
+/// Runs a node until it receives `SIGTERM` or `SIGINT`, then transfers its leaderships and returns.
+/// The HTTP port is served the whole time, even before the node has joined its cluster or read its
+/// log.
 ///
 /// # Errors
-/// [`ServerError`]: why it stopped by itself. Everything acknowledged is on stable storage all the same.
+/// Returns a [`ServerError`] if the node stopped on its own. All acknowledged writes are still on
+/// stable storage.
 pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result<(), ServerError> {
     let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name)?;
     let Some(data_dir) = signals.unless_received(startup::lock(&settings, &bootstrap)).await else {
@@ -77,14 +79,14 @@ pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result
 
     fit_log_budget(&mut settings);
     let context = NodeContext::new(settings, bootstrap);
-    let ended = run_within(&context, data_dir, signals).await;
+    let result = run_within(&context, data_dir, signals).await;
     shutdown::drain(&context.http_tasks, &context.stop_http).await;
 
-    // A node that was started has drained its tasks already, before its threads ended.
+    // If the node started successfully, it already drained its tasks before its threads stopped.
     if !context.stop.is_cancelled() {
         shutdown::drain(&context.tasks, &context.stop).await;
     }
-    ended
+    result
 }
 
 async fn run_within(
@@ -124,8 +126,8 @@ async fn run_within(
     signals.unless_received(damage.after_stop(failure, is_marked)).await.map_or(Ok(()), Err)
 }
 
-/// What is there before the node itself: settings, clock, metrics, readiness, and the tasks to
-/// stop.
+/// The state that exists before the node itself starts: settings, clock, metrics, readiness, and
+/// the tasks to stop at shutdown.
 struct NodeContext {
     settings: Settings,
     bootstrap: Bootstrap,
@@ -134,9 +136,10 @@ struct NodeContext {
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
     tasks: TaskTracker,
-    /// Stops every task but the servers for clients and the HTTP server.
+    /// Stops every task except the client servers and the HTTP server.
     stop: CancellationToken,
-    /// The HTTP server also answers probes while a node that has stopped waits for its disk.
+    /// The HTTP server's tasks. They are separate because the server keeps answering probes while a
+    /// stopped node waits for its disk.
     http_tasks: TaskTracker,
     stop_http: CancellationToken,
 }
@@ -159,7 +162,7 @@ impl NodeContext {
     }
 }
 
-/// A running node. The fields of its context can be used as its own.
+/// A running node. It dereferences to its context.
 #[derive(derive_more::Deref)]
 struct Node {
     #[deref]
@@ -175,12 +178,12 @@ struct Node {
     upgrade: Arc<UpgradeCoordinator>,
     data: OpenData,
     threads: Threads,
-    /// Stops the servers for clients.
+    /// Stops the client-facing servers.
     stop_clients: CancellationToken,
 }
 
 impl Node {
-    /// Opens the data and starts the replicas. It can be repeated after an error.
+    /// Opens the data and starts the replicas. Can be retried after an error.
     async fn open(context: &Arc<NodeContext>, prepared: &Prepared) -> Result<Self, ServerError> {
         let shared = context.clone();
         let directory = prepared.directory.clone();
@@ -201,12 +204,14 @@ impl Node {
             election_ticks: settings.election_ticks,
             heartbeat_ticks: settings.heartbeat_ticks,
         };
+
         let cluster_view = ClusterView::new(id);
         self_repair::load_marks(&data.directory, &cluster_view).map_err(DataError::from)?;
         let loop_count = threads::loop_count(settings.event_loops);
         let loops = EventLoops::start(loop_count).map_err(ServerError::Start)?;
         let mailbox = Mailbox::new(threads::executor_count(loop_count));
         let groups = mailbox.groups.clone();
+
         let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, settings));
         let memory = settings.memory();
         let peers = Peers::new(
@@ -219,8 +224,10 @@ impl Node {
             tasks.clone(),
             stop.clone(),
         );
+
         metrics.resp.slow_log.set_threshold_ms(settings.slowlog_threshold_ms);
         groups.set_event_sink(peers.broker.clone());
+
         let snapshots =
             SnapshotSender::new(data.engine.clone(), peers.clone(), metrics.core.clone());
         let deps = Dependencies {
@@ -233,7 +240,7 @@ impl Node {
             timing,
             lease_reads: settings.lease_reads,
             is_copy,
-            // An answer to another node is in memory twice while it is encoded.
+            // A response to another node is held in memory twice while it is being encoded.
             answer_bytes_max: metrics.client_memory.bytes_max() / 2,
             write_bytes_max: memory.writing_bytes,
             apply_bytes_max: memory.writing_bytes / 4,
@@ -253,14 +260,19 @@ impl Node {
 
         let cluster = host.cluster().cloned();
         let threads = Threads::spawn(host, &peers, loops).map_err(ServerError::Start)?;
-        // The newer one is kept: a replica of the meta group may have been away for long.
+
+        // Apply both cluster states and let the newer one win, since the local meta group replica
+        // may have been offline for a long time.
         for state in [cluster, cluster::load_cached(&data.cluster_cache)].into_iter().flatten() {
             cluster_view.set_cluster(Arc::new(state));
         }
+
         let members = bootstrap.genesis.members.iter();
         match &cluster_view.topology().cluster {
             Some(state) => peers.update_members(state),
-            None => peers.update_addresses(members.map(|it| (it.node_id, it.peer_address.clone()))),
+            None => peers.update_addresses(
+                members.map(|member| (member.node_id, member.peer_address.clone())),
+            ),
         }
 
         let router =
@@ -282,6 +294,7 @@ impl Node {
             clock: clock.clone(),
             directory: data.directory.clone(),
         });
+
         Ok(Node {
             context: context.clone(),
             cluster_view,
@@ -298,7 +311,7 @@ impl Node {
         })
     }
 
-    /// Serves until a signal comes, the cluster removes the node, its repair is due, or something
+    /// Serves until a signal arrives, the cluster removes the node, a repair is due, or something
     /// fails.
     async fn serve(
         &mut self,
@@ -318,6 +331,7 @@ impl Node {
         );
         let repair_due =
             damage.until_repair_is_due(self.scrubber(), &self.cluster_view, &*self.context.clock);
+
         info!(
             node = %self.cluster_view.node(),
             cluster = %self.bootstrap.genesis.cluster_id,
@@ -326,6 +340,7 @@ impl Node {
             version = env!("CARGO_PKG_VERSION"),
             "node started"
         );
+
         tokio::select! {
             signal = signals.received() => {
                 info!(signal, "stopping");
@@ -341,8 +356,8 @@ impl Node {
         }
     }
 
-    /// Marks the data directory to be emptied if the node was removed, and returns why the node
-    /// stops.
+    /// Returns the reason why the node stops. If the node was removed, first marks its data
+    /// directory to be emptied.
     async fn retire(&self, removal_reason: RemovalReason) -> ServerError {
         match removal_reason {
             RemovalReason::Replaced => ServerError::Replaced,
@@ -354,27 +369,30 @@ impl Node {
         }
     }
 
-    /// Stops the node. With `orderly`, leaderships are transferred and clients answered first.
+    /// Stops the node. If `orderly` is true, first transfers leaderships and answers pending client
+    /// requests.
     async fn stop(self, ports: Ports, orderly: bool) {
         if orderly {
             let grace = Duration::from_millis(self.settings.shutdown_grace_ms);
             shutdown::transfer_leaderships(&self.groups, &self.cluster_view, &*self.clock, grace)
                 .await;
         }
+
         self.stop_clients.cancel();
         ports.drain().await;
         shutdown::drain(&self.tasks, &self.stop).await;
+
         let groups = self.groups;
         let engine = self.data.engine.clone();
         let log = self.data.log.clone();
         let _ = tokio::task::spawn_blocking(move || groups.tell_blocking(Input::Stop)).await;
         self.threads.join().await;
 
-        let ending = tokio::task::spawn_blocking(move || {
+        let final_flush = tokio::task::spawn_blocking(move || {
             log.mark_end();
             engine.flush()
         });
-        match ending.await {
+        match final_flush.await {
             Ok(Ok(())) => info!("node stopped"),
             Ok(Err(error)) => {
                 error!(%error, "the last flush failed; the log still has what was not flushed")

@@ -1,5 +1,5 @@
-//! Divides the limit of open files between clients and the engine. A node without a free file
-//! descriptor cannot open its own log.
+//! Divides the open file limit between clients and the engine, because a node that runs out of file
+//! descriptors cannot open its own log.
 
 use std::ops::RangeInclusive;
 
@@ -8,23 +8,23 @@ use tracing::warn;
 
 use crate::settings::Settings;
 
-/// How many files the engine keeps open. The most is enough for 900 GiB. With too few, most reads
-/// would open a file first.
+/// The bounds on the number of files that the engine keeps open. The maximum is enough for 900 GiB
+/// of data. With too few, most reads would have to open a file first.
 const ENGINE_FILES: RangeInclusive<u64> = 1_024..=16_384;
-/// The files of the log, and the connections to other nodes.
+/// The file descriptors reserved for log files and connections to other nodes.
 const OTHER_FILES: u64 = 1_024;
-/// Two RESP ports and the gRPC port each accept `max_connections`.
+/// The number of client ports. The two RESP ports and the gRPC port each accept `max_connections`.
 const CLIENT_PORTS: u64 = 3;
 
-/// Who may have how many files open.
+/// The number of file descriptors allotted to each consumer.
 #[derive(Debug, PartialEq, Eq)]
 struct OpenFiles {
     connections_per_port: u64,
     engine: u64,
 }
 
-/// Raises the limit of open files as far as the system allows, and lowers `max_connections` to what
-/// that is enough for.
+/// Raises the open file limit as far as the system allows, and lowers `max_connections` to fit
+/// within that limit.
 pub(crate) fn fit_open_files(settings: &mut Settings) {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -42,7 +42,7 @@ pub(crate) fn fit_open_files(settings: &mut Settings) {
     }
 }
 
-/// How many files the engine may keep open.
+/// Returns the number of files that the engine may keep open.
 pub(super) fn of_engine(settings: &Settings) -> i32 {
     divide(limit(), settings.max_connections as u64).engine as i32
 }
@@ -51,7 +51,7 @@ fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The engine gets an eighth of `limit`, and what the clients do not need.
+/// Divides `limit`. The engine gets one eighth of it, plus whatever the clients do not need.
 fn divide(limit: u64, max_connections: u64) -> OpenFiles {
     let for_engine = |files: u64| files.clamp(*ENGINE_FILES.start(), *ENGINE_FILES.end());
     let shared = limit.saturating_sub(OTHER_FILES);

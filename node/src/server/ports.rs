@@ -1,4 +1,4 @@
-//! The five ports of a node.
+//! Opens and serves a node's five ports.
 
 use std::io;
 use std::net::SocketAddr;
@@ -40,23 +40,25 @@ use crate::transport::{
     STREAM_WINDOW_BYTES,
 };
 
-/// How many new connections may wait. Beyond that a client repeats its attempt only after a second,
-/// and all clients of a failed node come at once. The system may allow fewer.
+/// The maximum number of pending connections, which the kernel may cap further. It is large because
+/// all clients of a failed node reconnect at the same time, and a client that overflows the backlog
+/// only retries after a second.
 const LISTEN_BACKLOG: u32 = 4_096;
-/// How long a client that holds memory may make no progress.
+/// How long a client that holds memory may stall without making progress.
 const STALL: Duration = Duration::from_secs(30);
-/// The most arguments of one request.
+/// The maximum number of arguments in one request.
 const ARGUMENTS_MAX: usize = 1 << 20;
-/// How long answering clients may take when the node stops.
+/// How long a stopping node may take to finish answering its clients.
 const CLIENTS_DRAIN_TIME: Duration = Duration::from_secs(5);
 
-/// The servers of a node.
+/// A node's running servers.
 pub(super) struct Ports {
     servers: JoinSet<&'static str>,
 }
 
 impl Ports {
-    /// Waits until a server ends, and returns its name. None does unless it is told to.
+    /// Waits until a server exits, and returns its name. Servers normally only exit when they are
+    /// told to.
     pub(super) async fn ended(&mut self) -> Option<&'static str> {
         self.servers.join_next().await.map(|ended| ended.unwrap_or("panicked"))
     }
@@ -68,11 +70,12 @@ impl Ports {
     }
 }
 
-/// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has
-/// filled its slot.
+/// Opens the HTTP port, which is served until the process exits. The console has no data until
+/// [`open`] has filled the returned slot.
 pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerError> {
     let settings = &context.settings;
     let listener = listen(PortKind::Http, context)?;
+
     let routes = http::routes(context.readiness.clone(), context.metrics.registry.clone());
     let routes =
         if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
@@ -80,12 +83,13 @@ pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerErro
     let routes = routes.merge(console::backlog::routes(slot.clone()));
     let routes = if settings.console { console::add_routes(routes, slot.clone()) } else { routes };
     let routes = http::with_tls_status(routes, settings.tls.clone(), &context.metrics.tls);
+
     context.http_tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop_http.clone())));
     Ok(slot)
 }
 
-/// Opens every other port of `node`. Peers are served until the process ends, clients until
-/// `stop_clients`.
+/// Opens all other ports of `node`. Peers are served until the process exits, and clients until
+/// `stop_clients` is cancelled.
 pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
     let settings = &node.settings;
     let peer = listen(PortKind::Peer, node)?;
@@ -105,6 +109,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         metrics: node.metrics.resp.transactions.clone(),
         transactions: Transactions::start(node.router.clone(), node.clock.clone()),
     });
+
     node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
     let broker = node.peers.broker.clone();
@@ -120,6 +125,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
         servers.spawn_on(run(name, serving), &node.threads.loops.handle);
     }
+
     let admin_handler = Arc::new(AdminHandler {
         name: settings.node_name.clone(),
         cluster_view: node.cluster_view.clone(),
@@ -136,6 +142,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     });
     let console = start_console(node, admin_handler.clone(), services.clone());
     console_slot.get_or_init(|| console.clone());
+
     let routes = BackupService::routes(
         replicas,
         node.peers.clone(),
@@ -157,7 +164,8 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     Ok(Ports { servers })
 }
 
-/// It runs also where the web console is off, for `flin top`.
+/// Starts the console backend. It runs even if the web console is disabled, because `flin top`
+/// needs it.
 fn start_console(node: &Node, admin: Arc<AdminHandler>, services: Arc<Services>) -> Arc<Console> {
     node.spawn(metrics::load::measure(
         node.metrics.clone(),
@@ -242,7 +250,8 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
     }
 }
 
-/// What CONFIG GET shows: the names that Redis clients ask for, and every setting of this node.
+/// Returns the settings that CONFIG GET reports: the names that Redis clients ask for, followed by
+/// all of this node's settings.
 fn shown_settings(node: &Node) -> Vec<(String, String)> {
     let limit = node.settings.evict_above_bytes;
     let known_to_redis: [(&str, String); 7] = [
@@ -271,6 +280,7 @@ fn serve_peers(
     let free_bytes = move || {
         super::disk_space::free_for_snapshots(&data_dir, reserve, view.disk(view.node()).is_short)
     };
+
     let unread = InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2);
     let inbox = Inbox { groups: node.groups.clone(), unread };
     let links = node.peers.links.clone();
@@ -283,6 +293,7 @@ fn serve_peers(
         node.tasks.clone(),
         node.stop.clone(),
     );
+
     let service = PeerService {
         peers: node.peers.clone(),
         stats: node.metrics.resp.clone(),
@@ -306,6 +317,7 @@ fn serve_peers(
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let replicas = replicas.for_peers(node.peers.credentials.clone());
     let stop = node.stop.clone();
+
     async move {
         let server = Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -1,4 +1,4 @@
-//! Whether clients may be sent to this node, also while it starts.
+//! Tracks whether clients may be routed to this node, including during startup.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -9,15 +9,15 @@ use flin_groups::routing::cluster_view::ClusterView;
 use crate::auth::Auth;
 use crate::http::Health;
 
-/// How far the node has got. The HTTP port answers from the start: a node that takes its time to
-/// join the cluster or to read its log is alive.
+/// The node's startup progress and health. The HTTP port responds from the very start, because a
+/// node that is slow to join the cluster or read its log is still alive.
 #[derive(Default)]
 pub(super) struct Readiness {
     stage: RwLock<Stage>,
     leaderless: Mutex<Leaderless>,
-    /// Whether the node can connect to none of the leaders that it hears.
+    /// Whether the node is unable to connect to any of the leaders that it hears from.
     is_cut_off: AtomicBool,
-    /// When its replicas were first seen to be ready.
+    /// When the node's replicas were first seen to be ready.
     replicas_ready: OnceLock<Instant>,
 }
 
@@ -26,16 +26,17 @@ pub(super) enum Stage {
     #[default]
     Opening,
     Joining,
-    /// The disk fails with this error, which may pass.
+    /// The disk is failing with this error, which may be transient.
     Unreadable(String),
     Damaged,
-    /// The node is a copy. The text says what to do.
+    /// The node is a copy of another node. The text explains what to do.
     Copy(String),
-    /// The view knows whether the replicas of the node are ready.
+    /// The node is running, and the cluster view knows whether its replicas are ready.
     Running(Arc<ClusterView>, Arc<Auth>),
 }
 
-/// How many partitions of how many have no leader, for longer than an election takes.
+/// The number of partitions that have had no leader for longer than an election takes, and the
+/// total number of partitions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Leaderless {
     count: usize,
@@ -62,9 +63,10 @@ impl Readiness {
 }
 
 impl Health for Readiness {
-    /// A node is not ready while no partition has a leader: it can serve no key. While some have
-    /// one it stays ready, for the others are served through no other node either, and all clients
-    /// would be sent away from those that work.
+    /// Checks whether the node is ready. It is not ready while no partition has a leader, since it
+    /// cannot serve any key. It stays ready while at least one partition has a leader, because no
+    /// other node can serve the leaderless partitions either, and failing readiness would cut all
+    /// clients off from the working partitions.
     fn ready(&self) -> Result<(), String> {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),
@@ -79,6 +81,7 @@ impl Health for Readiness {
                 self.has_users(auth.is_stale(), Instant::now())?;
             }
         }
+
         if self.is_cut_off.load(Ordering::Relaxed) {
             return Err("the node cannot connect to any leader".into());
         }

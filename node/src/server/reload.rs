@@ -1,6 +1,6 @@
-//! Follows the files that may change while a node runs: certificates, TLS mode and secrets.
+//! Reloads the files that may change while a node runs: certificates, the TLS mode and secrets.
 //!
-//! They are polled, because Kubernetes replaces them by switching a symbolic link.
+//! The files are polled because Kubernetes replaces them by switching a symbolic link.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,13 +20,13 @@ use crate::settings::{Rotation, Settings};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The digests of the valid secrets are stored, because a node that restarts during a rotation
-/// finds only the new value in the secret's file, while other nodes and clients may still have the
-/// old one.
+/// The digests of the valid values of each secret. They are persisted because a node that restarts
+/// during a rotation finds only the new value in the secret's file, while other nodes and clients
+/// may still use the old value.
 type Rotations = BTreeMap<String, Rotation>;
 
-/// Starts to follow the files. The caller sends `true` once the data directory has an identity:
-/// nothing may be stored before.
+/// Starts watching the files. The caller must send `true` once the data directory has an identity,
+/// because nothing may be stored in it before then.
 pub(super) fn start(context: &NodeContext) -> watch::Sender<bool> {
     let NodeContext { settings, metrics, tasks, stop, .. } = context;
     let (sender, has_identity) = watch::channel(false);
@@ -40,12 +40,12 @@ struct Reloader {
     metrics: TlsMetrics,
     has_identity: watch::Receiver<bool>,
     stored: Rotations,
-    /// What was logged last about each kind of files.
+    /// The last problem logged for each kind of file.
     problems: BTreeMap<&'static str, Option<String>>,
 }
 
 impl Reloader {
-    /// Continues the rotations that were in progress when the node stopped.
+    /// Creates a reloader, resuming the rotations that were in progress when the node stopped.
     fn new(settings: Settings, metrics: TlsMetrics, has_identity: watch::Receiver<bool>) -> Self {
         let stored = load(&settings.data_dir.join(ROTATIONS_FILE)).unwrap_or_else(|error| {
             warn!(%error, file = ROTATIONS_FILE, "only the current secrets are valid");
@@ -56,13 +56,14 @@ impl Reloader {
                 secret.resume(rotation.clone(), now_ms(), settings.secret_grace_ms);
             }
         }
+
         let problems = BTreeMap::new();
         let reloader = Reloader { settings, metrics, has_identity, stored, problems };
         reloader.publish_tls();
         reloader
     }
 
-    /// Polls until `stop`.
+    /// Polls until `stop` is cancelled.
     async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             let Ok(reloader) = spawn_blocking(|| self.poll()).await else { return };
@@ -112,6 +113,7 @@ impl Reloader {
             }
             rotations.insert(key.to_owned(), secret.rotation());
         }
+
         rotations.retain(|_, rotation| *rotation != Rotation::default());
         if rotations != self.stored && *self.has_identity.borrow() {
             let dir = &self.settings.data_dir;
@@ -140,7 +142,8 @@ fn load(path: &Path) -> io::Result<Rotations> {
     Ok(serde_json::from_slice(&bytes)?)
 }
 
-/// Replaces the file in the data directory `dir` durably. Only its owner may read it.
+/// Durably replaces the rotations file in the data directory `dir`. Only the file's owner may read
+/// it.
 fn store(dir: &Path, rotations: &Rotations) -> io::Result<()> {
     replace_file_with_mode(&dir.join(ROTATIONS_FILE), &serde_json::to_vec(rotations)?, 0o600)?;
     sync_dir(dir)

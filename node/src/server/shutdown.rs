@@ -1,4 +1,4 @@
-//! Shutting a node down: transfer its leaderships, then drain its connections.
+//! Shuts a node down by transferring its leaderships and then draining its connections.
 
 use std::io;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use tracing::{info, warn};
 
 /// How often the remaining leaderships are counted.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long the node goes on serving after it gave its leaderships away. Peers may still forward
-/// requests to it, and Kubernetes may still send it new clients: kube-proxy changes its rules once
-/// a second.
+/// How long the node keeps serving after it has transferred its leaderships. Peers may still
+/// forward requests to it, and Kubernetes may still send it new clients because kube-proxy only
+/// updates its rules once per second.
 const HANDOVER_TIME: Duration = Duration::from_millis(1_200);
-/// How long connections may take to end.
+/// How long connections may take to close.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 
-/// The signals to stop. One that comes after [`Signals::listen`] is kept for the next
-/// [`Signals::received`].
+/// The shutdown signals. A signal that arrives after [`Signals::listen`] is kept for the next call
+/// to [`Signals::received`].
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -35,7 +35,7 @@ impl Signals {
         Ok(Signals { terminate, interrupt })
     }
 
-    /// Runs `work` unless a signal comes first.
+    /// Runs `work` to completion, unless a signal arrives first.
     pub(crate) async fn unless_received<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -56,7 +56,8 @@ impl Signals {
     }
 }
 
-/// Transfers every leadership, for at most `grace` and while there is another node to take them.
+/// Transfers all leaderships. Gives up after `grace`, or when no other node is available to take
+/// them.
 pub(super) async fn transfer_leaderships(
     groups: &Groups,
     cluster_view: &ClusterView,
@@ -65,6 +66,7 @@ pub(super) async fn transfer_leaderships(
 ) {
     let deadline = Instant::now() + grace;
     let _ = groups.tell(Input::StepDown { undo: false });
+
     loop {
         let led = cluster_view.leaderships();
         if led == 0 {
@@ -72,7 +74,8 @@ pub(super) async fn transfer_leaderships(
             tokio::time::sleep(HANDOVER_TIME).await;
             return;
         }
-        // Nodes that are gone or stop too take no leaderships.
+
+        // Nodes that are down or also stopping do not accept leaderships.
         if Instant::now() >= deadline || !cluster_view.has_available_peers(clock.monotonic_ms()) {
             warn!(led, "stopping as the leader of some groups; they elect new ones");
             return;
@@ -81,7 +84,7 @@ pub(super) async fn transfer_leaderships(
     }
 }
 
-/// Stops every task and waits for them, for at most [`DRAIN_TIME`].
+/// Stops all tasks and waits for them to exit, for at most [`DRAIN_TIME`].
 pub(super) async fn drain(tasks: &TaskTracker, stop: &CancellationToken) {
     tasks.close();
     stop.cancel();

@@ -1,4 +1,5 @@
-//! What a node settles before it opens its data: the lock, whether it is a copy, and its identity.
+//! The steps before a node opens its data: taking the lock, checking whether the node is a copy,
+//! and determining its identity.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::cluster::{PeerNetwork, load_cached};
 use crate::error_chain::error_chain;
 use crate::settings::Settings;
 
-/// A node that may open its data.
+/// A node that is ready to open its data.
 pub(super) struct Prepared {
     pub(super) id: NodeId,
     pub(super) directory: Arc<DataDir>,
@@ -28,7 +29,7 @@ pub(super) struct Prepared {
     pub(super) is_copy: bool,
 }
 
-/// Locks the data directory, and retries after I/O errors that may pass.
+/// Locks the data directory, retrying after transient I/O errors.
 pub(super) async fn lock(
     settings: &Settings,
     bootstrap: &Bootstrap,
@@ -49,7 +50,7 @@ pub(super) async fn lock(
     }
 }
 
-/// Determines which node this is. A copy of another node gets no further.
+/// Determines this node's identity. A copy of another node does not get past this step.
 pub(super) async fn prepare(
     context: &NodeContext,
     mut data_dir: LockedDataDir,
@@ -57,7 +58,7 @@ pub(super) async fn prepare(
     let NodeContext { settings, bootstrap, .. } = context;
     let book = copy::address_book(&data_dir.directory, settings, bootstrap)?;
 
-    // A node that has lost its cached state still finds a first member in the bootstrap file.
+    // If the cached state is lost, an initial member can still be found in the bootstrap file.
     let state = data_dir.cached_state.take().or_else(|| bootstrap.genesis.begin().ok());
     let known = data_dir.node().zip(state.as_ref());
     let member = known.and_then(|(node, state)| state.members.get(&node));
@@ -99,8 +100,8 @@ pub(super) async fn prepare(
     Ok(Prepared { id, directory, network, damage, is_copy })
 }
 
-/// The setting only has an effect when a cluster forms, so a later change would be ignored
-/// silently.
+/// Checks that the `key_families` setting matches the cluster. The setting only takes effect when a
+/// cluster forms, so a later change would otherwise be silently ignored.
 fn check_key_families(settings: &Settings, directory: &DataDir) -> Result<(), ServerError> {
     let Some(wanted) = settings.key_families.clone() else { return Ok(()) };
     match load_cached(&directory.path().join(CLUSTER_STATE_FILE)) {

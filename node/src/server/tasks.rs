@@ -1,4 +1,4 @@
-//! The background tasks of a node.
+//! Starts a node's background tasks.
 
 use flin_groups::membership::form::form;
 use flin_groups::membership::rebalance::rebalance;
@@ -17,22 +17,25 @@ impl Node {
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// Starts the tasks that follow the state of the cluster and report this node's own.
+    /// Starts the tasks that follow the cluster state and report this node's state.
     pub(super) fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
         let genesis = || self.bootstrap.genesis.clone();
         let cluster_view = || self.cluster_view.clone();
         let stop = || self.stop.clone();
         let peers = || self.peers.clone();
         let cache = self.data.cluster_cache.clone();
+
         self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
         self.spawn(cluster::follow(genesis(), self.network.clone(), peers()));
         let clock = || self.clock.clone();
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
+
         let description = match self.bootstrap.namesake().filter(|_| self.is_copy) {
             Some(listed) => AdvertisedMember::of(&self.settings).of_copy(listed, &genesis()),
             None => AdvertisedMember::of(&self.settings),
         };
         self.spawn(description.advertise(cluster_view(), self.router.clone()));
+
         let metrics = self.metrics.rebalance.clone();
         self.tasks.spawn(rebalance(cluster_view(), self.router.clone(), clock(), metrics, stop()));
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
@@ -41,7 +44,7 @@ impl Node {
         self.spawn(leaders::watch(cluster_view(), peers(), clock(), readiness, gauge));
     }
 
-    /// Starts the tasks that look after the data volume and its files.
+    /// Starts the tasks that maintain the data volume and its files.
     pub(super) fn spawn_disk_tasks(&self) {
         let cluster_view = || self.cluster_view.clone();
         let data_dir = self.settings.data_dir.clone();

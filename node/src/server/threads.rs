@@ -1,12 +1,12 @@
-//! Where the replicas and the clients run (ADR 8).
+//! The threads that run the replicas and serve the clients (docs/internals/execution.md).
 //!
-//! Raft and the installer of snapshots have a thread each. The connections of Redis clients, those
-//! that forward requests to leaders, and the executors are tasks of one runtime, whose workers are
-//! the *event loops*. With one loop a request changes its thread only on its way through Raft. With
-//! more, an idle loop takes tasks from a busy one, so an executor that is always busy ends up with
-//! a loop for itself.
+//! Raft and the snapshot installer each have their own thread. Redis client connections, the
+//! connections that forward requests to leaders, and the executors are tasks on one runtime, whose
+//! workers are the *event loops*. With a single loop, a request only switches threads on its way
+//! through Raft. With several loops, an idle loop steals tasks from a busy one, so a constantly
+//! busy executor ends up with a loop to itself.
 //!
-//! Everything else is on the general runtime, so that no client can delay a probe or a handshake.
+//! Everything else runs on the general runtime, so that clients cannot delay probes or handshakes.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,28 +24,30 @@ use tracing::error;
 use crate::resp::bursts;
 use crate::transport::peers::Peers;
 
-/// An executor needs about three more processors for raft, sockets and the engine.
+/// The number of CPUs per executor. Each executor needs about three additional CPUs for Raft,
+/// sockets and the engine.
 const PROCESSORS_PER_EXECUTOR: usize = 4;
-/// All executors write to one table in memory, one at a time.
+/// The maximum number of executors. All executors write to the same row cache, one at a time.
 const EXECUTORS_MAX: usize = 4;
 
-/// The processors that the pod has requested, rounded up. It is no setting, because the operator
-/// gives it to nodes of all versions, and those refuse a setting that they do not know.
+/// The environment variable that holds the pod's CPU request, rounded up. It is not a setting
+/// because the operator passes it to nodes of all versions, and nodes reject settings that they do
+/// not know.
 const CPU_REQUEST_VARIABLE: &str = "POD_CPU_REQUEST";
 
 /// How often an idle event loop is woken, in case no other loop is watching the sockets.
 const WAKE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What runs the replicas of a node.
+/// The threads and tasks that run a node's replicas.
 pub(super) struct Threads {
     pub(super) loops: EventLoops,
-    /// The errors that have ended a thread or an executor.
+    /// The errors that have stopped a thread or an executor.
     pub(super) fatal: mpsc::Receiver<Fatal>,
     threads: Vec<JoinHandle<()>>,
     executors: JoinSet<()>,
 }
 
-/// The runtime of the event loops. Its tasks end when it is dropped.
+/// The runtime whose workers are the event loops. Dropping it stops its tasks.
 pub(super) struct EventLoops {
     pub(super) handle: Handle,
     runtime: Option<Runtime>,
@@ -63,8 +65,9 @@ impl EventLoops {
     }
 }
 
-/// Only one idle loop watches the sockets. If that loop begins a slow disk read, tokio wakes no
-/// other to take over. An empty task from outside wakes one, which then watches the sockets.
+/// Periodically wakes an idle loop. Only one idle loop watches the sockets, and if it starts a slow
+/// disk read, tokio does not wake another loop to take over. Spawning an empty task from outside
+/// the runtime wakes a loop, which then watches the sockets.
 async fn keep_waking(loops: Handle) {
     loop {
         tokio::time::sleep(WAKE_INTERVAL).await;
@@ -72,35 +75,36 @@ async fn keep_waking(loops: Handle) {
     }
 }
 
-/// A runtime that is simply dropped waits for its threads, which a task must not do.
+/// Shuts the runtime down in the background. Dropping it normally would block until its threads
+/// exit, which is not allowed inside a task.
 impl Drop for EventLoops {
     fn drop(&mut self) {
         self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
-/// The number of event loops, for the value of the setting `event_loops`.
+/// Returns the number of event loops for the given value of the `event_loops` setting.
 pub(super) fn loop_count(setting: usize) -> usize {
     let available = thread::available_parallelism().map_or(1, usize::from);
     let requested = std::env::var(CPU_REQUEST_VARIABLE).ok().and_then(|text| text.parse().ok());
     if setting > 0 { setting } else { default_loop_count(available, requested) }
 }
 
-/// A pod without a limit sees all processors of its machine, but can count only on those that it
-/// has requested. A second loop serves the clients during a slow command, and was not measured to
-/// cost anything.
+/// Returns the default number of event loops. A pod without a CPU limit sees all of the host's
+/// CPUs, but can only rely on the CPUs that it has requested. There are at least two loops where
+/// possible, because the second loop serves clients during a slow command and has no measured cost.
 fn default_loop_count(available: usize, requested: Option<usize>) -> usize {
     requested.filter(|count| *count > 0).unwrap_or(available).max(2).min(available)
 }
 
-/// How many executors so many `loops` have use for.
+/// Returns the number of executors that is useful with this many `loops`.
 pub(super) fn executor_count(loops: usize) -> usize {
     (loops / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
 }
 
 impl Threads {
-    /// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers`
-    /// between two turns.
+    /// Starts the threads. The Raft thread has its own runtime, which serves the links to `peers`
+    /// between turns.
     pub(super) fn spawn(store: RaftStore, peers: &Peers, loops: EventLoops) -> io::Result<Threads> {
         let (failed, fatal) = mpsc::channel(2 + EXECUTORS_MAX);
         let mut all = Threads { loops, fatal, threads: Vec::new(), executors: JoinSet::new() };
@@ -108,24 +112,25 @@ impl Threads {
         let Workers { raft, executors, installer } = store.workers();
         for executor in executors {
             let failed = failed.clone();
-            let ended = AssertUnwindSafe(run_executor(executor)).catch_unwind();
-            let task = ended.map(move |ended| report("executor", ended, &failed));
+            let outcome = AssertUnwindSafe(run_executor(executor)).catch_unwind();
+            let task = outcome.map(move |outcome| report("executor", outcome, &failed));
             all.executors.spawn_on(task, &all.loops.handle);
         }
 
         let runtime = Builder::new_current_thread().enable_all().build()?;
         peers.links.runtime.get_or_init(|| runtime.handle().clone());
         let run_raft = move || {
-            // As a task it is woken by other tasks without a system call.
-            let ended = runtime.block_on(runtime.spawn(run_raft(raft)));
-            ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+            // Run Raft as a task so that other tasks can wake it without a system call.
+            let outcome = runtime.block_on(runtime.spawn(run_raft(raft)));
+            outcome.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
         };
         all.threads.push(start("raft", run_raft, failed.clone())?);
         all.threads.push(start("installer", installer, failed)?);
         Ok(all)
     }
 
-    /// Waits until all have ended, which they do after the raft worker was told to stop.
+    /// Waits for all threads and executors to exit, which they do after the Raft worker has been
+    /// told to stop.
     pub(super) async fn join(mut self) {
         let threads = std::mem::take(&mut self.threads);
         let join = move || threads.into_iter().filter_map(|thread| thread.join().err()).count();
@@ -139,7 +144,7 @@ impl Threads {
 async fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     while raft.turn()? {
         raft.idle().await;
-        // Also a worker that is never idle reads its sockets.
+        // Yield so that the sockets are read even if the worker is never idle.
         yield_now().await;
     }
     Ok(())
@@ -148,7 +153,7 @@ async fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
 async fn run_executor(mut executor: ExecutorLoop) -> Result<(), Fatal> {
     while executor.turn()? {
         match executor.has_more() {
-            // Also the loop of an executor that is never idle reads its sockets.
+            // Yield so that the event loop reads its sockets even if the executor is never idle.
             true => yield_now().await,
             false => executor.idle().await,
         }
@@ -167,10 +172,10 @@ fn start(
 
 fn report(
     name: &'static str,
-    ended: thread::Result<Result<(), Fatal>>,
+    outcome: thread::Result<Result<(), Fatal>>,
     failed: &mpsc::Sender<Fatal>,
 ) {
-    if let Err(error) = ended.unwrap_or(Err(Fatal::Panicked(name))) {
+    if let Err(error) = outcome.unwrap_or(Err(Fatal::Panicked(name))) {
         let _ = failed.try_send(error);
     }
 }

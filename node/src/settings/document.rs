@@ -1,4 +1,4 @@
-//! The settings in effect as a TOML file, for `flin-node config`.
+//! Renders the effective settings as a TOML file, for `flin-node config`.
 
 use std::fmt::Write as _;
 
@@ -7,11 +7,12 @@ use flin_settings::{SETTINGS, Setting, Size, Value};
 use super::sources::CONFIG_FILE;
 use super::{Given, SettingsError};
 
-/// The settings in effect as a TOML file, each with the place that its value comes from. Secrets
-/// are not in it, only the names of their files.
+/// Returns the effective settings as a TOML file, each annotated with the source of its value. The
+/// output contains the names of secret files, but not the secrets.
 ///
 /// # Errors
-/// [`SettingsError::Invalid`]; a setting that is missing is shown as such.
+/// Returns [`SettingsError::Invalid`] for an invalid value. A missing setting is not an error and
+/// is shown as not set.
 pub fn effective(given: &Given) -> Result<String, SettingsError> {
     let mut text = String::new();
     for setting in SETTINGS {

@@ -1,83 +1,86 @@
-//! Divides the memory of a node into caches and buffers.
+//! Divides a node's memory into caches and buffers.
 
 use std::fs;
 use std::path::Path;
 
 use super::Settings;
 
-/// The memory of a node without `memory_bytes` and without a limit of its control group.
+/// The memory size that is assumed if neither `memory_bytes` nor a cgroup limit is set.
 const UNLIMITED_BYTES: u64 = 1 << 30;
 
-/// The largest outbox: more messages would only be older when they are sent.
+/// The maximum outbox size. A larger outbox would only make messages wait longer before they are
+/// sent.
 const OUTBOX_BYTES_MAX: u64 = 64 << 20;
 
-/// The largest cache of the log: followers that are further behind get their entries from its
-/// files.
+/// The maximum log cache size. Followers that are further behind are served from the log files.
 const LOG_CACHE_BYTES_MAX: u64 = 32 << 20;
 
-/// The smallest table of last uses: it also holds the thousands of keys that one entry may expire
-/// or delete.
+/// The minimum size of the last-use table. The table must also fit the thousands of keys that a
+/// single log entry may expire or delete.
 const LAST_USES_BYTES_MIN: u64 = 4 << 20;
 
-/// The sizes of caches and buffers. About a third of the memory is left for everything else: copies
-/// during encoding, freed memory, the program itself.
+/// The sizes of caches and buffers. About a third of the memory is left for everything else, such
+/// as temporary copies during encoding, freed memory and the binary itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// Requests and replies of clients.
+    /// The memory for client requests and replies.
     pub client_bytes: u64,
-    /// Blocks read from disk.
+    /// The cache of blocks read from disk.
     pub block_cache_bytes: u64,
-    /// Records of keys that are read or written often. The block cache borrows from them for its
-    /// indexes and filters.
+    /// The cache of records for frequently read or written keys. The block cache borrows from this
+    /// memory for its indexes and filters.
     pub hot_record_bytes: u64,
-    /// When the keys of a cache were last used.
+    /// The table that records when each key was last used, for cache eviction.
     pub last_uses_bytes: u64,
-    /// A write buffer (memtable); there may be four.
+    /// The size of one write buffer (memtable). There may be up to four.
     pub write_buffer_bytes: u64,
-    /// Recent entries of the log.
+    /// The cache of recent log entries.
     pub log_cache_bytes: u64,
-    /// The positions of the entries that the log keeps beyond its budget, while a follower catches
+    /// The index of the log entries that are kept beyond the log's budget while a follower catches
     /// up.
     pub log_index_bytes: u64,
-    /// Large writes that are proposed and not applied yet. Raft, the log, the messages to other
-    /// nodes and the engine each have a copy, so it is a small part.
+    /// The memory for large writes that have been proposed but not yet applied. It is a small share
+    /// because Raft, the log, the messages to other nodes and the engine each hold a copy.
     pub writing_bytes: u64,
-    /// Messages that wait to be sent to one other node.
+    /// The queue of outgoing messages for one other node.
     pub outbox_bytes: u64,
 }
 
 impl Settings {
-    /// The sizes as they are set, or derived from the memory of the node.
+    /// Returns the configured sizes, and derives the remaining sizes from the node's memory.
     pub fn memory(&self) -> Memory {
         let allowed = || allowed(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
-        let all = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
-        // Enough for three times as many keys of a hundred bytes as the cache holds, because
-        // lookups of other keys count too.
+        let total = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
+
+        // Size the table for three times as many 100-byte keys as the cache holds, because lookups
+        // of other keys are recorded too.
         let is_lru = ["lru", "lfu"].iter().any(|order| self.eviction_policy.ends_with(order));
         let limit = self.evict_above_bytes.filter(|_| is_lru);
         let last_uses_bytes =
-            limit.map_or(0, |limit| (limit / 4).max(LAST_USES_BYTES_MIN).min(all / 16));
+            limit.map_or(0, |limit| (limit / 4).max(LAST_USES_BYTES_MIN).min(total / 16));
+
         Memory {
-            client_bytes: all / 4,
-            block_cache_bytes: self.block_cache_bytes.unwrap_or(all / 16),
-            hot_record_bytes: all / 8 - last_uses_bytes,
+            client_bytes: total / 4,
+            block_cache_bytes: self.block_cache_bytes.unwrap_or(total / 16),
+            hot_record_bytes: total / 8 - last_uses_bytes,
             last_uses_bytes,
-            write_buffer_bytes: self.write_buffer_bytes.unwrap_or(all / 32),
-            log_cache_bytes: (all / 32).min(LOG_CACHE_BYTES_MAX),
-            log_index_bytes: all / 16,
-            writing_bytes: all / 32,
-            outbox_bytes: (all / 16).min(OUTBOX_BYTES_MAX),
+            write_buffer_bytes: self.write_buffer_bytes.unwrap_or(total / 32),
+            log_cache_bytes: (total / 32).min(LOG_CACHE_BYTES_MAX),
+            log_index_bytes: total / 16,
+            writing_bytes: total / 32,
+            outbox_bytes: (total / 16).min(OUTBOX_BYTES_MAX),
         }
     }
 }
 
-/// The lowest memory limit of the control groups of this process, if one has a limit. `membership`
-/// is the file that lists them, and `root` the directory where they are mounted. In a container
-/// their paths may have different roots, so the limit of the root counts, too.
+/// Returns the lowest memory limit among this process's cgroups, if any has a limit. `membership`
+/// is the file that lists the cgroups, and `root` is the directory where they are mounted. In a
+/// container, the listed paths and the mount may have different roots, so the root's limit is
+/// considered too.
 fn allowed(membership: &Path, root: &Path) -> Option<u64> {
     let membership = fs::read_to_string(membership).ok()?;
     let groups = membership.lines().filter_map(|line| {
-        // The format is hierarchy:controllers:path. Version 2 has no controllers.
+        // The format is `hierarchy:controllers:path`. In cgroup v2, the controller list is empty.
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         let path = path.trim_start_matches('/');
         if controllers.is_empty() {
@@ -86,13 +89,15 @@ fn allowed(membership: &Path, root: &Path) -> Option<u64> {
         let is_memory = controllers.split(',').any(|controller| controller == "memory");
         is_memory.then(|| (root.join("memory"), path, "memory.limit_in_bytes"))
     });
+
     let limits = groups.flat_map(|(mount, path, file)| {
         let limit = move |group: &Path| {
             fs::read_to_string(mount.join(group).join(file)).ok()?.trim().parse::<u64>().ok()
         };
         Path::new(path).ancestors().filter_map(limit).collect::<Vec<_>>()
     });
-    // Version 1 has a huge number instead of no limit.
+
+    // Cgroup v1 represents "no limit" as a huge number.
     limits.min().filter(|limit| *limit < 1 << 50)
 }
 
@@ -101,7 +106,7 @@ mod tests {
     use super::*;
     use crate::settings::Given;
 
-    /// The limit for a process with this membership, and these limits of control groups.
+    /// Returns the limit for a process with the given cgroup membership and cgroup limits.
     fn limit(membership: &str, limits: &[(&str, &str)]) -> Option<u64> {
         let root = tempfile::tempdir().unwrap();
         for (file, limit) in limits {
@@ -109,9 +114,9 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, limit).unwrap();
         }
-        let told = root.path().join("cgroup");
-        fs::write(&told, membership).unwrap();
-        allowed(&told, root.path())
+        let membership_file = root.path().join("cgroup");
+        fs::write(&membership_file, membership).unwrap();
+        allowed(&membership_file, root.path())
     }
 
     #[test]
@@ -142,6 +147,7 @@ mod tests {
             more.iter().for_each(|(key, value)| given.flag(key, value));
             Settings::load(&given).unwrap().memory()
         };
+
         let derived = Memory {
             client_bytes: 256 << 20,
             block_cache_bytes: 64 << 20,
@@ -153,6 +159,7 @@ mod tests {
             writing_bytes: 32 << 20,
             outbox_bytes: 64 << 20,
         };
+
         assert_eq!(memory(&[]), derived);
         let set = Memory { block_cache_bytes: 7 << 20, ..derived };
         assert_eq!(memory(&[("block_cache_bytes", "7MiB")]), set);

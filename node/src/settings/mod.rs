@@ -1,8 +1,8 @@
-//! The settings of this node: from flags, environment variables, the configuration file and
+//! Loads this node's settings from flags, environment variables, the configuration file and
 //! defaults.
 //!
-//! `flin-settings` declares them. [`sources`] decides which place a value is taken from, [`secret`]
-//! reads the files with secrets, [`memory`] divides the node's memory.
+//! The settings are declared in `flin-settings`. [`sources`] decides which source each value is
+//! taken from, [`secret`] reads the secret files, and [`memory`] divides up the node's memory.
 
 mod document;
 mod memory;
@@ -26,17 +26,17 @@ pub(crate) use secret::{SecretError, Secrets};
 pub use sources::Given;
 pub(crate) use sources::{Source, flags};
 
-/// The settings in effect, with the content of the secret files.
+/// The effective settings, including the contents of the secret files.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     values: flin_settings::Settings,
-    /// The content of the secret files.
+    /// The contents of the secret files.
     pub secrets: Secrets,
-    /// The content of `tls_dir`.
+    /// The contents of `tls_dir`.
     pub tls: NodeTls,
 }
 
-/// Each setting is a field of the settings in effect.
+/// Exposes each setting as a field of the effective settings.
 impl Deref for Settings {
     type Target = flin_settings::Settings;
 
@@ -51,19 +51,20 @@ impl DerefMut for Settings {
     }
 }
 
-/// Why a node cannot start with its settings. Every message names the setting and says what to do.
+/// A reason why a node cannot start with its settings. Every message names the setting and explains
+/// how to fix it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
-    /// An unknown setting, as it was written, with the most similar known name.
+    /// A setting is unknown. Contains the name as it was written and the most similar known name.
     #[error("unknown setting {name} in {place}{}; `flin-node config --markdown` lists all", hint(.nearest.as_deref()))]
     Unknown { name: String, place: String, nearest: Option<String> },
-    /// A value that is not allowed. `reason` names the allowed ones.
+    /// A value is not allowed. `reason` describes the allowed values.
     #[error("{key} = {value:?} ({place}): {reason}")]
     Invalid { key: &'static str, value: String, place: Source, reason: String },
     /// A setting without a default is not set.
     #[error("{key} is not set: give --{}, {} or `{key}` in the file", flag_name(.key), variable_name(.key))]
     Missing { key: &'static str },
-    /// A rule between settings is broken.
+    /// A constraint between settings is violated.
     #[error("{0}")]
     Rule(String),
     /// The configuration file cannot be used.
@@ -88,10 +89,11 @@ fn hint(nearest: Option<&str>) -> String {
 }
 
 impl Settings {
-    /// Takes every setting from the place that decides it, checks them all, and reads the secrets.
+    /// Takes each setting from its highest-precedence source, validates all settings, and reads the
+    /// secrets.
     ///
     /// # Errors
-    /// [`SettingsError`], for the first thing found wrong.
+    /// Returns a [`SettingsError`] for the first problem found.
     pub fn load(given: &Given) -> Result<Settings, SettingsError> {
         let values = given.values()?;
         values.check().map_err(SettingsError::Rule)?;

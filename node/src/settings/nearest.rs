@@ -1,7 +1,7 @@
 //! Finds the known name that is most similar to a mistyped one.
 
-/// The name in `known` that is most similar to `name`. Up to a third of the characters may differ,
-/// or two in short names. The first of equally similar names is returned.
+/// Returns the name in `known` that is most similar to `name`. Up to a third of the characters may
+/// differ, or two characters in short names. Ties go to the first name.
 pub(crate) fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let tolerance = (name.chars().count() / 3).max(2);
     known

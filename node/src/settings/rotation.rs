@@ -1,35 +1,35 @@
-//! Which values of a secret are valid while a new one replaces the old.
+//! Tracks which values of a secret are valid while a new value replaces the old one.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// How many replaced values can be valid at once.
+/// The maximum number of replaced values that can be valid at the same time.
 const PREVIOUS_MAX: usize = 4;
 
-/// The SHA-256 of a value.
+/// The SHA-256 digest of a value.
 pub(super) type Digest = [u8; 32];
 
 pub(super) fn digest(value: &[u8]) -> Digest {
     Sha256::digest(value).into()
 }
 
-/// The digests of the valid values of a secret. It is stored in the data directory.
+/// The digests of a secret's valid values. This is persisted in the data directory.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rotation {
     current: Option<Digest>,
-    /// The newest first.
+    /// The replaced values, newest first.
     previous: Vec<Previous>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Previous {
     digest: Digest,
-    /// When this node saw its successor, in Unix time.
+    /// When this node first saw the value's successor, in Unix milliseconds.
     replaced_ms: u64,
 }
 
 impl Rotation {
-    /// Makes `value` the current one, and returns whether it is new.
+    /// Makes `value` the current value, and returns whether it is new.
     pub(super) fn set(&mut self, value: &str, now_ms: u64) -> bool {
         let new = digest(value.as_bytes());
         let old = self.current.replace(new);
@@ -41,12 +41,12 @@ impl Rotation {
         old != Some(new)
     }
 
-    /// Forgets the values that were replaced `grace_ms` ago or earlier.
+    /// Removes the values that were replaced at least `grace_ms` ago.
     pub(super) fn expire(&mut self, now_ms: u64, grace_ms: u64) {
         self.previous.retain(|previous| now_ms.abs_diff(previous.replaced_ms) < grace_ms);
     }
 
-    /// The current digest, then those that are still valid.
+    /// Returns the current digest, followed by the previous digests that are still valid.
     pub(super) fn digests(&self) -> impl Iterator<Item = Digest> {
         self.current.into_iter().chain(self.previous.iter().map(|previous| previous.digest))
     }

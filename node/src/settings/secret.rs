@@ -1,4 +1,4 @@
-//! Secrets: read from files, compared in constant time and never printed.
+//! Secrets, which are read from files, compared in constant time and never printed.
 
 use std::fmt;
 use std::fs;
@@ -10,13 +10,14 @@ use subtle::ConstantTimeEq;
 use super::rotation::{Rotation, digest};
 use super::{Given, SettingsError, Source};
 
-/// The length of the longest secret in bytes.
+/// The maximum length of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 4_096;
-/// A larger file is not read: it is the wrong one, however much of it is white space.
+/// The maximum size of a secret file. A larger file is assumed to be the wrong file and is not
+/// read, even if it is mostly whitespace.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// A password or shared secret of visible ASCII characters. It is never printed, and compared in
-/// constant time. Clones share it, and see when its file was reloaded.
+/// A password or shared secret that consists of visible ASCII characters. It is never printed and
+/// is compared in constant time. Clones share the value, so they all see a reload of the file.
 #[derive(Clone)]
 pub struct Secret {
     path: Option<PathBuf>,
@@ -25,12 +26,13 @@ pub struct Secret {
 
 #[derive(Default)]
 struct Values {
-    /// `None` until the file of an optional secret appears.
+    /// The current value, or `None` until the file of an optional secret appears.
     current: Option<String>,
     rotation: Rotation,
 }
 
-/// Why a file has no valid secret. The message never contains the content.
+/// A reason why a file does not contain a valid secret. The message never includes the file's
+/// contents.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SecretError {
     /// The file cannot be read.
@@ -42,60 +44,60 @@ pub(crate) enum SecretError {
     /// The secret is longer than [`SECRET_BYTES_MAX`].
     #[error("{path} holds {bytes} bytes; a secret has at most {SECRET_BYTES_MAX}")]
     TooLong { path: PathBuf, bytes: usize },
-    /// It has a character that is not allowed in a header.
+    /// The secret contains a character that is not allowed in a header.
     #[error("{path} holds a character that is not visible ASCII; use letters, digits and signs")]
     NotVisibleAscii { path: PathBuf },
 }
 
 impl Secret {
-    /// Wraps a text of visible ASCII characters, for instance a generated one.
+    /// Wraps a string of visible ASCII characters, such as a generated secret.
     pub fn new(text: String) -> Self {
         let secret = Secret { path: None, values: Arc::default() };
         secret.set(text, 0);
         secret
     }
 
-    /// Reads a file, without white space at both ends.
+    /// Reads a secret from a file, trimming leading and trailing whitespace.
     ///
     /// # Errors
-    /// [`SecretError`], which names the file and says what to do.
+    /// Returns a [`SecretError`] that names the file and explains how to fix it.
     pub(crate) fn read(path: &Path) -> Result<Self, SecretError> {
         Ok(Secret { path: Some(path.to_owned()), ..Secret::new(read_text(path)?) })
     }
 
-    /// A secret that matches nothing until its file can be read.
+    /// Returns a secret that matches nothing until its file can be read.
     pub fn optional(path: &Path) -> Self {
         let missing = |_| Secret { path: Some(path.to_owned()), values: Arc::default() };
         Secret::read(path).unwrap_or_else(missing)
     }
 
-    /// The current value, only for authentication.
+    /// Returns the current value. Use it only for authentication.
     pub fn expose(&self) -> String {
         self.values().current.clone().unwrap_or_default()
     }
 
-    /// Whether `attempt` is the current value, or a previous one that is still valid.
+    /// Returns whether `attempt` is the current value or a previous value that is still valid.
     pub fn matches(&self, attempt: &[u8]) -> bool {
         let is_current = |current: &String| current.as_bytes().ct_eq(attempt).into();
         let is_current = self.values().current.as_ref().is_some_and(is_current);
         is_current || self.matches_digest(&digest(attempt))
     }
 
-    /// Whether `attempt` is the SHA-256 of a valid value.
+    /// Returns whether `attempt` is the SHA-256 digest of a valid value.
     pub(crate) fn matches_digest(&self, attempt: &[u8]) -> bool {
         self.values().rotation.digests().any(|valid| valid.ct_eq(attempt).into())
     }
 
-    /// The SHA-256 of each valid value, the current one first.
+    /// Returns the SHA-256 digest of each valid value, starting with the current value.
     pub fn digests(&self) -> Vec<[u8; 32]> {
         self.values().rotation.digests().collect()
     }
 
-    /// Reads the file again, and returns whether it has a new value. The previous one stays valid
-    /// for `grace_ms`.
+    /// Rereads the file and returns whether it contains a new value. The previous value remains
+    /// valid for `grace_ms`.
     ///
     /// # Errors
-    /// [`SecretError`], and the current value stays.
+    /// Returns a [`SecretError`] if the file cannot be used. The current value is kept.
     pub(crate) fn reload(&self, now_ms: u64, grace_ms: u64) -> Result<bool, SecretError> {
         let was_read = self.values().current.is_some();
         let Some(path) = self.path.as_ref().filter(|path| was_read || path.exists()) else {
@@ -106,12 +108,12 @@ impl Secret {
         is_new
     }
 
-    /// What [`Secret::resume`] needs after a restart.
+    /// Returns the state that [`Secret::resume`] needs after a restart.
     pub(crate) fn rotation(&self) -> Rotation {
         self.values().rotation.clone()
     }
 
-    /// Continues with the values that were valid before a restart.
+    /// Restores the values that were valid before a restart.
     pub(crate) fn resume(&self, mut rotation: Rotation, now_ms: u64, grace_ms: u64) {
         let mut values = self.values_mut();
         let Some(current) = &values.current else { return };
@@ -163,7 +165,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The content of the secret files. `None` only where `allow_no_auth` permits it.
+/// The contents of the secret files. A required secret is `None` only if `allow_no_auth` permits
+/// it.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets {
     /// The password that clients authenticate with on the RESP and gRPC ports.
@@ -177,7 +180,7 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// Every secret, with the setting that names its file.
+    /// Returns every secret, together with the setting that names its file.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Secret)> {
         let all = [
             ("client_password_file", self.client_password.as_ref()),
@@ -188,8 +191,8 @@ impl Secrets {
         all.into_iter().filter_map(|(key, secret)| Some((key, secret?)))
     }
 
-    /// Reads the secret files. A default file may be absent if `allow_no_auth` permits it; a file
-    /// that was named must exist.
+    /// Reads the secret files. A file at its default path may be absent if `allow_no_auth` permits
+    /// it, but an explicitly configured file must exist.
     pub(super) fn read(
         settings: &flin_settings::Settings,
         given: &Given,
@@ -208,6 +211,7 @@ impl Secrets {
                 }
             }
         };
+
         Ok(Secrets {
             client_password: read("client_password_file", &settings.client_password_file)?,
             peer_secret: read("peer_secret_file", &settings.peer_secret_file)?,
@@ -254,10 +258,12 @@ mod tests {
         let secret = Secret::optional(&path);
         assert!(!secret.reload(0, 100).unwrap());
         assert_eq!(valid(&secret), [false; 3]);
+
         for text in ["old", "\u{feff}new\r\n"] {
             fs::write(&path, text).unwrap();
             assert!(secret.reload(1_000, 100).unwrap());
         }
+
         let restarted = Secret::read(&path).unwrap();
         restarted.resume(secret.rotation(), 1_099, 100);
         fs::remove_file(&path).unwrap();

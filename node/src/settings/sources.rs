@@ -1,5 +1,5 @@
-//! The places that settings come from. A flag has precedence over the environment, the environment
-//! over the configuration file, and the file over the default.
+//! The sources of settings. Flags take precedence over the environment, the environment over the
+//! configuration file, and the file over the defaults.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,14 +11,14 @@ use flin_settings::{Kind, SETTINGS, Setting, Value, find, flag_name, variable_na
 use super::SettingsError;
 use super::nearest::nearest;
 
-/// The setting that names the configuration file; it cannot be in the file itself.
+/// The setting that names the configuration file. It cannot be set in the file itself.
 pub(super) const CONFIG_FILE: &str = "config_file";
 
-/// The size of the largest configuration file.
+/// The maximum size of the configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables with the same prefix that belong to the build, the tests, clients and the program
-/// `flin`.
+/// Environment variables that have the `FLIN_` prefix but belong to the build, the tests, clients
+/// or the `flin` tool.
 const FOREIGN_VARIABLES: [&str; 16] = [
     "FLIN_ADDRESS",
     "FLIN_BACKUP_AMBIENT_CREDENTIALS",
@@ -38,7 +38,7 @@ const FOREIGN_VARIABLES: [&str; 16] = [
     "FLIN_USER",
 ];
 
-/// Where a setting comes from. A later variant has precedence over an earlier one.
+/// The source of a setting. Later variants take precedence over earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// The default.
@@ -62,18 +62,19 @@ impl fmt::Display for Source {
     }
 }
 
-/// The settings that were given, as text, with their sources. Unknown ones are refused before.
+/// The explicitly given settings, as text, with their sources. Unknown settings have already been
+/// rejected.
 #[derive(Clone, Debug, Default)]
 pub struct Given {
     texts: BTreeMap<&'static str, (Source, String)>,
 }
 
 impl Given {
-    /// Gathers settings from flags, environment and file.
+    /// Collects settings from flags, the environment and the configuration file.
     ///
     /// # Errors
-    /// [`SettingsError::Unknown`] for an unknown setting, [`SettingsError::File`] for a file
-    /// that cannot be used. Values are not checked yet.
+    /// Returns [`SettingsError::Unknown`] for an unknown setting, and [`SettingsError::File`] for
+    /// an unusable file. Values are not validated yet.
     pub(crate) fn gather(
         flags: &ArgMatches,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -89,26 +90,26 @@ impl Given {
         Ok(given)
     }
 
-    /// Adds a setting as if by flag.
+    /// Adds a setting as if it had been passed as a flag.
     ///
     /// # Panics
-    /// If the setting does not exist: `key` comes from the program, not from a user.
+    /// Panics if the setting does not exist. `key` must come from the code, not from a user.
     pub fn flag(&mut self, key: &str, value: &str) {
         let setting = find(key).expect("the program names settings that exist");
         self.add(setting.key, Source::Flag, value.to_owned());
     }
 
-    /// Where the value of `key` comes from.
+    /// Returns the source of the value for `key`.
     pub(super) fn source(&self, key: &str) -> Source {
         self.texts.get(key).map_or(Source::Default, |(source, _)| *source)
     }
 
-    /// The values of all settings, each checked by itself.
+    /// Returns the values of all settings, each validated individually.
     pub(super) fn values(&self) -> Result<flin_settings::Settings, SettingsError> {
         flin_settings::Settings::from_values(|setting| self.value(setting))
     }
 
-    /// The value of a setting, from the source with the highest precedence.
+    /// Returns a setting's value from the source with the highest precedence.
     pub(super) fn value(&self, setting: &Setting) -> Result<Value, SettingsError> {
         let key = setting.key;
         let (place, text) = match self.texts.get(key) {
@@ -151,6 +152,7 @@ impl Given {
         if path.as_os_str().is_empty() || (!named && !path.exists()) {
             return Ok(());
         }
+
         for (name, value) in parse_file(&path)? {
             let Some(setting) = find(&name) else {
                 return Err(unknown(&name, &path.display().to_string(), str::to_owned));
@@ -167,7 +169,7 @@ impl Given {
     }
 }
 
-/// One flag per setting, for the subcommands that take them.
+/// Returns one flag per setting, for the subcommands that accept settings.
 pub fn flags() -> impl Iterator<Item = Arg> {
     SETTINGS.iter().map(flag)
 }
@@ -179,6 +181,7 @@ fn flag(setting: &'static Setting) -> Arg {
     let arg = Arg::new(setting.key)
         .long(flag_name(setting.key))
         .help(format!("{description} [env: {}{default}]", variable_name(setting.key)));
+
     match setting.kind {
         Kind::Flag => arg
             .value_name("BOOL")
@@ -207,7 +210,8 @@ fn parse_file(path: &Path) -> Result<toml::Table, SettingsError> {
     text.parse().map_err(|error: toml::de::Error| wrong(error.to_string()))
 }
 
-/// The text of a scalar; `None` for tables, arrays, dates and fractions, which no setting has.
+/// Returns a scalar as text. Returns `None` for tables, arrays, dates and floats, which no setting
+/// accepts.
 fn text_of(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
@@ -217,15 +221,17 @@ fn text_of(value: &toml::Value) -> Option<String> {
     }
 }
 
-/// The error for an unknown name, with the most similar known name in the same notation.
+/// Returns the error for an unknown name, suggesting the most similar known name in the same
+/// notation.
 fn unknown(name: &str, place: &str, spell: impl Fn(&str) -> String) -> SettingsError {
     let key = name.strip_prefix("FLIN_").unwrap_or(name).to_lowercase().replace('-', "_");
     let nearest = nearest(&key, SETTINGS.iter().map(|setting| setting.key)).map(spell);
     SettingsError::Unknown { name: name.to_owned(), place: place.to_owned(), nearest }
 }
 
-/// Whether a variable is not a mistyped setting: Kubernetes sets variables for each Service of the
-/// namespace, whose name may start with `flin`.
+/// Returns whether a variable is known to belong to something else, and so is not a mistyped
+/// setting. Kubernetes sets variables for every Service in the namespace, and a Service's name may
+/// start with `flin`.
 fn is_foreign(name: &str) -> bool {
     let numbered = |rest: &str| rest.starts_with(|c: char| c.is_ascii_digit());
     FOREIGN_VARIABLES.contains(&name)

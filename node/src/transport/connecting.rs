@@ -1,5 +1,5 @@
-//! Connects to other nodes by host name, or by the last known address while names cannot be
-//! resolved.
+//! Connects to other nodes by host name, falling back to the last known address while names cannot
+//! be resolved.
 
 use std::error::Error;
 use std::io;
@@ -13,24 +13,24 @@ use tracing::info;
 
 use super::dialer::{Dialer, PeerConnection};
 
-/// How long DNS may take. The resolver asks the next of up to three name servers after five seconds
-/// of silence.
+/// The DNS timeout. The resolver tries up to three name servers, and waits five seconds for each.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How often the remembered address is tried meanwhile.
+/// How often the remembered address is tried while a DNS lookup is pending.
 const REMEMBERED_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a remembered address, which may be out of date.
+/// The connect timeout for a remembered address, which may be out of date.
 const CONNECT_TIMEOUT_REMEMBERED: Duration = Duration::from_millis(500);
-/// How often TLS is tried while the connection to a node is plain.
+/// How often a TLS upgrade is attempted while the connection to a node is plaintext.
 const UPGRADE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why a node was not reached.
+/// The reason why a node could not be reached.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    /// The host name cannot be resolved, and no address is known from before.
+    /// The host name cannot be resolved, and there is no remembered address.
     #[error("the host name cannot be resolved: {0}")]
     Lookup(io::Error),
-    /// Nobody listens there, the network blocks it, or the handshake failed.
+    /// Nothing is listening at the address, the network blocks the connection, or the handshake
+    /// failed.
     #[error("{}", root_cause(.0))]
     Connect(tonic::transport::Error),
 }
@@ -42,24 +42,24 @@ pub(crate) struct PeerAddress {
 }
 
 struct Resolved {
-    /// Host and port.
+    /// The host and port.
     address: String,
-    /// What the host name was resolved to last.
+    /// The address that the host name last resolved to.
     last: Option<SocketAddr>,
 }
 
 impl PeerAddress {
-    /// A node at `address`, host and port.
+    /// Creates the address of a node from `address`, which is a host and port.
     pub(crate) fn new(address: String, dialer: Dialer) -> Self {
         PeerAddress { resolved: RwLock::new(Resolved { address, last: None }), dialer }
     }
 
-    /// Host and port.
+    /// Returns the host and port.
     pub(crate) fn host_port(&self) -> String {
         self.resolved.read().expect(POISON).address.clone()
     }
 
-    /// The node is at `address` now.
+    /// Updates the node's address.
     pub(crate) fn set(&self, address: String) {
         let mut known = self.resolved.write().expect(POISON);
         if known.address != address {
@@ -67,15 +67,15 @@ impl PeerAddress {
         }
     }
 
-    /// Connects to the node. Nodes must reach each other also while DNS is away. Another process
-    /// may have taken over a remembered address, which does no harm: every call names the node that
-    /// it is for.
+    /// Connects to the node, using the remembered address if necessary, because nodes must be able
+    /// to reach each other even while DNS is down. Another process may have taken over that
+    /// address, but this is harmless because every call names its destination node.
     pub(crate) async fn connect(&self) -> Result<PeerConnection, ConnectError> {
         self.connect_in(self.dialer.tls.mode()).await
     }
 
-    /// A connection with TLS that replaces a plain one, as soon as both nodes have TLS. Never
-    /// returns unless `is_plain`.
+    /// Returns a TLS connection to replace a plaintext connection, as soon as both nodes support
+    /// TLS. Never returns if `is_plain` is false.
     pub(crate) async fn upgrade(&self, is_plain: bool) -> PeerConnection {
         let mut modes = self.dialer.tls.modes();
         let mut is_logged = false;
@@ -96,7 +96,8 @@ impl PeerAddress {
         self.connect_with_lookup(mode, &address, resolve(&address)).await
     }
 
-    /// Connects to what `lookup` finds for `address`, or to the remembered address meanwhile.
+    /// Connects to the addresses that `lookup` finds for `address`. Tries the remembered address
+    /// while the lookup is pending, or if it fails.
     async fn connect_with_lookup(
         &self,
         mode: Mode,
@@ -105,27 +106,29 @@ impl PeerAddress {
     ) -> Result<PeerConnection, ConnectError> {
         let mut lookup = pin!(lookup);
         let mut found = loop {
-            let answer = tokio::time::timeout(REMEMBERED_INTERVAL, &mut lookup).await.ok();
-            match (answer, self.remembered()) {
+            let lookup_result = tokio::time::timeout(REMEMBERED_INTERVAL, &mut lookup).await.ok();
+            match (lookup_result, self.remembered()) {
                 (Some(Ok(found)), _) => break found,
                 (Some(Err(error)), None) => return Err(ConnectError::Lookup(error)),
                 (None, None) => {}
-                (answer, Some(last)) => {
+                (lookup_result, Some(last)) => {
                     let dialed =
                         self.dial(mode, address, &[last], CONNECT_TIMEOUT_REMEMBERED).await;
-                    if dialed.is_ok() || answer.is_some() {
+                    if dialed.is_ok() || lookup_result.is_some() {
                         return dialed;
                     }
                 }
             }
         };
+
+        // Try the address that worked last time first.
         let last = self.remembered();
         found.sort_by_key(|to| Some(*to) != last);
         self.dial(mode, address, &found, CONNECT_TIMEOUT).await
     }
 
-    /// Connects to the first of the addresses `found` that answers. The error is that of the first
-    /// one.
+    /// Connects to the first address in `found` that responds. If none does, returns the first
+    /// address's error.
     async fn dial(
         &self,
         mode: Mode,
@@ -158,15 +161,15 @@ impl PeerAddress {
     }
 }
 
-/// Every address of a host name with a port; at least one.
+/// Resolves a host name and port to all of its addresses. The result is never empty.
 ///
 /// # Errors
-/// The name is unknown, has no address, or DNS does not answer in time.
+/// Fails if the name is unknown or has no address, or if DNS does not respond in time.
 pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     let Ok(found) = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(name)).await
     else {
-        let what = format!("no answer within {} ms", RESOLVE_TIMEOUT.as_millis());
-        return Err(io::Error::new(io::ErrorKind::TimedOut, what));
+        let message = format!("no answer within {} ms", RESOLVE_TIMEOUT.as_millis());
+        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
     };
     let found: Vec<SocketAddr> = found?.collect();
     match found.is_empty() {
@@ -175,8 +178,8 @@ pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// The innermost cause of an error: only it says whether a port is closed or a certificate is
-/// refused.
+/// Returns the innermost cause of an error. Only that cause reveals whether a port is closed or a
+/// certificate was rejected.
 fn root_cause(error: &dyn Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
@@ -197,7 +200,8 @@ mod tests {
         (listener, address)
     }
 
-    /// A port that refuses connections, and that no other test gets while the socket lives.
+    /// Returns a port that refuses connections. No other test can get the port while the socket is
+    /// alive.
     fn closed_port() -> (TcpSocket, SocketAddr) {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
@@ -205,7 +209,8 @@ mod tests {
         (socket, address)
     }
 
-    /// Where a connection leads, for a node that was last found at `remembered`.
+    /// Returns the address that a connection ends up at, for a node that was last seen at
+    /// `remembered`.
     async fn connected_to(
         remembered: Option<SocketAddr>,
         lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
@@ -220,7 +225,7 @@ mod tests {
         connected.expect("it ends in time").expect("the node listens").destination.address
     }
 
-    /// A name server that answers only after the remembered address has had its turn.
+    /// Simulates a name server that responds only after the remembered address has been tried.
     async fn slow_lookup(found: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
         tokio::time::sleep(REMEMBERED_INTERVAL * 3 / 2).await;
         Ok(found)
@@ -293,7 +298,8 @@ mod tests {
         assert_eq!(address.remembered(), Some(found));
         address.set("b.invalid:1".into());
         assert_eq!(address.remembered(), None);
-        // An answer that comes late is for the name that was asked for.
+
+        // A late DNS response only applies to the name that was queried.
         address.remember("a.invalid:1", found);
         assert_eq!(address.remembered(), None);
     }

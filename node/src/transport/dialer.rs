@@ -1,4 +1,4 @@
-//! Opens connections to other nodes, with or without TLS as the mode of this node says.
+//! Opens connections to other nodes, with or without TLS depending on this node's TLS mode.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::{
 };
 use crate::settings::Settings;
 
-/// Opens connections to other nodes. The default has no TLS.
+/// A dialer for connections to other nodes. The default dialer does not use TLS.
 #[derive(Clone, Default)]
 pub(crate) struct Dialer {
     pub(super) tls: NodeTls,
-    /// The host name of the join address. Nodes that were found there are known only by their IP
-    /// address.
+    /// The host name of the join address. Nodes that were discovered through it are known only by
+    /// their IP address.
     join_host: Option<String>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct PeerConnection {
     pub(super) destination: Destination,
 }
 
-/// How to open another connection like one that exists.
+/// The parameters for opening another connection like an existing one.
 #[derive(Clone, Debug)]
 pub(super) struct Destination {
     pub(super) address: SocketAddr,
@@ -51,7 +51,7 @@ impl Dialer {
         Dialer { tls: settings.tls.clone(), join_host: join_host.map(str::to_owned) }
     }
 
-    /// Connects in `mode` to the node `address`, which was resolved to `to`.
+    /// Connects in `mode` to the node at `address`, which was resolved to `to`.
     pub(super) async fn dial(
         &self,
         mode: Mode,
@@ -65,6 +65,7 @@ impl Dialer {
             let destination = Destination { address: to, connector };
             Ok(PeerConnection { channel, is_plain, destination })
         };
+
         if mode != Mode::Off {
             let connector = Connector::from_node(self.tls.clone());
             let result = connect(connector.with_server_name(self.name_of(address)), false).await;
@@ -72,10 +73,11 @@ impl Dialer {
                 return result;
             }
         }
+
         connect(Connector::plain(), true).await
     }
 
-    /// The name that the certificate of the node at `address` must have.
+    /// Returns the name that the certificate of the node at `address` must contain.
     fn name_of<'a>(&'a self, address: &'a str) -> &'a str {
         let host = host_of(address);
         self.join_host.as_deref().filter(|_| is_ip(host)).unwrap_or(host)

@@ -21,18 +21,20 @@ use super::dialer::PeerConnection;
 use super::opening::open;
 use super::peer::PeerContext;
 
-/// Requests that may wait for the connection to one peer; more are refused with "try later".
+/// The maximum number of requests queued for one peer. Further requests are rejected with "try
+/// later".
 pub(crate) const WAITING_MAX: usize = 4_096;
-/// The most requests of one batch.
+/// The maximum number of requests in one batch.
 const BATCH_REQUESTS_MAX: usize = 256;
-/// A batch is full at this size. One that exceeds the largest message would break the connection,
-/// and leave the outcome of every write on it unknown.
+/// The size at which a batch is full. A batch that exceeded the maximum message size would break
+/// the connection and leave the outcome of all its writes unknown.
 const BATCH_BYTES: usize = 1 << 20;
-/// The most requests without a result; others wait in the queue.
+/// The maximum number of requests awaiting a result. Further requests wait in the queue.
 const IN_FLIGHT_MAX: usize = 16_384;
-/// Batches that may wait for the connection.
+/// The maximum number of batches queued for the connection.
 const BATCHES_MAX: usize = 8;
-/// How long results are awaited on a connection that was replaced; the router gives up by then.
+/// How long to wait for results on a connection that has been replaced. The router has given up by
+/// then.
 const DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
@@ -54,9 +56,9 @@ pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver
     }
 }
 
-/// Runs `work` until it is done or the node stops. There is no connection meanwhile, so requests
-/// are refused at once as not sent: resolving a name or connecting to a dead machine may take many
-/// seconds, in which another node may become the leader.
+/// Runs `work` until it completes or the node stops. There is no connection during that time, so
+/// requests are immediately rejected as not sent. Resolving a name or connecting to a dead host can
+/// take many seconds, during which another node may become the leader.
 async fn reject_during<T>(
     work: impl Future<Output = T>,
     stop: &CancellationToken,
@@ -73,8 +75,8 @@ async fn reject_during<T>(
     }
 }
 
-/// Sends requests until the connection breaks, or returns the connection with TLS that replaces it
-/// and the call to finish.
+/// Sends requests until the connection breaks. If a TLS connection replaces it instead, returns the
+/// new connection and the old call, which still has to be drained.
 async fn exchange(
     context: &PeerContext,
     connection: PeerConnection,
@@ -83,6 +85,7 @@ async fn exchange(
     let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain));
     let opening = Call::open(context, connection);
     let mut call = reject_during(opening, &context.peer.stop, requests).await??;
+
     context.peer.is_forwarding.store(true, Ordering::Relaxed);
     let mut waiting = Vec::with_capacity(BATCH_REQUESTS_MAX);
     let secure = loop {
@@ -106,6 +109,7 @@ async fn exchange(
             }
         }
     };
+
     context.peer.is_forwarding.store(false, Ordering::Relaxed);
     for request in waiting {
         let _ = request.answer.send(Err(Lost::NotSent));
@@ -113,8 +117,9 @@ async fn exchange(
     Some((secure?, call))
 }
 
-/// Adds the requests of the other connections that are ready to a `batch`. Tokio runs a woken task
-/// next, so without this pause most batches would have one request, and cost as much as a full one.
+/// Adds the requests of other ready client connections to `batch`. Tokio runs a woken task next, so
+/// without yielding here most batches would contain a single request, yet cost as much as a full
+/// batch.
 async fn gather(requests: &mut mpsc::Receiver<Forwarded>, batch: &mut Vec<Forwarded>) {
     tokio::task::yield_now().await;
 
@@ -154,7 +159,7 @@ impl Call {
     }
 }
 
-/// Requests without a result. When this is dropped they are answered with [`Lost::Sent`].
+/// The requests that are awaiting a result. Dropping this fails them with [`Lost::Sent`].
 #[derive(Default)]
 struct PendingRequests {
     next_id: u64,
@@ -170,6 +175,7 @@ impl PendingRequests {
             fits
         });
         let fitting = fitting.count();
+
         let requests = waiting.drain(..fitting).map(|request| {
             self.next_id += 1;
             self.answers.insert(self.next_id, request.answer);

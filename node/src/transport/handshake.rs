@@ -1,4 +1,4 @@
-//! Authenticates calls between nodes by their metadata.
+//! Authenticates calls between nodes using their metadata.
 
 use std::str::FromStr;
 
@@ -13,31 +13,32 @@ use crate::settings::{Secret, Settings};
 const CLUSTER: &str = "flin-cluster-id";
 const FROM: &str = "flin-from-node";
 const TO: &str = "flin-to-node";
-/// The Kubernetes namespace of the caller. A copy of a pod may get an IP address of the original.
+/// The caller's Kubernetes namespace. It is checked because a copy of a pod may be assigned an IP
+/// address that the original cluster used.
 const NAMESPACE: &str = "flin-namespace";
 const SECRET: &str = "flin-peer-secret";
-/// The SHA-256 of each previous secret that is still valid, for peers that have not read the new
-/// one yet.
+/// The SHA-256 digest of each previous secret that is still valid, for peers that have not loaded
+/// the new secret yet.
 const PREVIOUS_SECRET: &str = "flin-previous-peer-secret";
 
-/// Stands for a node that is not a member yet, and for one of which only the address is known.
+/// The placeholder id for a node that is not a member yet, or that is known only by its address.
 const NO_NODE: NodeId = NodeId(0);
 
-/// What a node identifies itself with to its peers.
+/// The credentials that a node presents to its peers.
 #[derive(Clone)]
 pub(crate) struct Credentials {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
-    /// `None` outside of Kubernetes.
+    /// The node's namespace, or `None` outside of Kubernetes.
     namespace: Option<String>,
-    /// `None` only in `dev`, where peers are not asked to prove anything.
+    /// The peer secret. It is `None` only in `dev`, where peers are not authenticated.
     secret: Option<Secret>,
-    /// Has the certificate.
+    /// The dialer, which holds the node's certificate.
     pub(crate) dialer: Dialer,
 }
 
 impl Credentials {
-    /// The credentials of a member.
+    /// Returns the credentials of a member.
     pub(crate) fn new(cluster: ClusterId, node: NodeId, settings: &Settings) -> Self {
         let secret = settings.secrets.peer_secret.clone();
         let namespace = settings.join_address.as_deref().and_then(namespace_of_service);
@@ -46,29 +47,30 @@ impl Credentials {
         Credentials { cluster, node, namespace, secret, dialer: Dialer::new(settings) }
     }
 
-    /// The credentials of a node that is not a member yet.
+    /// Returns the credentials of a node that is not a member yet.
     pub(crate) fn unjoined(cluster: ClusterId, settings: &Settings) -> Self {
         Credentials::new(cluster, NO_NODE, settings)
     }
 
-    /// A request from this node to the node `to`.
+    /// Builds a request from this node to the node `to`.
     pub(crate) fn request<T>(&self, to: NodeId, body: T) -> Request<T> {
         self.request_between(self.node, to, body)
     }
 
-    /// A request to whichever node listens at an address. Only calls that need no membership are
-    /// answered.
+    /// Builds a request to whichever node is listening at an address. This only works for calls
+    /// that do not require membership.
     pub(crate) fn request_to_address<T>(&self, body: T) -> Request<T> {
         self.request_between(NO_NODE, NO_NODE, body)
     }
 
-    /// A request in the name of the node `from`.
+    /// Builds a request on behalf of the node `from`.
     pub(crate) fn request_between<T>(&self, from: NodeId, to: NodeId, body: T) -> Request<T> {
         let mut request = Request::new(body);
         let metadata = request.metadata_mut();
         metadata.insert(CLUSTER, ascii(&self.cluster.to_string()));
         metadata.insert(FROM, ascii(&from.to_string()));
         metadata.insert(TO, ascii(&to.to_string()));
+
         if let Some(namespace) = &self.namespace {
             metadata.insert(NAMESPACE, ascii(namespace));
         }
@@ -78,10 +80,12 @@ impl Credentials {
                 metadata.append(PREVIOUS_SECRET, ascii(&hex::encode(digest)));
             }
         }
+
         request
     }
 
-    /// The calling node, if the call is for this node of this cluster and has the secret.
+    /// Checks that a call carries the secret and is addressed to this node in this cluster. Returns
+    /// the calling node.
     pub(crate) fn check(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         self.check_cluster(metadata)?;
         if number(metadata, TO) != Some(self.node) {
@@ -96,7 +100,8 @@ impl Credentials {
             .ok_or_else(|| Status::failed_precondition("the call names no sending node"))
     }
 
-    /// Checks a call that needs no membership: whether it is for this cluster and has the secret.
+    /// Checks that a call that does not require membership carries the secret and is addressed to
+    /// this cluster.
     pub(crate) fn check_unjoined(&self, metadata: &MetadataMap) -> Result<(), Status> {
         self.check_cluster(metadata)?;
         let nobody = |name| number(metadata, name) == Some(NO_NODE);
@@ -116,6 +121,7 @@ impl Credentials {
                  --peer-secret-file",
             ));
         }
+
         let cluster = text(metadata, CLUSTER).unwrap_or("none");
         if ClusterId::from_str(cluster).ok() != Some(self.cluster) {
             return Err(Status::failed_precondition(format!(
@@ -203,7 +209,8 @@ mod tests {
         assert_eq!(ask(1, "secret"), Ok(()));
         assert_eq!(ask(1, "guess"), Err(Code::Unauthenticated));
         assert_eq!(ask(9, "secret"), Err(Code::FailedPrecondition));
-        // Other calls need the id of a member, and a request to join must not have one.
+
+        // Other calls require a member's id, and a join request must not have one.
         assert_eq!(call(&credentials(1, 0, "secret"), &here, 1), Err(Code::FailedPrecondition));
         let member = credentials(1, 2, "secret").request(NodeId(1), ());
         assert!(here.check_unjoined(member.metadata()).is_err());

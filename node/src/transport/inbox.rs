@@ -1,5 +1,5 @@
-//! Raft messages in batches, as gRPC calls and links carry them, and their way into the worker's
-//! mailbox.
+//! Groups Raft messages into the batches that gRPC calls and links carry, and delivers received
+//! messages to the worker's mailbox.
 
 use flin_groups::raft::wire::{unwire, wire};
 use flin_groups::routing::in_flight::InFlightBytes;
@@ -7,10 +7,10 @@ use flin_groups::{Groups, Input};
 use flin_proto::peer::{RaftBatch, RaftMessage};
 use flin_replica::Message;
 
-/// A batch is complete once its messages exceed this.
+/// A batch is full once its messages exceed this size.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Where the raft messages of peers go.
+/// The destination for Raft messages received from peers.
 #[derive(Clone)]
 pub(crate) struct Inbox {
     pub(crate) groups: Groups,
@@ -19,7 +19,8 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// Messages beyond the limits are dropped: raft sends them again, and slows down meanwhile.
+    /// Passes messages to the worker. Messages that exceed the limits are dropped, which makes Raft
+    /// slow down and resend them.
     pub(super) fn take(&self, messages: Vec<RaftMessage>) {
         let messages = messages.into_iter().filter_map(unwire);
         let messages = messages.filter(|message| self.unread.has_room(message.bytes.len()));
@@ -32,7 +33,7 @@ impl Inbox {
     }
 }
 
-/// As few batches as can hold `messages`.
+/// Packs `messages` into as few batches as possible.
 pub(super) fn batches(
     messages: impl IntoIterator<Item = Message>,
 ) -> impl Iterator<Item = RaftBatch> {

@@ -1,18 +1,19 @@
-//! Links: connections for raft messages that the raft thread itself reads and writes.
+//! Links, which are connections for Raft messages that the Raft thread reads and writes directly.
 //!
-//! Through gRPC a message changes its thread twice, which costs more than the write that it
-//! carries. So beside each gRPC stream of raft messages the sender opens a link. A follower then
-//! reads, syncs and acknowledges on one thread.
+//! With gRPC, a message switches threads twice, which costs more than the write that it carries.
+//! The sender therefore opens a link alongside each gRPC stream of Raft messages. A follower can
+//! then read, sync and acknowledge on a single thread.
 //!
 //! ```text
 //! sender:   LINK_BYTE  (TLS handshake)           token        length, RaftBatch, length, RaftBatch ...
 //! receiver:                             LINK_BYTE       LINK_BYTE
 //! ```
 //!
-//! The token is a random number in the metadata of the gRPC call, which has proved who the sender
-//! is. The link has TLS if the call has, and ends with it, so the call's keep-alive pings guard
-//! both. Reports stay in the call: they have to arrive also while the raft thread waits for its
-//! disk. Without a link, as to a node of 0.2.0, the call carries the messages too.
+//! The token is a random number from the metadata of the gRPC call, which has already authenticated
+//! the sender. The link uses TLS if the call does, and closes when the call ends, so the call's
+//! keep-alive pings cover both. Reports are still sent through the call, because they must arrive
+//! even while the Raft thread is waiting for its disk. If there is no link, for example to a node
+//! running 0.2.0, the call carries the messages too.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -41,30 +42,31 @@ use super::inbox::{Inbox, batches};
 use super::{KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
 use crate::listener::Incoming;
 
-/// The first byte of a link. Neither HTTP/2 nor TLS begins with it.
+/// The first byte of a link. Neither HTTP/2 nor TLS starts with this byte.
 pub(crate) const LINK_BYTE: u8 = b'L';
-/// The metadata of a gRPC call that has the token of its link.
+/// The gRPC metadata key that holds the token for the call's link.
 pub(super) const TOKEN: &str = "flin-link-token";
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// The most handshakes at a time. They come before any proof of who connects, and take time of the
-/// raft thread.
+/// The maximum number of concurrent handshakes. They happen before the peer is authenticated, and
+/// they use time on the Raft thread.
 const HANDSHAKES_MAX: usize = 32;
-/// The least buffer of a receiver.
+/// The minimum size of a receiver's buffer.
 const BUFFER_BYTES: usize = 64 << 10;
-/// A buffer that has grown beyond this for a batch is freed afterwards.
+/// A buffer that has grown beyond this size for a batch is freed afterwards.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// The links of a node.
 pub(crate) struct Links {
-    /// That of the raft thread.
+    /// The Raft thread's runtime.
     pub(crate) runtime: OnceLock<Handle>,
-    /// The tokens of the calls that this node receives, each with the end of its call.
+    /// The tokens of this node's incoming calls, each with a cancellation token that fires when the
+    /// call ends.
     expected: Mutex<BTreeMap<u128, CancellationToken>>,
     handshakes: Arc<Semaphore>,
 }
 
-/// Admits the links of one call, until it is dropped.
+/// A guard that admits the links for one call until it is dropped.
 pub(super) struct Expectation<'a> {
     links: &'a Links,
     token: u128,
@@ -76,9 +78,9 @@ pub(super) struct LinkSender(Mutex<Option<Connection>>);
 
 struct Connection {
     stream: Stream,
-    /// What the socket has not taken yet.
+    /// The data that the socket has not accepted yet.
     unsent: BytesMut,
-    /// That of the task which writes it later.
+    /// The waker of the task that writes the unsent data later.
     waker: Waker,
 }
 
@@ -95,13 +97,13 @@ impl Links {
         Expectation { links: self, token }
     }
 
-    /// Serves a connection that has begun with [`LINK_BYTE`].
+    /// Serves a connection that started with [`LINK_BYTE`].
     pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming, inbox: Inbox) {
         let links = self.clone();
         if let Some(runtime) = self.runtime.get()
             && let Ok(permit) = self.handshakes.clone().try_acquire_owned()
         {
-            // It ends with its call, or with the raft thread.
+            // The task ends when its call or the Raft thread does.
             runtime.spawn(async move { links.receive(incoming, permit, &inbox).await });
         }
     }
@@ -123,6 +125,7 @@ impl Links {
             Some((socket, call))
         };
         let (mut socket, call) = timeout(HANDSHAKE_TIME, handshake).await.ok()??;
+
         let mut input = BytesMut::new();
         let messages = async {
             while let Ok(batch) = read_batch(&mut socket, &mut input).await {
@@ -140,11 +143,11 @@ impl Drop for Expectation<'_> {
 }
 
 impl LinkSender {
-    /// Sends `messages` without blocking. Returns false if they are dropped, because so many
-    /// `bytes_max` are waiting.
+    /// Sends `messages` without blocking. Returns false if they were dropped because more than
+    /// `bytes_max` bytes are already waiting.
     ///
     /// # Errors
-    /// The messages, if there is no link.
+    /// Returns the messages if there is no link.
     pub(super) fn post(
         &self,
         messages: Vec<Message>,
@@ -155,12 +158,15 @@ impl LinkSender {
         if connection.unsent.len() > bytes_max {
             return Ok(false);
         }
+
         for batch in batches(messages) {
             let length = batch.encoded_len();
             connection.unsent.reserve(4 + length);
             connection.unsent.put_u32(u32::try_from(length).expect("a message is less than 4 GiB"));
             batch.encode(&mut connection.unsent).expect("the buffer grows");
         }
+
+        // Try to write immediately. On an error, wake the link's task so that it closes the link.
         let waker = connection.waker.clone();
         if let Poll::Ready(Err(_)) = connection.poll_flush(&mut Context::from_waker(&waker)) {
             waker.wake();
@@ -168,14 +174,15 @@ impl LinkSender {
         Ok(true)
     }
 
-    /// Opens the link, on the runtime of the raft thread.
+    /// Opens the link. Must run on the Raft thread's runtime.
     pub(super) async fn open(destination: &Destination, token: u128) -> io::Result<Stream> {
         let handshake = async {
             let mut tcp = TcpStream::connect(destination.address).await?;
             tcp.set_nodelay(true)?;
-            // The call cannot tell if only this connection loses its packets.
+            // The call's keep-alives cannot detect packet loss that affects only this connection.
             let silence_ms = (KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT).as_millis() as u32;
             sockopt::set_tcp_user_timeout(&tcp, silence_ms)?;
+
             greet(&mut tcp).await?;
             let mut stream =
                 destination.connector.upgrade(tcp, &destination.address.to_string()).await?;
@@ -187,7 +194,7 @@ impl LinkSender {
         timeout(HANDSHAKE_TIME, handshake).await?
     }
 
-    /// Takes messages for `stream` until it breaks, or the future is dropped.
+    /// Accepts messages for `stream` until the stream breaks or the future is dropped.
     pub(super) async fn run(&self, stream: Stream) -> io::Error {
         struct Close<'a>(&'a LinkSender);
         impl Drop for Close<'_> {
@@ -196,6 +203,7 @@ impl LinkSender {
             }
         }
         let _close = Close(self);
+
         let mut stream = Some(stream);
         poll_fn(|context| {
             let mut connection = lock(&self.0);
@@ -206,10 +214,13 @@ impl LinkSender {
             let Some(connection) = &mut *connection else {
                 return Poll::Ready(ErrorKind::NotConnected.into());
             };
+
             if let Poll::Ready(Err(error)) = connection.poll_flush(context) {
                 return Poll::Ready(error);
             }
-            // The receiver sends nothing more.
+
+            // The receiver sends nothing after the handshake, so a completed read means that the
+            // link is closed.
             let read =
                 Pin::new(&mut connection.stream).poll_read(context, &mut ReadBuf::new(&mut [0]));
             read.map(|end| end.err().unwrap_or(ErrorKind::UnexpectedEof.into()))
@@ -243,7 +254,7 @@ async fn expect_greeting(stream: &mut Stream) -> io::Result<()> {
     if stream.read_u8().await? == LINK_BYTE { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// Takes the next batch from `input`, to which `socket` adds what it lacks. The messages share the
+/// Takes the next batch from `input`, reading from `socket` as needed. The messages share the
 /// memory of `input`.
 async fn read_batch(
     socket: &mut (impl AsyncRead + Unpin),
@@ -263,7 +274,7 @@ async fn read_batch(
     Ok(RaftBatch::decode(frame)?)
 }
 
-/// Reads until `input` has at least so many `bytes`.
+/// Reads until `input` contains at least `bytes` bytes.
 async fn fill(
     socket: &mut (impl AsyncRead + Unpin),
     input: &mut BytesMut,
@@ -287,9 +298,9 @@ mod tests {
 
     use super::*;
 
-    /// A batch whose only message has so many `bytes`.
+    /// Returns a batch with a single message of `bytes` bytes.
     fn batch(bytes: usize) -> RaftBatch {
-        let message: Bytes = (0..bytes).map(|at| (at + bytes) as u8).collect();
+        let message: Bytes = (0..bytes).map(|index| (index + bytes) as u8).collect();
         let messages = vec![RaftMessage { group: 1, from: 2, to: 3, message }];
         RaftBatch { messages, report: None }
     }

@@ -1,12 +1,15 @@
-//! The protocol between nodes: gRPC on the peer port.
+//! The protocol between nodes, which is gRPC on the peer port.
 //!
-//! For each pair of nodes and each direction one stream carries the raft messages of all groups
-//! ([`raft`], [`link`]), and another one the requests that one node forwards to the leader on the
-//! other ([`forward`]). Each snapshot has its own connection ([`snapshot`]), within the rate limit
-//! of the cluster ([`rate_limiter`]). Host names are resolved for every connection
-//! ([`connecting`]). Every call carries the cluster id, the ids of both nodes, and the peer secret
-//! ([`handshake`]); [`server`] checks and answers them. Only a node that asks to join has no id yet
-//! ([`flin_membership::answer`]). With TLS both ends also present certificates ([`dialer`]).
+//! For each pair of nodes and each direction, one stream carries the Raft messages of all groups
+//! ([`raft`], [`link`]), and another carries the requests that one node forwards to a leader on the
+//! other node ([`forward`]). Each snapshot uses its own connection ([`snapshot`]), subject to the
+//! cluster's rate limit ([`rate_limiter`]). Host names are resolved again for every connection
+//! ([`connecting`]).
+//!
+//! Every call carries the cluster id, the ids of both nodes and the peer secret ([`handshake`]),
+//! and [`server`] checks and answers the calls. The only caller without an id is a node that is
+//! asking to join ([`flin_membership::answer`]). With TLS, both ends also present certificates
+//! ([`dialer`]).
 
 pub(crate) mod connecting;
 pub(crate) mod dialer;
@@ -28,20 +31,20 @@ use std::time::Duration;
 
 use flin_data::operation::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 
-/// The largest gRPC message between nodes. It has to hold the replies to a run of reads, of which
-/// the last may have [`REPLY_BYTES_MAX`] after [`RUN_REPLY_BYTES`] of others, and other results of
-/// the same batch.
+/// The maximum size of a gRPC message between nodes. It must fit the replies to a run of reads,
+/// which is up to [`RUN_REPLY_BYTES`] followed by a final reply of up to [`REPLY_BYTES_MAX`], plus
+/// other results from the same batch.
 pub(crate) const MESSAGE_BYTES_MAX: usize = REPLY_BYTES_MAX + RUN_REPLY_BYTES + (4 << 20);
 
-/// The flow control windows of HTTP/2: tonic's defaults throttle bulk transfers.
+/// The HTTP/2 flow control window for one stream. Tonic's defaults would throttle bulk transfers.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// All streams of a connection together.
+/// The HTTP/2 flow control window for all streams of a connection combined.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
 /// How long to wait before reconnecting to a peer.
 pub(crate) const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
-/// How often each end of a connection checks that the other is there.
+/// How often each end of a connection checks that the other end is alive.
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the other end may take to answer that check.
+/// How long the other end may take to answer a keep-alive check.
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);

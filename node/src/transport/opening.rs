@@ -1,24 +1,25 @@
-//! Deadlines for opening streams that have none once they are open.
+//! Applies a deadline to opening a stream, without limiting how long the stream stays open.
 //!
 //! A call that is made just as its connection closes may never return (hyper#4122), and keep-alives
-//! have ended with the connection. Without a deadline, this node would not speak to that peer
-//! again.
+//! do not help because they stop with the connection. Without a deadline, this node would never
+//! talk to that peer again.
 
 use std::time::Duration;
 
 use tonic::Status;
 
-/// Longer than a keep-alive takes to fail, which has the better message.
+/// The deadline for opening a stream. It is longer than the keep-alive timeout, because a failed
+/// keep-alive gives a better error message.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The result of a call that returns as soon as its stream is open.
+/// Applies the deadline to a call that returns as soon as its stream is open.
 pub(crate) async fn open<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let opened = tokio::time::timeout(OPEN_TIMEOUT, call).await;
     opened.unwrap_or_else(|_| Err(Status::unavailable("the stream did not open in time")))
 }
 
-/// The result of a call that returns only at the end of its stream. That counts as open once
-/// `opened` returns.
+/// Applies the deadline to a call that only returns when its stream ends. The stream counts as open
+/// once `opened` resolves.
 pub(super) async fn open_and_run<T>(
     call: impl Future<Output = Result<T, Status>>,
     opened: impl Future<Output = ()>,

@@ -1,5 +1,5 @@
-//! Sends what the raft worker produces: messages through the tasks of the peers, snapshots through
-//! tasks of their own.
+//! Sends the Raft worker's output. Messages go through the per-peer tasks, and each snapshot gets
+//! its own task.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One other node: its address, and the queues of the tasks that send to it.
+//! A peer's address, and the queues of the tasks that send to it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -15,29 +15,29 @@ use super::connecting::PeerAddress;
 use super::handshake::Credentials;
 use super::link::{LinkSender, Links};
 
-/// One other node.
+/// Another node in the cluster.
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) address: PeerAddress,
     pub(super) link: LinkSender,
-    /// The raft messages that have found no link.
+    /// The queue of Raft messages that could not be sent over a link.
     pub(super) outbox: mpsc::Sender<Round>,
-    /// The bytes that are left in the queue of raft messages.
+    /// The remaining capacity of the Raft message queue, in bytes.
     pub(super) room: Arc<Semaphore>,
     pub(super) forward: mpsc::Sender<Forwarded>,
-    /// Whether the stream for those requests is open.
+    /// Whether the stream for forwarded requests is open.
     pub(super) is_forwarding: AtomicBool,
-    /// Stops the tasks that send to it.
+    /// Stops the tasks that send to this peer.
     pub(super) stop: CancellationToken,
 }
 
-/// The raft messages of one round to a peer, and their share of the queue.
+/// One round of Raft messages for a peer, with the queue capacity that they occupy.
 pub(crate) struct Round {
     pub(crate) messages: Vec<Message>,
     pub(crate) _room: OwnedSemaphorePermit,
 }
 
-/// What a task that sends to one peer needs.
+/// The context for a task that sends to one peer.
 #[derive(Clone)]
 pub(crate) struct PeerContext {
     pub(crate) peer: Arc<Peer>,

@@ -1,4 +1,4 @@
-//! The other nodes: their addresses, and the queues of the tasks that send to them.
+//! Manages the other nodes' addresses and the tasks that send to them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -29,26 +29,27 @@ use super::peer::{Peer, PeerContext, Round};
 use super::{pubsub, raft};
 use crate::pubsub::Broker;
 
-/// Rounds of raft messages that may wait for one peer. Messages for a full queue are dropped, and
-/// raft sends them again.
+/// The maximum number of rounds of Raft messages queued for one peer. If the queue is full,
+/// messages are dropped and Raft resends them.
 const OUTBOX_ROUNDS_MAX: usize = 256;
 
-/// The peers of a node. Each has tasks that send to it, from when it becomes a member until it is
-/// removed or `stop` is cancelled.
+/// A node's peers. Each peer has sender tasks, which run from the time it becomes a member until it
+/// is removed or `stop` is cancelled.
 pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) address_book: Arc<AddressBook>,
-    /// Its messages go to all peers.
+    /// The pub/sub broker, whose messages go to all peers.
     pub(crate) broker: Arc<Broker>,
     pub(crate) links: Arc<Links>,
-    /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of
-    /// that, so that it can be queued beside small ones.
+    /// The maximum size of the Raft messages queued for one peer. A round counts as at most half of
+    /// this size, so that a large round can be queued alongside small ones.
     outbox_bytes_max: usize,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     runtime: Handle,
-    /// Requests are forwarded from the event loops of their clients, without a change of thread.
+    /// The event loops. Requests are forwarded from their clients' event loops to avoid switching
+    /// threads.
     loops: Handle,
     tasks: TaskTracker,
     pub(super) stop: CancellationToken,
@@ -82,17 +83,19 @@ impl Peers {
         })
     }
 
-    /// Updates the addresses of `members`, and starts tasks for new ones.
+    /// Updates the addresses of `members`, and starts tasks for new members.
     pub(crate) fn update_addresses(&self, members: impl IntoIterator<Item = (NodeId, String)>) {
         for (node, address) in members {
             if node == self.credentials.node {
                 continue;
             }
+
             let mut known = self.known.write().expect(POISON);
             if let Some(peer) = known.get(&node) {
                 peer.address.set(address);
                 continue;
             }
+
             let (outbox, messages) = mpsc::channel(OUTBOX_ROUNDS_MAX);
             let (forward, requests) = mpsc::channel(forward::WAITING_MAX);
             let stop = self.stop.child_token();
@@ -102,6 +105,7 @@ impl Peers {
             let peer =
                 Arc::new(Peer { node, address, link, outbox, room, forward, is_forwarding, stop });
             known.insert(node, peer.clone());
+
             let context = PeerContext {
                 peer,
                 credentials: self.credentials.clone(),
@@ -116,8 +120,9 @@ impl Peers {
         }
     }
 
-    /// Updates the peers from a meta state, and disconnects from every node that is not a member
-    /// any more. That includes nodes that were replaced: another one listens at their address.
+    /// Updates the peers from the meta group's state, and disconnects from every node that is no
+    /// longer a member. That includes replaced nodes, because another node is now listening at
+    /// their address.
     pub(crate) fn update_members(&self, state: &ClusterState) {
         let stays = |node: &NodeId| {
             state.members.get(node).is_some_and(|member| member.state != MemberState::Replaced)
@@ -130,6 +135,7 @@ impl Peers {
             }
             stays
         });
+
         let members = state.members.iter().filter(|(node, _)| stays(node));
         self.update_addresses(members.filter_map(|(node, member)| {
             let address = self.address_book.address_of(&member.name, &member.peer_address)?;
@@ -146,17 +152,17 @@ impl Peers {
         self.known.read().expect(POISON).get(&node).cloned()
     }
 
-    /// Whether requests can be forwarded to `node` now.
+    /// Returns whether requests can currently be forwarded to `node`.
     pub(crate) fn can_forward(&self, node: NodeId) -> bool {
         self.get(node).is_some_and(|peer| peer.is_forwarding.load(Ordering::Relaxed))
     }
 
-    /// A client for the peer service of `node`.
+    /// Returns a client for the peer service of `node`.
     pub(crate) async fn client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {
         Ok(self.connect(node).await?.1.client())
     }
 
-    /// The peer `node`, and a new connection to it.
+    /// Returns the peer `node` and a new connection to it.
     pub(crate) async fn connect(
         &self,
         node: NodeId,
@@ -166,13 +172,15 @@ impl Peers {
         Ok((peer, connection.map_err(|error| Status::unavailable(error.to_string()))?))
     }
 
-    /// Sends or queues a round of raft messages for `node`; returns false when they are dropped.
+    /// Sends or queues a round of Raft messages for `node`. Returns false if they were dropped.
     pub(crate) fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
         let Some(peer) = self.get(node) else { return false };
         let messages = match peer.link.post(messages, self.outbox_bytes_max) {
             Ok(is_sent) => return is_sent,
             Err(messages) => messages,
         };
+
+        // There is no link, so queue the messages for the gRPC stream.
         let bytes = messages.iter().map(|message| message.bytes.len()).sum::<usize>();
         let bytes = bytes.min(self.outbox_bytes_max / 2) as u32;
         let Ok(room) = peer.room.clone().try_acquire_many_owned(bytes) else { return false };

@@ -1,5 +1,5 @@
-//! Sends published messages to one peer, over a connection of their own so that they cannot delay
-//! raft.
+//! Sends published messages to one peer. They use a dedicated connection so that they cannot delay
+//! Raft.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::pubsub::sender::Sender;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends until told to stop, and reconnects whenever necessary. What cannot be sent is dropped.
+/// Sends messages until told to stop, and reconnects whenever necessary. Messages that cannot be
+/// sent are dropped.
 pub(super) async fn send_loop(context: PeerContext, broker: Arc<Broker>) {
     let mut sender = Sender::new(&broker, context.peer.node, KEEP_ALIVE_INTERVAL);
     let work = async {
@@ -31,24 +32,28 @@ pub(super) async fn send_loop(context: PeerContext, broker: Arc<Broker>) {
     context.peer.stop.run_until_cancelled(work).await;
 }
 
-/// Sends until the connection fails. One with TLS replaces a plain one between two batches.
+/// Sends messages until the connection fails. A plaintext connection is upgraded to TLS between
+/// batches.
 async fn connect_and_send(context: &PeerContext, sender: &mut Sender) -> Status {
     let connection = match context.peer.address.connect().await {
         Ok(connection) => connection,
         Err(error) => return Status::unavailable(error.to_string()),
     };
+
     let is_plain = connection.is_plain;
     let client = watch::Sender::new(connection.client());
     let upgrade = async {
         client.send_replace(context.peer.address.upgrade(is_plain).await.client());
         pending().await
     };
+
     let call = |batch| {
         let mut client = client.borrow().clone();
         let mut request = context.credentials.request(context.peer.node, batch);
         request.set_timeout(CALL_TIMEOUT);
         async move { client.publish(request).await.map(Response::into_inner) }
     };
+
     tokio::select! {
         status = sender.send_batches(call) => status,
         never = upgrade => never,

@@ -1,4 +1,4 @@
-//! Sends raft messages to one peer.
+//! Sends Raft messages to one peer.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ use super::link::{self, LinkSender};
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
 
-/// The most rounds of one batch.
+/// The maximum number of rounds in one batch.
 const ROUNDS_PER_BATCH: usize = 64;
-/// Batches that may wait for the connection.
+/// The maximum number of batches queued for the connection.
 const BATCHES_MAX: usize = 8;
-/// The pauses before a link is opened, doubled after each failure.
+/// The bounds of the delay before opening a link. The delay doubles after each failure.
 const LINK_PAUSE_MIN: Duration = Duration::from_millis(20);
 const LINK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Sends raft messages to the peer of `context` until told to stop, and reconnects whenever
-/// necessary. Messages that cannot be sent are dropped and the peer is reported as unreachable:
-/// raft sends them again.
+/// Sends Raft messages to the peer of `context` until told to stop, and reconnects whenever
+/// necessary. If messages cannot be sent, they are dropped and the peer is reported as unreachable,
+/// so that Raft resends them.
 pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<Round>) {
     let mut reports = context.cluster_view.reports();
     let mut logged_error = None;
@@ -46,11 +46,12 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
                     "connected to peer"
                 );
                 logged_error = None;
+
                 let upgrade = context.peer.address.upgrade(connection.is_plain);
                 let end = tokio::select! {
                     biased;
                     end = stream(&context, connection, &mut outbox, &mut reports) => end,
-                    // Raft sends again what is lost with the plain stream.
+                    // Raft resends any messages that are lost with the plaintext stream.
                     secure = upgrade => stream(&context, secure, &mut outbox, &mut reports).await,
                 };
                 let Some(status) = end else { return };
@@ -66,6 +67,7 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
             }
             Err(error) => debug!(peer = %context.peer.node, %address, %error, "cannot reach peer"),
         }
+
         context.groups.tell(Input::Unreachable(context.peer.node));
         let drop_messages = async { while outbox.recv().await.is_some() {} };
         context.peer.stop.run_until_cancelled(timeout(RECONNECT_DELAY, drop_messages)).await;
@@ -84,10 +86,12 @@ async fn stream(
     let link = keep_link(context.clone(), connection.destination.clone(), token);
     let raft_runtime = context.links.runtime.get();
     let _link = raft_runtime.map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
+
     let mut client = connection.client();
     let opened = CancellationToken::new();
     let taken = opened.clone();
     let stream = ReceiverStream::new(stream).inspect(move |_| taken.cancel());
+
     let mut request = context.credentials.request(context.peer.node, stream);
     request
         .metadata_mut()
@@ -95,11 +99,13 @@ async fn stream(
     let call = client.raft(request);
     let call = open_and_run(call, opened.cancelled());
     tokio::pin!(call);
+
     let mut rounds = Vec::with_capacity(ROUNDS_PER_BATCH);
     reports.mark_changed();
     loop {
         let mut report = None;
-        // The first report precedes all messages: it says how long a lease their answers allow.
+        // The first report must precede all messages, because it says how long a lease their
+        // responses allow.
         tokio::select! {
             biased;
             () = context.peer.stop.cancelled() => return None,
@@ -107,6 +113,7 @@ async fn stream(
             Ok(()) = reports.changed() => report = Some(reports.borrow_and_update().clone()),
             _ = outbox.recv_many(&mut rounds, ROUNDS_PER_BATCH) => {}
         }
+
         let report =
             report.map(|report| RaftBatch { report: Some(report), ..RaftBatch::default() });
         let messages = rounds.drain(..).flat_map(|round: Round| round.messages);
@@ -121,7 +128,7 @@ async fn stream(
     }
 }
 
-/// Keeps a link beside the call that has `token`, if the peer knows links.
+/// Maintains a link alongside the call identified by `token`, if the peer supports links.
 async fn keep_link(context: PeerContext, destination: Destination, token: u128) {
     let peer = &context.peer;
     let mut pause = LINK_PAUSE_MIN;
@@ -132,6 +139,7 @@ async fn keep_link(context: PeerContext, destination: Destination, token: u128) 
             pause = RECONNECT_DELAY;
             continue;
         }
+
         let error = match LinkSender::open(&destination, token).await {
             Ok(stream) => {
                 debug!(peer = %peer.node, "opened a link to peer");

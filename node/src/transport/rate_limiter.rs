@@ -1,16 +1,16 @@
-//! Limits the rate at which a node sends snapshots, all of them together.
+//! Limits the combined rate of all snapshots that a node sends.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How often a waiting sender checks the rate: it may have changed.
+/// How often a waiting sender checks whether the rate has changed.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Lets bytes pass at the rate that applies at that moment.
+/// A rate limiter whose rate can change at any time.
 pub(super) struct RateLimiter {
-    /// The limit; 0 means none.
+    /// Returns the current limit, or 0 for no limit.
     bytes_per_second: Box<dyn Fn() -> u64 + Send + Sync>,
     bucket: Mutex<Bucket>,
 }
@@ -21,7 +21,7 @@ impl RateLimiter {
         RateLimiter { bytes_per_second: Box::new(bytes_per_second), bucket: Mutex::new(bucket) }
     }
 
-    /// Returns once `bytes` may leave.
+    /// Waits until `bytes` bytes may be sent.
     pub(super) async fn pass(&self, bytes: u64) {
         loop {
             let rate = (self.bytes_per_second)();
@@ -34,34 +34,37 @@ impl RateLimiter {
     }
 }
 
-/// A token bucket that goes into debt: without a debt a frame passes at once, whatever its size,
-/// and leaves a debt of its bytes, which is paid off over time. So a frame of any size passes at
-/// any rate, and there are no bursts after idle time.
+/// A token bucket that can go into debt. If there is no debt, a frame of any size passes
+/// immediately and adds its size as debt, which is paid off over time. This lets any frame pass at
+/// any rate, and prevents bursts after idle periods.
 struct Bucket {
     debt_bytes: u64,
-    /// The time up to which the debt is paid off.
+    /// The time up to which repayments have been applied to the debt.
     settled: Instant,
 }
 
 impl Bucket {
-    /// `None` if `bytes` may pass now, otherwise for how long not yet.
+    /// Returns `None` if `bytes` bytes may pass now, or otherwise the time to wait.
     fn take(&mut self, now: Instant, bytes_per_second: u64, bytes: u64) -> Option<Duration> {
         if bytes_per_second == 0 {
             (self.debt_bytes, self.settled) = (0, now);
             return None;
         }
+
         let elapsed_us = now.saturating_duration_since(self.settled).as_micros();
         let paid = elapsed_us.saturating_mul(u128::from(bytes_per_second)) / MICROS;
         let paid = u64::try_from(paid).unwrap_or(u64::MAX);
-        // Time that pays for less than one byte is left for the next call.
+        // If the elapsed time pays for less than one byte, carry it over to the next call.
         if paid > 0 {
             self.debt_bytes = self.debt_bytes.saturating_sub(paid);
             self.settled = now;
         }
+
         if self.debt_bytes > 0 {
             let wait_us = u128::from(self.debt_bytes) * MICROS / u128::from(bytes_per_second) + 1;
             return Some(Duration::from_micros(u64::try_from(wait_us).unwrap_or(u64::MAX)));
         }
+
         (self.debt_bytes, self.settled) = (bytes, now);
         None
     }
@@ -74,10 +77,11 @@ const POISON: &str = "no thread panics while it holds the bucket";
 mod tests {
     use super::*;
 
-    /// How many of `frames` of 100 bytes pass within `ms` at `rate`, asking every millisecond.
+    /// Returns how many 100-byte frames pass within `ms` at `rate`, when trying once per
+    /// millisecond.
     fn passed(bucket: &mut Bucket, begin: Instant, ms: u64, rate: u64) -> u64 {
-        let asks = (0..ms).map(|at| begin + Duration::from_millis(at));
-        asks.map(|now| u64::from(bucket.take(now, rate, 100).is_none())).sum()
+        let attempts = (0..ms).map(|at| begin + Duration::from_millis(at));
+        attempts.map(|now| u64::from(bucket.take(now, rate, 100).is_none())).sum()
     }
 
     #[test]
@@ -104,10 +108,10 @@ mod tests {
     fn frequent_looks_do_not_lose_the_time_between_them() {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 10, settled: begin };
-        // A byte takes 100 ms: looks every 30 ms must add up all the same.
-        let looks = (1..).map(|n| begin + Duration::from_millis(30 * n));
-        let first = looks.take(100).position(|now| bucket.take(now, 10, 1).is_none());
-        assert!(first.is_some_and(|looks| (33..=42).contains(&looks)), "{first:?}");
+        // One byte takes 100 ms, but the time between checks every 30 ms must still add up.
+        let checks = (1..).map(|n| begin + Duration::from_millis(30 * n));
+        let first = checks.take(100).position(|now| bucket.take(now, 10, 1).is_none());
+        assert!(first.is_some_and(|checks| (33..=42).contains(&checks)), "{first:?}");
     }
 
     #[test]

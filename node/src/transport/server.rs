@@ -1,4 +1,4 @@
-//! The gRPC service for other nodes.
+//! The gRPC service that other nodes call.
 
 use std::sync::Arc;
 
@@ -35,17 +35,18 @@ use crate::cluster::UpgradeCoordinator;
 use crate::recovery::RecoveryCoordinator;
 use crate::resp::{self, Stats};
 
-/// The most requests of one peer in progress; the stream is not read meanwhile.
+/// The maximum number of requests from one peer that are in progress. The stream is not read while
+/// this limit is reached.
 const FORWARDED_MAX: usize = 16_384;
-/// The most results of one answer.
+/// The maximum number of results in one response.
 const RESULTS_MAX: usize = 256;
-/// An answer is full at this size.
+/// The size at which a response is full.
 const RESULTS_BYTES: usize = 1 << 20;
-/// Answers that may wait for the connection.
+/// The maximum number of responses queued for the connection.
 const ANSWERS_MAX: usize = 8;
 
-/// The service behind the peer port. Its streams end when the node stops, since a graceful shutdown
-/// would wait for them.
+/// The service on the peer port. It ends its streams when the node stops, because a graceful
+/// shutdown would otherwise wait for them.
 pub(crate) struct PeerService {
     pub(crate) peers: Arc<Peers>,
     pub(crate) services: Arc<Services>,
@@ -70,6 +71,7 @@ impl Peer for PeerService {
         let from = self.peers.credentials.check(request.metadata())?;
         let token =
             request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
+
         let mut stream = request.into_inner();
         let mut expected_link = None;
         loop {
@@ -80,7 +82,8 @@ impl Peer for PeerService {
                     None => return Ok(Response::new(RaftEnd {})),
                 }
             }
-            // Only after the first report, which has to precede all messages.
+
+            // Admit the link only after the first report, which must precede all messages.
             expected_link =
                 expected_link.or_else(|| token.map(|token| self.peers.links.expect(token)));
         }
@@ -94,8 +97,8 @@ impl Peer for PeerService {
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
         let groups = self.peers.groups.clone();
         let services = self.services.clone();
-        // The task ends with either stream: the peer ends one of them, a stop of this node the
-        // other.
+        // The task ends when either stream does. The peer ends one of them, and stopping this node
+        // ends the other.
         self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
@@ -183,10 +186,11 @@ async fn serve_forwarded(
     answers: mpsc::Sender<Result<ForwardResults, Status>>,
 ) {
     let serve = async |ForwardRequest { id, group, request }| {
-        // Boxed, so that the futures of plain operations stay small.
+        // Box this future so that the futures of plain operations stay small.
         let run_part = |message| Box::pin(serve_part(&services, message));
         ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_part).await) }
     };
+
     let mut working = FuturesUnordered::new();
     let mut results = Vec::new();
     let mut bytes = 0;

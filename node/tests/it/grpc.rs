@@ -1,4 +1,4 @@
-//! The gRPC port over a cluster in memory, through real connections.
+//! Tests the gRPC port through real connections, backed by an in-memory cluster.
 
 mod admin;
 mod credentials;
@@ -55,9 +55,10 @@ use fake::Fake;
 const PASSWORD: &str = "hunter2";
 /// The memory limit for all clients of the port.
 const MEMORY_BYTES: u64 = 64 << 20;
-/// What a client takes of a reply before somebody reads it.
+/// The client's flow control window, which is how much of a reply it buffers before the test reads
+/// any of it.
 const WINDOW_BYTES: u32 = 64 << 10;
-/// No client of these tests stalls for so long.
+/// A stall timeout that is longer than any client in these tests stalls.
 const STALL: Duration = Duration::from_secs(60);
 
 type AuthenticatedChannel = InterceptedService<Channel, Credentials>;
@@ -76,12 +77,12 @@ impl TestServer {
         TestServer::with_stall_timeout(STALL).await
     }
 
-    /// One on node 2, whose requests cross the network to the leaders on node 1.
+    /// Starts a server on node 2, so that its requests cross the network to the leaders on node 1.
     async fn on_follower(layout: Layout) -> TestServer {
         TestServer::start(layout, 2, STALL).await
     }
 
-    /// One that bears with a client for as long as `stall`.
+    /// Starts a server that disconnects a client once it has stalled for `stall`.
     async fn with_stall_timeout(stall: Duration) -> TestServer {
         TestServer::start(Layout::ONE_NODE, 1, stall).await
     }
@@ -89,6 +90,7 @@ impl TestServer {
     async fn start(layout: Layout, node_id: u64, stall: Duration) -> TestServer {
         let cluster = TestCluster::start(layout).await;
         let node = Arc::new(Fake { ready: Mutex::new(Ok(())), configured: Mutex::default() });
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let memory = ClientMemory::new(MEMORY_BYTES);
@@ -100,6 +102,7 @@ impl TestServer {
             stall,
             memory: memory.clone(),
         };
+
         let stop = CancellationToken::new();
         let serving = serve(
             listener,
@@ -110,6 +113,7 @@ impl TestServer {
             stop.clone(),
         );
         let task = tokio::spawn(async move { serving.await.unwrap() });
+
         let endpoint = grpc_endpoint(&address.to_string(), Duration::from_secs(60)).unwrap();
         let endpoint = endpoint.initial_stream_window_size(WINDOW_BYTES);
         let channel = Connector::plain().channel(&endpoint).await.unwrap();
@@ -211,8 +215,9 @@ async fn batch_answers_every_write_in_order_over_all_partitions() {
         names.iter().map(|name| write(Body::Set(set(name, "abc")))).collect();
     writes.push(write(Body::Increment(IncrementRequest { key: bytes("key-3"), by: 1 })));
     writes.push(write(Body::Increment(IncrementRequest { key: bytes("n"), by: 4 })));
-    let doomed = names.iter().take(30).map(|name| bytes(name)).chain([bytes("absent")]);
-    writes.push(write(Body::Delete(DeleteRequest { keys: doomed.collect() })));
+    let to_delete = names.iter().take(30).map(|name| bytes(name)).chain([bytes("absent")]);
+    writes.push(write(Body::Delete(DeleteRequest { keys: to_delete.collect() })));
+
     let results = keys.batch(BatchRequest { writes }).await.unwrap().into_inner().results;
     assert_eq!(results.len(), 43);
     let outcomes: Vec<Outcome> = results.into_iter().map(|r| r.result.unwrap()).collect();
@@ -235,6 +240,7 @@ async fn transaction_writes_to_all_partitions_only_if_its_conditions_hold() {
     let mut keys = server.keys();
     let increment =
         |i| write(Body::Increment(IncrementRequest { key: format!("key-{i}").into(), by: 1 }));
+
     for (expected, sum) in [(None, Some(1)), (None, None), (Some("7"), None), (Some("1"), Some(2))]
     {
         let conditions = vec![transaction_request::Condition {
@@ -269,6 +275,7 @@ async fn broken_limits_are_named_and_nothing_is_written() {
     assert_eq!(status.code(), Code::InvalidArgument);
     assert!(status.message().starts_with("write 1: key exceeds"), "{status}");
     assert_eq!(keys.set(long).await.unwrap_err().code(), Code::InvalidArgument);
+
     let status = keys.set(SetRequest { ttl_ms: Some(0), ..set("k", "v") }).await.unwrap_err();
     assert!(status.message().contains("ttl_ms is 0"), "{status}");
     let status = keys.set(SetRequest { condition: 9, ..set("k", "v") }).await.unwrap_err();
@@ -288,11 +295,12 @@ async fn scan_walks_all_partitions_in_key_order_page_by_page() {
     let mut keys = server.keys();
     let mut expected = BTreeMap::new();
     for i in 0..500 {
-        // One partition holds far more than its share.
+        // Use a hash tag so that one partition holds far more than its share of the keys.
         let key = if i % 2 == 0 { format!("{i:03}") } else { format!("{i:03}{{same}}") };
         expected.insert(bytes(&key), bytes(&format!("value-{i}")));
         keys.set(set(&key, &format!("value-{i}"))).await.unwrap();
     }
+
     for limit in [1_000, 100, 7] {
         let mut seen = Vec::new();
         let mut from = Bytes::new();
@@ -306,6 +314,7 @@ async fn scan_walks_all_partitions_in_key_order_page_by_page() {
         }
         assert!(seen.into_iter().eq(expected.clone()), "with pages of {limit}");
     }
+
     let part = ScanRequest { from: bytes("100"), to: bytes("102"), ..Default::default() };
     let page = keys.scan(part).await.unwrap().into_inner();
     let found: Vec<_> = page.pairs.iter().map(|pair| &pair.key[..]).collect();
@@ -323,17 +332,18 @@ async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
     keys.set(set("k", "v")).await.unwrap();
     assert!(keys.get(get("k")).await.unwrap().into_inner().found);
 
-    // Only the replica can answer from now on. It may need a moment to learn how stale it is.
+    // From here on, only the local replica can answer. It may need a moment to find out how stale
+    // it is.
     server.cluster.network.fail_requests(all_partitions(), Answer::TryLater("busy".into()));
     let consistency: i32 = Consistency::BoundedStaleness.into();
     wait_until(async || {
-        let near = keys.get(GetRequest { consistency, ..get("k") }).await;
-        near.is_ok_and(|found| found.into_inner().found)
+        let local_read = keys.get(GetRequest { consistency, ..get("k") }).await;
+        local_read.is_ok_and(|found| found.into_inner().found)
     })
     .await;
     wait_until(async || {
-        let near = keys.scan(ScanRequest { consistency, ..Default::default() }).await;
-        near.is_ok_and(|page| page.into_inner().pairs.len() == 1)
+        let local_read = keys.scan(ScanRequest { consistency, ..Default::default() }).await;
+        local_read.is_ok_and(|page| page.into_inner().pairs.len() == 1)
     })
     .await;
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
@@ -348,13 +358,14 @@ async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
 async fn errors_tell_what_happened() {
     let server = TestServer::on_follower(Layout::MANY_GROUPS).await;
     let mut keys = server.keys();
-    let elsewhere = |key: &String| partition(key) != partition("k");
-    let other = (0..).map(|i| format!("o{i}")).find(elsewhere).unwrap();
+    let is_in_other_partition = |key: &String| partition(key) != partition("k");
+    let other = (0..).map(|i| format!("o{i}")).find(is_in_other_partition).unwrap();
 
     server.cluster.network.fail_requests([partition("k")], Answer::TryLater("no leader".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unavailable);
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
-    // Half a batch is done: saying "surely not done" would be a lie.
+
+    // Half of the batch is applied, so the error must not claim that the batch had no effect.
     let writes = vec![write(Body::Set(set("k", "v"))), write(Body::Set(set(&other, "v")))];
     let status = keys.batch(BatchRequest { writes }).await.unwrap_err();
     assert_eq!(status.code(), Code::Unknown);

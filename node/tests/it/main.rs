@@ -1,5 +1,5 @@
-//! A node's ports on a [`test_cluster`] in this process, over real sockets; in [`processes`], whole
-//! nodes.
+//! Tests for a node's ports, using real sockets and an in-process [`test_cluster`]. The tests in
+//! [`processes`] run complete nodes as separate processes.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! The page about metrics and what a node shows.
+//! Checks that the metrics reference page matches the metrics that a node exports.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,14 @@ fn page_lists_exactly_the_metrics_of_a_node() {
     let mut text = String::new();
     encode(&mut text, &Metrics::new(1 << 20).registry).unwrap();
     let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-    let shown: BTreeSet<String> = types
+    let exported: BTreeSet<String> = types
         .map(|line| match line.split_once(' ').unwrap() {
             (name, "counter") => format!("{name}_total counter"),
             (name, "info") => format!("{name}_info info"),
             (name, kind) => format!("{name} {kind}"),
         })
         .collect();
+
     let mut listed = BTreeSet::new();
     for row in page.lines().filter(|line| line.starts_with("| `flin_")) {
         let cells: Vec<&str> = row.split(" | ").collect();
@@ -25,5 +26,5 @@ fn page_lists_exactly_the_metrics_of_a_node() {
         listed.extend(names.map(|name| format!("{name} {}", cells[1])));
     }
     listed.retain(|metric| !metric.starts_with("flin_operator_"));
-    assert_eq!(listed, shown, "docs/reference/metrics.md (left) against the code (right)");
+    assert_eq!(listed, exported, "docs/reference/metrics.md (left) against the code (right)");
 }

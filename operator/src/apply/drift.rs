@@ -1,6 +1,7 @@
-//! Detects whether an object differs from the desired one. Only fields that the operator sets are
-//! compared, because the others belong to the API server and to other field managers. An annotation
-//! with a hash of the desired object shows that a field is no longer set.
+//! Detects whether an object differs from its desired state. Only the fields that the operator sets
+//! are compared, because the other fields belong to the API server and to other field managers. To
+//! detect that the operator has stopped setting a field, each object carries an annotation with a
+//! hash of its desired state.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -8,11 +9,11 @@ use sha2::{Digest, Sha256};
 
 use crate::desired::SerializeError;
 
-/// The annotation with the hash of the applied object.
+/// The annotation that holds the hash of the applied object.
 pub(super) const ANNOTATION_APPLIED: &str = "flin.io/applied";
 const HASH_BYTES: usize = 8;
 
-/// The JSON of a desired object, with the annotation.
+/// The JSON form of a desired object, including the hash annotation.
 pub(super) struct DesiredJson {
     pub(super) json: Value,
     pub(super) hash: String,
@@ -43,7 +44,7 @@ fn as_json(object: &impl Serialize) -> Result<Value, SerializeError> {
 }
 
 /// Reduces `observed` to the fields of `desired`. Lists of equal length are reduced element by
-/// element; a list of another length is kept whole.
+/// element. If the lengths differ, the observed list is kept whole.
 fn project(desired: &Value, observed: &Value) -> Value {
     match (desired, observed) {
         (Value::Object(desired), Value::Object(observed)) => {

@@ -1,5 +1,5 @@
-//! Writes to objects that the operator does not apply as a whole. Each concerns the observed
-//! object, and never a later one with its name.
+//! Individual writes to objects that the operator does not apply as a whole. Each write targets the
+//! object that was observed, never a newer object with the same name.
 
 use kube::Api;
 use kube::api::{DeleteParams, Patch, Preconditions};
@@ -11,14 +11,14 @@ use super::{Applier, Error, Result};
 use crate::requests::{Namespaced, api_of, kind_of, patch_params, post_params};
 
 impl Applier<'_> {
-    /// Creates an object unless it exists.
+    /// Creates an object unless it already exists.
     pub(crate) async fn create_missing<K: Namespaced>(&self, object: &K) -> Result<()> {
         let (api, name) = self.locate::<K>(object.meta());
         let result = api.create(&post_params(), object).await;
         self.finish::<K>("create", name, result.map(drop))
     }
 
-    /// Sends a JSON merge patch.
+    /// Applies a JSON merge patch to the observed object.
     pub(crate) async fn patch_observed<K: Namespaced>(
         &self,
         object: &ObjectMeta,
@@ -30,7 +30,7 @@ impl Applier<'_> {
         self.finish::<K>("patch", name, result.map(drop))
     }
 
-    /// Deletes an object, unless it is being deleted.
+    /// Deletes the observed object, unless it is already being deleted.
     pub(crate) async fn delete_observed<K: Namespaced>(&self, object: &ObjectMeta) -> Result<()> {
         if object.deletion_timestamp.is_some() {
             return Ok(());
@@ -45,7 +45,8 @@ impl Applier<'_> {
         (api_of(self.client, object), object.name.clone().unwrap_or_default())
     }
 
-    /// Counts a write. It is no error if somebody else came first: the next pass sees the result.
+    /// Counts and logs a successful write. Losing a race with another writer is not an error,
+    /// because the next pass sees the result.
     fn finish<K: Namespaced>(
         &self,
         verb: &str,
@@ -60,7 +61,7 @@ impl Applier<'_> {
             }
             Err(kube::Error::Api(status))
                 if status.is_not_found() || status.is_conflict() || status.is_already_exists() => {}
-            // A patch has met a later object with the name.
+            // The patch reached a newer object with the same name.
             Err(kube::Error::Api(status))
                 if status.is_invalid() && status.message.contains("metadata.uid") => {}
             Err(source) => return Err(Error::write::<K>(name, source)),

@@ -1,5 +1,5 @@
-//! Writes the objects that differ from the desired ones, by server-side apply. If none differs,
-//! nothing is written.
+//! Uses server-side apply to write the objects that differ from their desired state. Nothing is
+//! written if all objects match.
 
 mod drift;
 mod edits;
@@ -22,20 +22,20 @@ use flin_crds::names::OPERATOR;
 /// The result of a write.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an object was not written.
+/// An error while writing an object.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The request to the API server failed.
     #[error("write {kind} {name}")]
     Write {
-        /// Its kind.
+        /// The object's kind.
         kind: &'static str,
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// The cause.
+        /// The underlying error.
         source: Box<kube::Error>,
     },
-    /// It could not be serialized.
+    /// The object could not be serialized.
     #[error(transparent)]
     SerializeError(#[from] SerializeError),
 }
@@ -45,7 +45,7 @@ impl Error {
         Self::Write { kind: kind_of::<K>(), name, source: Box::new(source) }
     }
 
-    /// The words of the API server, if it has refused the write.
+    /// Returns the API server's message if it rejected the write.
     pub fn refusal(&self) -> Option<String> {
         let Self::Write { source, .. } = self else { return None };
         refusal(source)
@@ -55,21 +55,24 @@ impl Error {
 /// Writes objects to the API server.
 #[derive(Clone, Copy)]
 pub struct Applier<'a> {
-    /// The client of the API server.
+    /// The API server client.
     pub client: &'a Client,
-    /// What the API server changes in the objects that it stores.
+    /// The changes that the API server is known to make to objects when it stores them.
     pub normalization: &'a NormalizationCache,
     /// The metrics, which count writes.
     pub metrics: &'a Metrics,
-    /// Whether [`Applier::apply_all`] only asks the API server if it would accept the objects.
+    /// Whether [`Applier::apply_all`] only asks the API server if it would accept the objects,
+    /// without writing them.
     pub is_dry_run: bool,
 }
 
 impl Applier<'_> {
-    /// Writes every object that differs from the desired one, and returns their number.
+    /// Writes every object that differs from its desired state, and returns the number of objects
+    /// written.
     ///
     /// # Errors
-    /// [`Error`], for the first object that could not be written; the ones before it were.
+    /// Returns an [`Error`] for the first object that could not be written. The objects before it
+    /// have been written.
     pub async fn apply_all(&self, desired: &DesiredObjects, observed: &Observed) -> Result<usize> {
         let writes = [
             self.apply(&desired.service_account, observed.service_account.as_ref()).await?,
@@ -97,10 +100,10 @@ impl Applier<'_> {
         Ok(writes)
     }
 
-    /// Creates the Secret with the passwords. An existing one is not changed.
+    /// Creates the Secret that holds the passwords. An existing Secret is left unchanged.
     ///
     /// # Errors
-    /// [`Error::Write`] if the request fails.
+    /// Returns [`Error::Write`] if the request fails.
     pub async fn create_secret(&self, secret: &Secret) -> Result<()> {
         let (api, name) = self.locate::<Secret>(&secret.metadata);
         match api.create(&post_params(), secret).await {
@@ -112,7 +115,8 @@ impl Applier<'_> {
         Ok(())
     }
 
-    /// Writes an object if it differs from the desired one. Returns whether it was written.
+    /// Writes `desired` if the observed object differs from it. Returns whether the object was
+    /// written.
     pub(crate) async fn apply<K: Namespaced>(
         &self,
         desired: &K,
@@ -123,6 +127,9 @@ impl Applier<'_> {
         let namespace = desired.meta().namespace.clone().unwrap_or_default();
         let desired_json = drift::DesiredJson::new(desired)?;
         let key = normalization::Key { kind, namespace: namespace.clone(), name: name.clone() };
+
+        // Skip the write if the object already matches, or differs only in how the API server
+        // normalized it.
         if let Some(observed) = observed {
             let projected = desired_json.project(observed)?;
             if projected == desired_json.json
@@ -131,6 +138,7 @@ impl Applier<'_> {
                 return Ok(false);
             }
         }
+
         let parameters =
             PatchParams { dry_run: self.is_dry_run, ..PatchParams::apply(OPERATOR).force() };
         let stored = api.patch(&name, &parameters, &Patch::Apply(&desired_json.json)).await;
@@ -138,6 +146,7 @@ impl Applier<'_> {
         if self.is_dry_run {
             return Ok(false);
         }
+
         self.metrics.count_write(kind);
         info!(kind, %name, %namespace, created = observed.is_none(), "applied");
         self.normalization.record(key, &desired_json, desired_json.project(&stored)?);

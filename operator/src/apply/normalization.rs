@@ -1,6 +1,6 @@
-//! Remembers what the API server changes in objects that it stores: `1000m` becomes `1`, for
-//! example. Without it such an object would differ from the desired one for ever, and would be
-//! written again in every pass.
+//! Remembers how the API server normalizes the objects that it stores, for example by turning
+//! `1000m` into `1`. Without this cache, a normalized object would never match its desired state
+//! and would be rewritten in every pass.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,8 +17,9 @@ pub(super) struct Key {
     pub(super) name: String,
 }
 
-/// The objects that the API server stored differently from what was applied. It is empty when the
-/// operator starts, which costs at most one write for each such object. Clones share it.
+/// The objects that the API server stored differently from how they were applied. The cache is
+/// empty when the operator starts, which costs at most one extra write for each such object. Clones
+/// share the same cache.
 #[derive(Clone, Debug, Default)]
 pub struct NormalizationCache {
     entries: Arc<Mutex<HashMap<Key, Normalized>>>,
@@ -28,18 +29,19 @@ pub struct NormalizationCache {
 struct Normalized {
     /// The hash of the desired object.
     hash: String,
-    /// Its fields as they were stored.
+    /// The desired object's fields, as the API server stored them.
     stored: Value,
 }
 
 impl NormalizationCache {
-    /// Whether `observed` is what the API server stored for the desired object with this hash.
+    /// Returns whether `observed` is what the API server stored for the desired object with this
+    /// hash.
     pub(super) fn is_known(&self, key: &Key, hash: &str, observed: &Value) -> bool {
         let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         entries.get(key).is_some_and(|entry| entry.hash == hash && entry.stored == *observed)
     }
 
-    /// Remembers what the API server stored for `desired`.
+    /// Records what the API server stored for `desired`.
     pub(super) fn record(&self, key: Key, desired: &DesiredJson, stored: Value) {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if stored == desired.json {
@@ -49,7 +51,7 @@ impl NormalizationCache {
         }
     }
 
-    /// Forgets the objects of a deleted cluster.
+    /// Removes the entries for a deleted cluster's objects.
     pub fn forget(&self, namespace: &str, cluster: &str) {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|key, _| {

@@ -1,4 +1,4 @@
-//! Keeps clients away from a new cluster until it has its first data.
+//! Keeps clients away from a new cluster until its initial data has been loaded.
 
 use crate::desired::DesiredObjects;
 use crate::object_parts::string_map;
@@ -6,14 +6,15 @@ use crate::observe::Observed;
 
 const LABEL: &str = "app.kubernetes.io/component";
 
-/// Why the Services for clients lead to no node: a value of [`LABEL`] that they select, and no pod
-/// has.
+/// The reason why the client Services select no node. It is a value of [`LABEL`] that the Services
+/// select and that no pod has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Closure(&'static str);
 
 impl Closure {
     pub(crate) const UNTIL_RESTORED: Self = Self("none-until-restored");
-    /// From then on the nodes of a standby refuse clients themselves, and say why.
+    /// The block for a standby. Once a standby is loaded, its nodes reject clients themselves and
+    /// explain why.
     pub(crate) const UNTIL_LOADED: Self = Self("none-until-loaded");
 
     pub(crate) fn apply(self, objects: &mut DesiredObjects) {
@@ -25,8 +26,10 @@ impl Closure {
     }
 
     pub(super) fn is_observed(self, observed: &Observed) -> bool {
-        let selector =
-            observed.client_service.as_ref().and_then(|one| one.spec.as_ref()?.selector.as_ref());
+        let selector = observed
+            .client_service
+            .as_ref()
+            .and_then(|service| service.spec.as_ref()?.selector.as_ref());
         selector.and_then(|selector| selector.get(LABEL)).is_some_and(|value| value == self.0)
     }
 }

@@ -1,4 +1,4 @@
-//! What the restore and the standby work with, which are steps of the pass over a FlinCluster.
+//! The inputs to the restore and standby steps of a pass over a FlinCluster.
 
 use flin_crds::FlinCluster;
 
@@ -8,7 +8,7 @@ use crate::observe::{Observed, Source};
 use crate::plan::DesiredState;
 use crate::requests::namespace_of;
 
-/// The cluster as the pass has observed and planned it.
+/// The cluster as the current pass has observed and planned it.
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterStep<'a> {
     pub(crate) applier: Applier<'a>,
@@ -22,7 +22,7 @@ impl ClusterStep<'_> {
         (self.applier.client, namespace_of(self.cluster))
     }
 
-    /// The builder of pods; `None` while the cluster has no nodes.
+    /// Returns the pod builder, or `None` while the cluster has no nodes.
     pub(super) fn pod_builder(&self) -> Option<PodBuilder> {
         PodBuilder::new(self.cluster, self.observed.statefulset.as_ref()?)
     }

@@ -1,4 +1,4 @@
-//! What the passes over FlinBackups and FlinBackupSchedules share.
+//! The context that passes over FlinBackups and FlinBackupSchedules share.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::reconcile::{self, Failures, Result, publish, replace_status};
 use crate::requests::Namespaced;
 use crate::status::ClusterEvent;
 
-/// What the passes over one kind share.
+/// The state that all passes over one kind of resource share.
 pub struct Context {
     pub(super) operator: Arc<reconcile::Context>,
     pub(super) failures: Failures,
 }
 
 impl Context {
-    /// The context of a controller that has just started.
+    /// Creates the context for a newly started controller.
     pub fn new(operator: &Arc<reconcile::Context>) -> Arc<Self> {
         Arc::new(Self { operator: Arc::clone(operator), failures: Failures::default() })
     }
@@ -41,7 +41,7 @@ impl Context {
         publish(&self.operator, object, ClusterEvent::warning(reason, message)).await;
     }
 
-    /// The builder of pods for a cluster, or why the cluster cannot be backed up.
+    /// Returns the pod builder for a cluster, or the reason why the cluster cannot be backed up.
     pub(super) async fn find_cluster(
         &self,
         namespace: &str,
@@ -62,6 +62,7 @@ fn check_cluster(cluster: &FlinCluster) -> Result<(), &'static str> {
     let status = cluster.status.as_ref();
     let level =
         status.and_then(|status| status.upgrade.as_ref()).map(|upgrade| upgrade.feature_level);
+
     match level {
         _ if cluster.metadata.deletion_timestamp.is_some() => Err("is being deleted"),
         _ if cluster.is_restoring() => Err("is being restored"),

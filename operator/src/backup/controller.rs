@@ -1,4 +1,4 @@
-//! The controllers of FlinBackups and FlinBackupSchedules.
+//! The controllers for FlinBackups and FlinBackupSchedules.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::controller::{ControllerOptions, watch_managed};
 use crate::reconcile::{self, Result, run_with_deadline};
 use crate::requests::Namespaced;
 
-/// Runs the controller of FlinBackups until the future is dropped.
+/// Runs the FlinBackup controller until the future is dropped.
 pub async fn run_backups(operator: &Arc<reconcile::Context>, options: ControllerOptions) {
     let (store, backups) = options.watch::<FlinBackup>(&operator.client);
     operator.metrics.backups.backups.insert(options.namespace.clone(), store.clone());
@@ -23,7 +23,7 @@ pub async fn run_backups(operator: &Arc<reconcile::Context>, options: Controller
     run(controller, &options, operator, single::reconcile).await;
 }
 
-/// Runs the controller of FlinBackupSchedules until the future is dropped.
+/// Runs the FlinBackupSchedule controller until the future is dropped.
 pub async fn run_schedules(operator: &Arc<reconcile::Context>, options: ControllerOptions) {
     let (store, schedules) = options.watch::<FlinBackupSchedule>(&operator.client);
     operator.metrics.backups.schedules.insert(options.namespace.clone(), store.clone());
@@ -49,6 +49,7 @@ async fn run<K, F>(
         let pass = pass(Arc::clone(&object), Arc::clone(&context), Timestamp::now());
         run_with_deadline(&*object, &context.operator.metrics, &context.failures, pass).await
     };
+
     let failures = context.failures.clone();
     options.run_passes(controller, reconcile, context, failures).count().await;
 }

@@ -1,5 +1,5 @@
-//! A Deployment that runs `flin backup`: an archive, a watch of the store, or the follower of a
-//! standby.
+//! Builds the Deployments that run `flin backup` to archive the log, watch the store or keep a
+//! standby following its source.
 
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy};
 use k8s_openapi::api::core::v1::Pod;
@@ -11,7 +11,8 @@ use super::pod::{LABEL_TASK, PodBuilder, Task, task_metadata};
 use crate::apply;
 use crate::object_parts::{label_selector, string_map};
 
-/// A Deployment whose one pod does `task` with the settings that have this `fingerprint`.
+/// Builds a Deployment whose single pod runs `task` with the settings that `fingerprint`
+/// identifies.
 pub(super) fn deployment(
     owner: &impl Resource<DynamicType = ()>,
     pods: &PodBuilder,
@@ -20,12 +21,14 @@ pub(super) fn deployment(
 ) -> apply::Result<Deployment> {
     let name = task.name;
     let mut template = pods.build(task)?;
-    // A process reads its Secrets once, so a change of them has to replace the pod.
+
+    // The process reads its Secrets only once, so the pod must be replaced when they change.
     let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
     annotations.extend(string_map([(ANNOTATION_FINGERPRINT, fingerprint)]));
+
     let spec = DeploymentSpec {
         replicas: Some(1),
-        // An archive has one writer.
+        // An archive must have only one writer at a time.
         strategy: Some(DeploymentStrategy {
             type_: Some("Recreate".to_owned()),
             rolling_update: None,
@@ -37,15 +40,16 @@ pub(super) fn deployment(
     Ok(Deployment { metadata: task_metadata(owner, name), spec, status: None })
 }
 
-/// The one among the `pods` of a Deployment that has the settings with this `fingerprint`.
+/// Returns the pod among a Deployment's `pods` that runs with the settings that `fingerprint`
+/// identifies.
 pub(super) fn current_pod<'a>(pods: &'a [Pod], fingerprint: &str) -> Option<&'a Pod> {
     pods.iter().find(|pod| {
         let found = pod.annotations().get(ANNOTATION_FINGERPRINT);
-        pod.metadata.deletion_timestamp.is_none() && found.is_some_and(|it| it == fingerprint)
+        pod.metadata.deletion_timestamp.is_none() && found.is_some_and(|value| value == fingerprint)
     })
 }
 
-/// Why a Deployment has no pod, or why its pod does not run.
+/// Explains why a Deployment has no pod, or why its pod is not running.
 pub(super) async fn diagnose(
     client: &Client,
     deployment: Option<&Deployment>,
@@ -55,6 +59,9 @@ pub(super) async fn diagnose(
         return output::diagnose(client, pod).await;
     }
     let mut conditions = deployment?.status.as_ref()?.conditions.iter().flatten();
-    // The condition is removed when it is no longer true.
-    conditions.find(|one| one.type_.as_deref() == Some("ReplicaFailure"))?.message.clone()
+    // Kubernetes removes this condition once it stops being true.
+    conditions
+        .find(|condition| condition.type_.as_deref() == Some("ReplicaFailure"))?
+        .message
+        .clone()
 }

@@ -1,9 +1,10 @@
-//! Sums up what a restore depends on: the id of the cluster, the place of the store, its
-//! passphrase and its keys.
+//! Computes a fingerprint of everything that a restore depends on: the cluster id and the store's
+//! location, passphrase and access keys.
 //!
-//! The result is public, so it is an HMAC. Its key is the operator's random password for the
-//! cluster, whose readers can read all data anyway. Resource versions would not do: they also
-//! change with the labels and annotations of a Secret.
+//! The fingerprint is public, so it is an HMAC. The key is the operator's random password for the
+//! cluster, since anyone who can read that password can read all the data anyway. Resource versions
+//! would not work as a fingerprint, because they also change when a Secret's labels or annotations
+//! do.
 
 use flin_crds::{BackupStore, FlinCluster, names};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
@@ -16,12 +17,13 @@ use crate::observe::{Result, Source, read};
 use crate::requests::namespace_of;
 use crate::secrets::text;
 
-/// The annotation of a backup or a pod, with the fingerprint of its settings.
+/// The annotation on a backup or pod that holds the fingerprint of its settings.
 pub(super) const ANNOTATION_FINGERPRINT: &str = "flin.io/backup-fingerprint";
 
 const FINGERPRINT_BYTES: usize = 16;
 
-/// The fingerprint; `None` while the cluster lacks the operator's password.
+/// Computes the fingerprint. Returns `None` while the cluster does not have the operator's password
+/// yet.
 pub(super) async fn fingerprint(
     client: &Client,
     cluster: &FlinCluster,
@@ -29,7 +31,8 @@ pub(super) async fn fingerprint(
 ) -> Result<Option<String>> {
     let at = (client, namespace_of(cluster));
     let internal = read::<Secret>(at, names::internal_secret(&cluster.name_any())).await?;
-    let Some(key) = internal.as_ref().and_then(|one| text(one, names::SECRET_OPERATOR_PASSWORD))
+    let Some(key) =
+        internal.as_ref().and_then(|secret| text(secret, names::SECRET_OPERATOR_PASSWORD))
     else {
         return Ok(None);
     };
@@ -43,21 +46,23 @@ pub(super) async fn fingerprint(
         values(at, store.encryption_secret_name.as_ref(), &[KEY_PASSPHRASE]).await?,
         values(at, credentials, &KEYS_S3).await?,
     ]);
+
     let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
     let tag = hmac::sign(&key, parts.to_string().as_bytes());
     Ok(Some(hex::encode(&tag.as_ref()[..FINGERPRINT_BYTES])))
 }
 
-/// A claim that is made anew under the same name is empty.
+/// Returns the name and UID of the store's volume claim. The UID matters because a claim that is
+/// recreated under the same name is empty.
 async fn claim_uid(at: Source<'_>, store: &BackupStore) -> Result<Value> {
     let Some(volume) = &store.volume else { return Ok(Value::Null) };
     let claim = read::<PersistentVolumeClaim>(at, volume.claim_name.clone()).await?;
     Ok(json!([volume.claim_name, claim.and_then(|claim| claim.metadata.uid)]))
 }
 
-/// The values of `keys`, with null for each that is missing.
+/// Returns the values of `keys` in the named Secret, with null for each missing key.
 async fn values(at: Source<'_>, name: Option<&String>, keys: &[&str]) -> Result<Value> {
     let Some(name) = name else { return Ok(Value::Null) };
     let secret = read::<Secret>(at, name.clone()).await?;
-    Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|one| text(one, key)))).collect())
+    Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|stored| text(stored, key)))).collect())
 }

@@ -1,4 +1,4 @@
-//! What `podTemplate` must not change in the pod of a backup, an archive or a restore.
+//! Defines what `podTemplate` must not change in a backup, log archive or restore pod.
 
 use flin_crds::PodTemplate;
 use serde_json::Value;
@@ -7,22 +7,22 @@ use super::pod::{CONTAINER, DIRECTORY_SCRATCH, DIRECTORY_STORE, KEYS_S3};
 use crate::pod_template::PodPatch;
 use crate::pod_template::guards::{check_mounts, check_unset, check_volumes, elements, name};
 
-/// Fields of the pod that cannot be set, each with the reason.
+/// The pod fields that cannot be set, each with the reason.
 const POD_FIELDS: [(&str, &str); 4] = [
     ("restartPolicy", "the operator retries"),
     ("activeDeadlineSeconds", "use deadlineSeconds"),
     ("enableServiceLinks", "the program would take the variables for options"),
     ("ephemeralContainers", "use kubectl debug"),
 ];
-/// Fields of the container that cannot be set, each with the reason.
+/// The container fields that cannot be set, each with the reason.
 const CONTAINER_FIELDS: [(&str, &str); 4] = [
     ("image", "it is that of the nodes"),
     ("command", "the operator sets it"),
     ("args", "the operator sets them"),
     ("terminationMessagePath", "the operator reads the result there"),
 ];
-/// The variables that choose cluster, store and passphrase. With others than those of the spec,
-/// the status would describe backups that a restore does not find.
+/// The environment variables that select the cluster, store and passphrase. If they differed from
+/// the spec, the status would describe backups that a restore cannot find.
 const VARIABLES: [&str; 12] = [
     "FLIN_ADDRESS",
     "FLIN_USER",
@@ -40,7 +40,8 @@ const VARIABLES: [&str; 12] = [
 const VOLUMES: [&str; 3] = ["backups", "scratch", "credentials"];
 const DIRECTORIES: [&str; 3] = [DIRECTORY_STORE, DIRECTORY_SCRATCH, "/etc/flin/credentials"];
 
-/// Checks a patch. The error names the first field that is unknown, malformed or protected.
+/// Parses and validates a patch. The error names the first field that is unknown, malformed or
+/// protected.
 pub(super) fn parse(template: Option<&PodTemplate>) -> Result<Option<PodPatch>, String> {
     template.map_or(Ok(None), |template| PodPatch::parse_with(template, check_pod))
 }

@@ -1,14 +1,18 @@
-//! Recognizes a FlinBackup that is created a second time.
+//! Recognizes a FlinBackup that has been created a second time.
 //!
-//! Velero and GitOps create objects again without their status, typically after an accident. A
-//! FlinBackup that then ran as usual would copy the damaged data, and its retention would delete
-//! the backups that are needed now. So a finished FlinBackup leaves two traces:
+//! Velero and GitOps tools recreate objects without their status, typically after an incident. If
+//! such a FlinBackup ran as usual, it would back up the corrupted data, and its retention policy
+//! would delete the very backups that are needed for recovery. A finished FlinBackup therefore
+//! leaves two traces:
 //!
-//! - An annotation with its result. A saved copy has it, shows that result, and does not run.
-//! - Its name in a ConfigMap of the cluster, if it has a retention. A manifest from Git cannot be
-//!   told from a person who wants a new backup, so it does run, but deletes and displaces nothing.
+//! - An annotation with its result. A saved copy of the object carries the annotation, so it
+//!   reports that result and does not run.
+//! - Its name in one of the cluster's ConfigMaps, if it has a retention policy. A manifest that is
+//!   reapplied from Git is indistinguishable from a user asking for a new backup, so that
+//!   FlinBackup does run, but it does not delete or displace any backup.
 //!
-//! The FlinBackups of a schedule need no ConfigMap: they run only as the schedule created them.
+//! Scheduled FlinBackups need no ConfigMap entry, because only the original object that the
+//! schedule created ever runs.
 
 use flin_crds::{FlinBackup, FlinCluster, TransferPhase, TransferStatus, names};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -23,27 +27,30 @@ use crate::observe::read;
 use crate::reconcile::{Error, Result};
 use crate::requests::namespace_of;
 
-/// The annotation of a FlinBackup that a schedule starts between its times.
+/// The annotation that marks a FlinBackup that a schedule started outside its scheduled times.
 pub(super) const ANNOTATION_EXTRA: &str = "flin.io/extra-backup";
-/// The annotation of a finished FlinBackup, with a [`Record`].
+/// The annotation that holds the [`Record`] of a finished FlinBackup.
 const ANNOTATION_RESULT: &str = "flin.io/backup-result";
 
-/// The most names in the ConfigMap, which keeps it well below its limit. The oldest go first.
+/// The maximum number of names in the ConfigMap, which keeps it well below its size limit. The
+/// oldest names are removed first.
 const NAMES_MAX: usize = 5000;
-/// A FlinCluster that adopts volumes has lost the ConfigMap. FlinBackups that are created within
-/// this time after it may have come back with it.
+/// How long after the creation of an adopting FlinCluster a new FlinBackup counts as possibly
+/// recreated. A FlinCluster that adopts volumes has lost the ConfigMap, and FlinBackups created
+/// this soon afterwards may have been restored along with it.
 const ADOPTION_SECONDS: i64 = 86_400;
 
-/// The result of a FlinBackup. It is stored: keep the names of the fields.
+/// The result of a FlinBackup. Records are persisted, so the fields must not be renamed.
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// A hash of name, cluster and store, because people copy an object to make another from it.
+    /// A hash of the name, cluster and store. Users copy an object to create a different backup,
+    /// and the record must not apply to that backup.
     subject: String,
     uid: Option<String>,
     status: TransferStatus,
 }
 
-/// The result of the earlier FlinBackup that this one is a saved copy of.
+/// Returns the original's result if this FlinBackup is a saved copy of an earlier one.
 pub(super) fn earlier_result(backup: &FlinBackup) -> Option<TransferStatus> {
     record(backup).filter(|record| record.uid != backup.uid()).map(|record| record.status)
 }
@@ -52,7 +59,8 @@ pub(super) fn is_scheduled(backup: &FlinBackup) -> bool {
     backup.labels().contains_key(names::LABEL_BACKUP_SCHEDULE)
 }
 
-/// Whether a FlinBackup has the label of a schedule, but is not as the schedule created it.
+/// Returns whether a FlinBackup has a schedule's label but is not the original object that the
+/// schedule created.
 pub(super) fn is_copy_of_scheduled(backup: &FlinBackup) -> bool {
     let is_original = !backup.owner_references().is_empty()
         && backup.annotations().contains_key(ANNOTATION_FINGERPRINT)
@@ -60,7 +68,7 @@ pub(super) fn is_copy_of_scheduled(backup: &FlinBackup) -> bool {
     is_scheduled(backup) && !is_original
 }
 
-/// Whether the retention of this FlinBackup may have been applied before.
+/// Returns whether this FlinBackup's retention policy may already have been applied.
 pub(super) async fn may_be_repeated(
     client: &Client,
     backup: &FlinBackup,
@@ -69,32 +77,36 @@ pub(super) async fn may_be_repeated(
     if !needs_entry(backup) {
         return Ok(false);
     }
+
     let times = backup.creation_timestamp().zip(cluster.creation_timestamp());
     let follows_adoption = cluster.spec.adopt
-        && times.is_some_and(|(own, of_cluster)| {
-            own.0.as_second() < of_cluster.0.as_second() + ADOPTION_SECONDS
+        && times.is_some_and(|(backup_created, cluster_created)| {
+            backup_created.0.as_second() < cluster_created.0.as_second() + ADOPTION_SECONDS
         });
+
     let entries = config_map(client, backup).await?.and_then(|history| history.data);
     let is_listed = entries.is_some_and(|entries| entries.contains_key(&backup.name_any()));
     Ok(is_listed || follows_adoption || earlier_result(backup).is_some())
 }
 
-/// Leaves the traces of a finished FlinBackup, unless it has the annotation.
+/// Leaves the traces of a finished FlinBackup, unless it already has the annotation.
 pub(super) async fn remember(
     applier: Applier<'_>,
     backup: &FlinBackup,
     status: &TransferStatus,
 ) -> Result<()> {
-    // A copy keeps the record of its original, unless it has run itself.
+    // A copy keeps its original's record, unless the copy has run itself.
     let is_recorded = record(backup).is_some_and(|record| {
         record.uid == backup.uid() || record.status.phase == TransferPhase::Succeeded
     });
     if is_recorded || status.phase == TransferPhase::Skipped {
         return Ok(());
     }
+
     if needs_entry(backup) {
         add_entry(applier, backup).await?;
     }
+
     let record = Record { subject: subject(backup), uid: backup.uid(), status: status.clone() };
     let annotations = json!({ANNOTATION_RESULT: json!(record).to_string()});
     let patch = json!({"metadata": {"annotations": annotations}});
@@ -124,12 +136,14 @@ async fn add_entry(applier: Applier<'_>, backup: &FlinBackup) -> Result<()> {
     let Some(owner) = read::<FlinCluster>(at, cluster.clone()).await? else {
         return Ok(());
     };
+
     let metadata = owned_by(&owner, &names::backup_history(cluster));
     applier.create_missing(&ConfigMap { metadata, ..ConfigMap::default() }).await?;
     let history = config_map(applier.client, backup).await?.ok_or(Error::Conflict)?;
 
+    // Make space for the new entry by removing the oldest entries beyond the limit.
     let mut entries: Vec<_> = history.data.into_iter().flatten().collect();
-    entries.sort_by(|(_, one), (_, other)| other.cmp(one));
+    entries.sort_by(|(_, left), (_, right)| right.cmp(left));
     let oldest = entries.into_iter().skip(NAMES_MAX - 1);
     let mut changes: Map<_, _> = oldest.map(|(name, _)| (name, Value::Null)).collect();
     let created = backup.creation_timestamp().map(|time| time.0.to_string());

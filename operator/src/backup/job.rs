@@ -1,4 +1,5 @@
-//! The Job of a backup or restore. Both commands are safe to repeat, so it retries them.
+//! Manages the Job that runs a backup or restore. Both commands are safe to run again, so the Job
+//! retries them.
 
 use flin_crds::{BackupSummary, TransferPhase, TransferProgress, TransferStatus};
 use k8s_openapi::api::batch::v1::{
@@ -16,27 +17,28 @@ use crate::apply::{self, Applier};
 use crate::observe::{self, read};
 use crate::requests::{is_owned_by, namespace_of};
 
-/// With the back-off of Kubernetes, about ten minutes.
+/// The number of times that a Job retries. With the Kubernetes backoff, the retries span about ten
+/// minutes.
 const RETRIES: i32 = 6;
-/// The exit codes after which a retry cannot help.
+/// The exit codes that indicate a failure that a retry cannot fix.
 const PERMANENT_FAILURES: [i32; 2] = [2, 65];
-/// How long a finished Job stays for its log.
+/// How long a finished Job is kept so that its log can be read.
 const KEPT_SECONDS: i32 = 86_400;
-/// The default of `deadlineSeconds`.
+/// The default for `deadlineSeconds`.
 const DEADLINE_SECONDS: i32 = 86_400;
 
-/// A request to the API server failed.
+/// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A read.
+    /// A read failed.
     #[error(transparent)]
     Observe(#[from] observe::Error),
-    /// A write.
+    /// A write failed.
     #[error(transparent)]
     Apply(#[from] apply::Error),
 }
 
-/// The result of a step with a Job or Deployment.
+/// The result of a step that manages a Job or Deployment.
 pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
 
 pub(super) fn deadline_seconds(of_spec: Option<i32>) -> i64 {
@@ -69,11 +71,13 @@ fn job(metadata: ObjectMeta, mut template: PodTemplateSpec, deadline_seconds: i6
         }),
         ..PodFailurePolicyRule::default()
     };
+
     let spec = JobSpec {
         template,
         active_deadline_seconds: Some(deadline_seconds),
         backoff_limit: Some(RETRIES),
-        // With a policy, a pod is also replaced only after it has ended.
+        // Setting a failure policy also ensures that a pod is replaced only after it has
+        // terminated.
         pod_failure_policy: Some(PodFailurePolicy { rules: vec![give_up] }),
         ttl_seconds_after_finished: Some(KEPT_SECONDS),
         ..JobSpec::default()
@@ -81,7 +85,8 @@ fn job(metadata: ObjectMeta, mut template: PodTemplateSpec, deadline_seconds: i6
     Job { metadata, spec: Some(spec), status: None }
 }
 
-/// The status of a Job. `prior` has the last problem, which the pods take with them when they go.
+/// Returns the status of a Job. `prior` supplies the last known problem, which would otherwise be
+/// lost when the pods are deleted.
 pub(super) async fn track(
     applier: Applier<'_>,
     job: &Job,
@@ -90,6 +95,7 @@ pub(super) async fn track(
     let client = applier.client;
     let mut pods = output::pods((client, namespace_of(job)), &job.name_any()).await?;
     pods.retain(|pod| is_owned_by(pod, job));
+
     let done = pods.iter().find(|pod| output::exit_code(pod) == Some(0));
     if done.is_some() || condition(job, "Complete").is_some() {
         return Ok(succeeded(job, done));
@@ -100,10 +106,12 @@ pub(super) async fn track(
         return Ok(failed(job, failure, &pods, known));
     }
 
-    // A Job retries only after the whole pod has ended.
+    // A Job retries only after the whole pod has terminated, so delete a pod that a sidecar keeps
+    // alive.
     if let Some(pod) = pods.first().filter(|pod| output::lingering_sidecar(pod).is_some()) {
         applier.delete_observed::<Pod>(&pod.metadata).await?;
     }
+
     let progress = output::last_report(client, pods.first()).await;
     let problem = match progress {
         Some(_) => None,
@@ -112,7 +120,7 @@ pub(super) async fn track(
     Ok(running(job, progress, problem))
 }
 
-/// Deletes a Job whose success is recorded in `status`, if a sidecar keeps it running.
+/// Deletes a Job that a sidecar keeps running after its success has been recorded in `status`.
 pub(super) async fn remove_lingering(
     applier: Applier<'_>,
     namespace: &str,
@@ -128,7 +136,7 @@ pub(super) async fn remove_lingering(
     Ok(())
 }
 
-/// The failure of a backup or restore whose time is up.
+/// Returns the failed status for a backup or restore that has exceeded its deadline.
 pub(super) fn overdue(deadline_seconds: i64, problem: Option<String>) -> TransferStatus {
     let mut message = format!("not complete after {deadline_seconds} s (deadlineSeconds)");
     message.extend(problem.iter().map(|problem| format!(": {problem}")));
@@ -136,7 +144,7 @@ pub(super) fn overdue(deadline_seconds: i64, problem: Option<String>) -> Transfe
 }
 
 async fn diagnose(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
-    // Only the events of the Job say that a quota or an admission policy refuses its pod.
+    // If a quota or an admission policy rejects the pod, only the Job's events report it.
     let Some((newest, older)) = pods.split_first() else {
         return observe::last_warning(client, &job.metadata).await;
     };
@@ -151,9 +159,11 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
         }
         None => format!("Job {} is complete; its pod with the result is gone", job.name_any()),
     };
+
     let result = pod.and_then(output::result::<Value>).unwrap_or_default();
     let prune_error = result["prune_error"].as_str();
     message.extend(prune_error.map(|error| format!("; old backups were not deleted: {error}")));
+
     let problem = pod.and_then(output::lingering_sidecar).map(|sidecar| {
         format!(
             "the sidecar {sidecar} did not end, so the Job is deleted: turn off its injection \
@@ -161,6 +171,7 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
         )
     });
     message.extend(problem.iter().map(|problem| format!("; {problem}")));
+
     TransferStatus { backup, problem, ..TransferStatus::new(TransferPhase::Succeeded, message) }
 }
 
@@ -171,10 +182,11 @@ fn failed(
     known: Option<String>,
 ) -> TransferStatus {
     if failure.reason.as_deref() == Some("DeadlineExceeded") {
-        // A pod that is left only says that it was stopped.
+        // Any remaining pod only reports that it was stopped, so use the last known problem.
         let seconds = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
         return overdue(seconds.unwrap_or_default(), known);
     }
+
     let problem = pods.iter().find_map(output::problem).or(known);
     let reason = problem.as_deref().or(failure.message.as_deref()).unwrap_or_default();
     let message = format!("Job {} failed: {reason}", job.name_any());
@@ -198,5 +210,5 @@ fn running(
 
 fn condition<'a>(job: &'a Job, type_: &str) -> Option<&'a JobCondition> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    conditions.iter().find(|one| one.type_ == type_ && one.status == "True")
+    conditions.iter().find(|entry| entry.type_ == type_ && entry.status == "True")
 }

@@ -1,6 +1,6 @@
-//! Backups, restores and standbys. The operator copies no data: it runs `flin backup` in Jobs and
-//! Deployments, and reports what they print. Nothing here has a finalizer, and deleting a resource
-//! never deletes a backup.
+//! Backups, restores and standbys. The operator does not copy any data itself. It runs
+//! `flin backup` in Jobs and Deployments and reports their output. None of these resources has a
+//! finalizer, and deleting a resource never deletes a backup.
 
 mod closure;
 mod cluster_step;

@@ -1,5 +1,5 @@
-//! Reads what `flin backup` reports: progress in its log, and the result as termination message.
-//! Reads also what Kubernetes reports about a pod that does not run.
+//! Reads the output of `flin backup`, which reports progress in its log and its result in the
+//! termination message. Also reads what Kubernetes reports about a pod that is not running.
 
 use std::time::Duration;
 
@@ -12,25 +12,27 @@ use serde_json::Value;
 use super::pod::{CONTAINER, LABEL_TASK};
 use crate::observe::{self, Source};
 
-/// A machine that does not answer must not hold up a pass.
+/// The timeout for reading a pod's log, so that an unresponsive Kubernetes node cannot block a
+/// pass.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 const LOG_LINES: i64 = 5;
 const LOG_BYTES_MAX: i64 = 16 << 10;
 
-/// The pods of a Job or Deployment, the newest first.
+/// Lists the pods of a Job or Deployment, newest first.
 pub(super) async fn pods(at: Source<'_>, task: &str) -> observe::Result<Vec<Pod>> {
     let mut pods = observe::list::<Pod>(at, "Pod", Some((LABEL_TASK, task))).await?;
     pods.sort_by_key(|pod| std::cmp::Reverse(pod.creation_timestamp()));
     Ok(pods)
 }
 
-/// The last line of this type that a running pod has printed lately.
+/// Returns the most recent of a running pod's last few log lines that parses as `T`.
 pub(super) async fn last_report<T: DeserializeOwned>(
     client: &Client,
     pod: Option<&Pod>,
 ) -> Option<T> {
     let pod = pod?;
     container(pod)?.state.as_ref()?.running.as_ref()?;
+
     let tail = LogParams {
         container: Some(CONTAINER.to_owned()),
         tail_lines: Some(LOG_LINES),
@@ -43,25 +45,27 @@ pub(super) async fn last_report<T: DeserializeOwned>(
     log.lines().rev().find_map(|line| serde_json::from_str(line).ok())
 }
 
-/// The result of a pod that has succeeded.
+/// Returns the result that a successful pod left in its termination message.
 pub(super) fn result<T: DeserializeOwned>(pod: &Pod) -> Option<T> {
     serde_json::from_str(termination(container(pod)?)?.message.as_ref()?).ok()
 }
 
-/// The exit code of `flin`, once it has ended.
+/// Returns the exit code of `flin`, or `None` if it has not exited.
 pub(super) fn exit_code(pod: &Pod) -> Option<i32> {
     termination(container(pod)?).map(|ended| ended.exit_code)
 }
 
-/// An injected container that keeps the pod running after `flin` has ended.
+/// Returns the name of an injected container that keeps the pod running after `flin` has exited.
 pub(super) fn lingering_sidecar(pod: &Pod) -> Option<&str> {
     exit_code(pod)?;
     let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
-    let runs = |one: &&ContainerStatus| one.state.as_ref().is_some_and(|now| now.running.is_some());
+    let runs = |sidecar: &&ContainerStatus| {
+        sidecar.state.as_ref().is_some_and(|current| current.running.is_some())
+    };
     containers.find(runs).map(|sidecar| sidecar.name.as_str())
 }
 
-/// Why a pod has failed or does not start. Some reasons are only in its events.
+/// Explains why a pod has failed or is not starting. Some reasons appear only in the pod's events.
 pub(super) async fn diagnose(client: &Client, pod: &Pod) -> Option<String> {
     let is_pending = pod.status.as_ref()?.phase.as_deref() == Some("Pending");
     match problem(pod) {
@@ -70,24 +74,28 @@ pub(super) async fn diagnose(client: &Client, pod: &Pod) -> Option<String> {
     }
 }
 
-/// What the status of a pod says about why it has failed or does not start.
+/// Returns the reason that a pod's status gives for failing or not starting.
 pub(super) fn problem(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let of_init_containers = || {
-        // A sidecar among them is killed when `flin` has ended.
+
+    let init_container_problem = || {
+        // A sidecar that runs as an init container is killed when `flin` exits, which is not a
+        // failure.
         let mut all = status.init_container_statuses.iter().flatten();
-        let describe = |one: &ContainerStatus| {
-            container_problem(one).map(|problem| format!("container {}: {problem}", one.name))
+        let describe = |init: &ContainerStatus| {
+            container_problem(init).map(|problem| format!("container {}: {problem}", init.name))
         };
         all.find_map(describe).filter(|_| exit_code(pod).is_none())
     };
-    let of_scheduler = || {
+    let scheduling_problem = || {
         let mut conditions = status.conditions.iter().flatten();
-        conditions.find(|one| one.type_ == "PodScheduled")?.message.clone()
+        conditions.find(|condition| condition.type_ == "PodScheduled")?.message.clone()
     };
-    // The pod has a message of its own after an eviction.
-    let of_containers = || container(pod).and_then(container_problem).or_else(of_init_containers);
-    status.message.clone().or_else(of_containers).or_else(of_scheduler)
+
+    // An evicted pod has a message of its own, which takes precedence.
+    let any_container_problem =
+        || container(pod).and_then(container_problem).or_else(init_container_problem);
+    status.message.clone().or_else(any_container_problem).or_else(scheduling_problem)
 }
 
 fn container_problem(container: &ContainerStatus) -> Option<String> {
@@ -99,12 +107,12 @@ fn container_problem(container: &ContainerStatus) -> Option<String> {
     Some(json["error"].as_str().unwrap_or(message).trim().replace('\n', "; "))
 }
 
-/// How a container ended, unless it runs again.
+/// Returns how a container terminated, or `None` if it is running again.
 fn termination(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     let state = container.state.as_ref().filter(|state| state.running.is_none())?;
     state.terminated.as_ref().or_else(|| container.last_state.as_ref()?.terminated.as_ref())
 }
 
 fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|one| one.name == CONTAINER)
+    pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == CONTAINER)
 }

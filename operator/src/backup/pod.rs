@@ -1,4 +1,5 @@
-//! The pod that runs `flin backup`. It has the image, the user and the placement of the nodes.
+//! Builds the pod that runs `flin backup`. The pod uses the same image, user and scheduling
+//! constraints as the Flin nodes.
 
 use std::collections::BTreeMap;
 
@@ -19,25 +20,25 @@ use crate::object_parts::{claim_volume, machines_of, mount, string_map, variable
 use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
 
-/// The feature level from which clusters can be backed up and restored.
+/// The minimum feature level at which a cluster can be backed up and restored.
 pub(super) const FEATURE_LEVEL_MIN: i32 = 2;
 pub(super) const CONTAINER: &str = "flin";
-/// The label of a pod with the name of its Job or Deployment.
+/// The pod label that holds the name of the pod's Job or Deployment.
 pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
-/// The label of a pod with a hash of the claim of its store.
+/// The pod label that holds a hash of the name of the store's volume claim.
 const LABEL_VOLUME: &str = "flin.io/backup-volume";
 
-/// Velero would restore a Job or an archive without its owner, and the operator would never stop
-/// it.
+/// The label that excludes an object from Velero backups. Velero would restore a Job or a log
+/// archive Deployment without its owner, and the operator would never stop it.
 const NOT_FOR_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
 pub(super) const DIRECTORY_STORE: &str = "/backups";
 pub(super) const DIRECTORY_SCRATCH: &str = "/scratch";
-/// The key of the Secret for encryption.
+/// The key of the passphrase in the encryption Secret.
 pub(super) const KEY_PASSPHRASE: &str = "passphrase";
-/// The keys of the Secret for S3.
+/// The keys in the S3 credentials Secret.
 pub(super) const KEYS_S3: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", OPTIONAL_KEY];
-/// The only key that a Secret may lack.
+/// The only key that may be missing from a Secret.
 const OPTIONAL_KEY: &str = "AWS_SESSION_TOKEN";
 
 const CPU_REQUEST_MILLIS: u128 = 50;
@@ -45,19 +46,20 @@ const CPU_LIMIT_MILLIS_MAX: u128 = 1000;
 const SCRATCH_REQUEST: &str = "1Gi";
 const SCRATCH_LIMIT: &str = "20Gi";
 
-/// What a pod does.
+/// The work that a pod performs.
 pub(super) struct Task<'a> {
-    /// The name of its Job or Deployment.
+    /// The name of the pod's Job or Deployment.
     pub(super) name: &'a str,
     pub(super) store: &'a BackupStore,
-    /// The arguments of `flin backup`.
+    /// The arguments to `flin backup`.
     pub(super) arguments: Vec<String>,
     pub(super) patch: Option<&'a PodPatch>,
-    /// Only a restore and a standby have one.
+    /// The scratch volume, which only restores and standbys have.
     pub(super) scratch: Option<Scratch<'a>>,
 }
 
-/// The volume for the log that a pod downloads: a claim, or so much of the machine's disk.
+/// The volume for the log that a pod downloads. It is either a volume claim or `size` bytes of the
+/// Kubernetes node's disk.
 pub(super) struct Scratch<'a> {
     pub(super) claim_name: Option<&'a str>,
     pub(super) size: Option<&'a Amount>,
@@ -72,8 +74,11 @@ pub(super) struct PodBuilder {
 impl PodBuilder {
     pub(super) fn new(cluster: &FlinCluster, nodes: &StatefulSet) -> Option<Self> {
         let node_pod = nodes.spec.template.spec.clone()?;
-        let node =
-            node_pod.containers.iter().find(|one| one.name == names::CONTAINER_NODE)?.clone();
+        let node = node_pod
+            .containers
+            .iter()
+            .find(|container| container.name == names::CONTAINER_NODE)?
+            .clone();
         Some(Self { cluster: cluster.clone(), node_pod, node })
     }
 
@@ -92,6 +97,7 @@ impl PodBuilder {
             tolerations: nodes.tolerations,
             ..PodSpec::default()
         };
+
         let mut labels = string_map([
             ("app.kubernetes.io/name", "flin"),
             ("app.kubernetes.io/component", "backup"),
@@ -99,6 +105,7 @@ impl PodBuilder {
             (LABEL_TASK, task.name),
             NOT_FOR_VELERO,
         ]);
+
         if let Some(scratch) = &task.scratch {
             mount_scratch(&mut pod, scratch);
         }
@@ -128,10 +135,12 @@ impl PodBuilder {
         }
     }
 
-    /// There is a CPU limit if the nodes have one, so a quota that admits them admits this pod.
+    /// Returns the container's resources. The container gets a CPU limit whenever the Flin nodes
+    /// have one, so that a quota that admits the nodes also admits this pod.
     fn resources(&self) -> ResourceRequirements {
-        let of_node = self.node.resources.as_ref().and_then(|all| all.limits.as_ref()?.get("cpu"));
-        let cpu_limit = of_node.map(|limit| {
+        let node_limit =
+            self.node.resources.as_ref().and_then(|all| all.limits.as_ref()?.get("cpu"));
+        let cpu_limit = node_limit.map(|limit| {
             let millis = Amount::from(limit.0.as_str()).thousandths();
             millis.unwrap_or(CPU_LIMIT_MILLIS_MAX).clamp(CPU_REQUEST_MILLIS, CPU_LIMIT_MILLIS_MAX)
         });
@@ -144,14 +153,14 @@ impl PodBuilder {
     }
 }
 
-/// The metadata of a Job or Deployment that is deleted with `owner`.
+/// Returns the metadata for a Job or Deployment that is deleted along with `owner`.
 pub(super) fn task_metadata(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
     let mut metadata = owned_by(owner, name);
     metadata.labels.get_or_insert_default().extend(string_map([NOT_FOR_VELERO]));
     metadata
 }
 
-/// The metadata of an object that is deleted with `owner`.
+/// Returns the metadata for an object that is deleted along with `owner`.
 pub(super) fn owned_by(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.to_owned()),
@@ -162,7 +171,8 @@ pub(super) fn owned_by(owner: &impl Resource<DynamicType = ()>, name: &str) -> O
     }
 }
 
-/// A name that an earlier resource with the name of `owner` did not use.
+/// Returns a name derived from `owner`'s UID, so that it differs from the names used by any earlier
+/// resource with the same name.
 pub(super) fn unique_name(owner: &impl Resource, infix: &str) -> String {
     format!("{}{infix}-{}", owner.name_any(), short_hash(&owner.uid().unwrap_or_default()))
 }
@@ -215,19 +225,22 @@ fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
     if let Some(claim) = scratch.claim_name {
         return add_volume(pod, DIRECTORY_SCRATCH, claim_volume(claim));
     }
+
     let size = scratch.size.map(Amount::as_str);
     let request = size.unwrap_or(SCRATCH_REQUEST);
     let limit = size.unwrap_or(SCRATCH_LIMIT);
     let resources = container.resources.get_or_insert_default();
     resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);
     resources.limits.get_or_insert_default().extend([amount("ephemeral-storage", limit)]);
+
     let size_limit = Some(Quantity(limit.to_owned()));
     let empty_dir = Some(EmptyDirVolumeSource { size_limit, ..Default::default() });
     add_volume(pod, DIRECTORY_SCRATCH, Volume { empty_dir, ..Volume::default() });
 }
 
-/// Most volumes attach to one machine at a time, so pods with the same claim run on the same one.
-/// Returns the label by which they find each other.
+/// Mounts the store's volume. Most volumes can be attached to only one Kubernetes node at a time,
+/// so pods that share a claim are scheduled on the same node. Returns the label that the pod
+/// affinity matches.
 fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
     add_volume(pod, DIRECTORY_STORE, claim_volume(claim));
     let label = string_map([(LABEL_VOLUME, &short_hash(claim))]);

@@ -1,8 +1,9 @@
-//! `spec.bootstrap.restoreFrom`, as a step of the pass over a FlinCluster.
+//! Handles `spec.bootstrap.restoreFrom` as a step of the pass over a FlinCluster.
 //!
-//! A restore begins only in a cluster that is forming. Its Services select no pods from their
-//! creation until the success is recorded in the status. So a closed Service shows an unfinished
-//! restore even if the status is lost, and a cluster that has served clients is never restored.
+//! A restore can only begin in a cluster that is still forming. The cluster's Services select no
+//! pods from the moment they are created until the status records that the restore succeeded. A
+//! closed Service therefore indicates an unfinished restore even if the status is lost, and a
+//! cluster that has served clients is never restored into.
 
 use flin_crds::TransferPhase::{Failed, Pending, Skipped, Succeeded};
 use flin_crds::{BootstrapPhase, FlinCluster, RestoreFrom, TransferStatus};
@@ -22,16 +23,17 @@ use crate::observe::read;
 use crate::plan::{Mode, Restore};
 use crate::requests::namespace_of;
 
-/// The annotation of the Job with a hash of `restoreFrom`.
+/// The Job annotation that holds a hash of `restoreFrom`.
 const ANNOTATION_SOURCE: &str = "flin.io/restore-from";
 
-/// Starts or observes the restore of a cluster, if it has one.
+/// Starts or tracks the cluster's restore, if it has one.
 pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<Restore>> {
     let ClusterStep { applier, cluster, state, observed } = step;
     let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_forming = state.bootstrap.phase == BootstrapPhase::Forming;
     let closed = |status| Restore { status, blocks_clients: true };
     let open = |status| Restore { status, blocks_clients: false };
+
     Ok(match (prior, cluster.restore_from()) {
         (_, from) if is_forming => from
             .map(|_| closed(TransferStatus::new(Pending, "waiting until the cluster is formed"))),
@@ -56,6 +58,8 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
     let name = job_name(cluster);
     let source = short_hash(&json!(from).to_string());
     let replacing = TransferStatus::new(Pending, "waiting until the previous Job has stopped");
+
+    // Track an existing Job, and replace it if `restoreFrom` has changed since it started.
     if let Some(job) = read::<Job>(step.source(), name.clone()).await? {
         let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         let mut status = job::track(applier, &job, prior).await?;
@@ -69,9 +73,12 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
         }
         return Ok(status);
     }
+
+    // Do not start a new Job while pods of the previous Job still exist.
     if !output::pods(step.source(), &name).await?.is_empty() {
         return Ok(replacing);
     }
+
     let patch = match guards::parse(from.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => {
@@ -83,6 +90,7 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
         Ok(pods) => pods,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
+
     let claim_name = from.scratch_claim_name.as_deref();
     let size = from.scratch_size.as_ref();
     let pod = pods.build(Task {
@@ -101,7 +109,8 @@ fn job_name(cluster: &FlinCluster) -> String {
     unique_name(cluster, "-restore")
 }
 
-/// The builder, once the restore can start.
+/// Returns the pod builder once the restore can start, or otherwise what the restore is waiting
+/// for.
 fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     const NOT_READY: &str = "waiting until all nodes are ready";
     let ClusterStep { state, observed, .. } = step;

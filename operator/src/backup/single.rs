@@ -1,4 +1,4 @@
-//! Reconciles a FlinBackup: one Job, whose result is final.
+//! Reconciles a FlinBackup by running a single Job, whose result is final.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +18,16 @@ use crate::reconcile::Result;
 use crate::requests::namespace_of;
 use crate::status::ConditionStatus;
 
-/// How often the progress is read.
+/// How often the backup's progress is polled.
 const REQUEUE: Duration = Duration::from_secs(5);
-/// `flin backup` does not count backups with this prefix for `--keep`, so they displace no others.
+/// The name prefix of backups that `flin backup` does not count towards `--keep`, so that they do
+/// not displace other backups.
 const UNCOUNTED_PREFIX: &str = "gap-";
 
-/// One pass over a backup. Returns when to do the next.
+/// Runs one pass over a FlinBackup and returns when to run the next pass.
 ///
 /// # Errors
-/// If the API server fails.
+/// Fails if a request to the API server fails.
 pub async fn reconcile(
     backup: Arc<FlinBackup>,
     context: Arc<Context>,
@@ -41,6 +42,7 @@ pub async fn reconcile(
         }
         return finish(&backup, &context, &prior.transfer).await;
     }
+
     let mut transfer = advance(&backup, &context, &prior.transfer, now).await?;
     if has_omitted_retention(&backup, &transfer) {
         transfer.message += "; spec.retention was not applied, because a FlinBackup with this name \
@@ -57,19 +59,21 @@ pub async fn reconcile(
     let ready = ready.because(reason, &transfer.message);
     let conditions = ready.as_ready(&prior.conditions, observed_generation, now);
     let status = FlinBackupStatus { observed_generation, transfer: transfer.clone(), conditions };
+
     if status != prior {
         context.write_status(&*backup, status).await?;
         if let Some(reason) = warning(&backup, &prior.transfer, &transfer) {
             context.warn(&*backup, reason, &transfer.message).await;
         }
     }
+
     match transfer.phase {
         Pending | Running => Ok(Action::requeue(REQUEUE)),
         Succeeded | Failed | Skipped => finish(&backup, &context, &transfer).await,
     }
 }
 
-/// What is left to do once the result is in the status.
+/// Records the backup in the history and cleans up its Job, once the result is in the status.
 async fn finish(backup: &FlinBackup, context: &Context, result: &TransferStatus) -> Result<Action> {
     history::remember(context.applier(), backup, result).await?;
     job::remove_lingering(context.applier(), namespace_of(backup), job_name(backup), result)
@@ -88,6 +92,7 @@ async fn advance(
     let deadline_seconds = job::deadline_seconds(backup.spec.deadline_seconds);
     let created = backup.creation_timestamp().map_or(now, |time| time.0);
     let is_overdue = now.as_second() - created.as_second() > deadline_seconds;
+
     let Some(job) = read::<Job>((applier.client, namespace), job_name(backup)).await? else {
         return match status_of_copy(backup) {
             Some(status) => Ok(status),
@@ -97,8 +102,9 @@ async fn advance(
             None => start(backup, context, deadline_seconds).await,
         };
     };
+
     let status = job::track(applier, &job, Some(prior)).await?;
-    // The Jobs of operator 0.2.0 have no deadline of their own.
+    // Jobs created by operator 0.2.0 have no deadline of their own, so enforce it here.
     let has_deadline = job.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
     if is_overdue && !has_deadline && status.phase == Running {
         applier.delete_observed::<Job>(&job.metadata).await?;
@@ -122,6 +128,7 @@ async fn start(
         Ok(pods) => pods,
         Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
     };
+
     let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
         || history::may_be_repeated(applier.client, backup, &pods.cluster).await?;
     let name = job_name(backup);
@@ -135,7 +142,8 @@ async fn start(
     Ok(job::start(applier, task_metadata(backup, &name), pod, deadline_seconds).await?)
 }
 
-/// An extra backup neither deletes nor displaces others.
+/// Returns the arguments to `flin backup`. An extra backup neither deletes nor displaces other
+/// backups.
 fn arguments(backup: &FlinBackup, is_extra: bool) -> Vec<String> {
     if is_extra {
         return vec!["create".to_owned(), format!("--name={}", extra_name(backup))];
@@ -147,8 +155,8 @@ fn arguments(backup: &FlinBackup, is_extra: bool) -> Vec<String> {
     arguments
 }
 
-/// It is also the name in the store, where that of an earlier backup would let the Job succeed
-/// and copy nothing.
+/// Returns the Job's name, which is also the backup's name in the store. It must be unique, because
+/// reusing an earlier backup's name would let the Job succeed without copying anything.
 fn job_name(backup: &FlinBackup) -> String {
     unique_name(backup, "")
 }
@@ -158,11 +166,11 @@ fn extra_name(backup: &FlinBackup) -> String {
 }
 
 fn has_omitted_retention(backup: &FlinBackup, status: &TransferStatus) -> bool {
-    let is_extra = status.backup.as_ref().is_some_and(|made| made.name == extra_name(backup));
+    let is_extra = status.backup.as_ref().is_some_and(|summary| summary.name == extra_name(backup));
     is_extra && backup.spec.retention.is_some()
 }
 
-/// The final status of a saved copy that must not run.
+/// Returns the final status if this FlinBackup is a saved copy that must not run.
 fn status_of_copy(backup: &FlinBackup) -> Option<TransferStatus> {
     if let Some(earlier) = earlier_success(backup) {
         let message = format!(
@@ -180,7 +188,7 @@ fn earlier_success(backup: &FlinBackup) -> Option<TransferStatus> {
     history::earlier_result(backup).filter(|earlier| earlier.phase == Succeeded)
 }
 
-/// The reason of the warning for a new status, if it needs one.
+/// Returns the reason for the warning event that a new status calls for, if any.
 fn warning(
     backup: &FlinBackup,
     prior: &TransferStatus,

@@ -1,8 +1,8 @@
-//! `spec.standby`, as a step of the pass over a FlinCluster.
+//! Handles `spec.standby` as a step of the pass over a FlinCluster.
 //!
-//! One Deployment runs `flin backup restore --follow`, and then `flin backup promote`. The nodes
-//! keep the state of both, and refuse to give up data that is in use. So a status that is lost or
-//! late does no harm: the pod reports the truth again.
+//! A single Deployment first runs `flin backup restore --follow` and later `flin backup promote`.
+//! The nodes store the state of both commands and never discard data that is in use. A lost or
+//! stale status is therefore harmless, because the pod reports the actual state again.
 
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{
@@ -22,10 +22,10 @@ use super::{Closure, guards, output};
 use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, Mode};
 
-/// The feature level from which a cluster can be a standby, or be demoted.
+/// The minimum feature level at which a cluster can be a standby or be demoted.
 pub(crate) const FEATURE_LEVEL_MIN: i32 = 4;
 
-/// What the pod prints after each change, and leaves as its result.
+/// The report that the pod prints after each change and leaves as its result.
 #[derive(Deserialize)]
 struct Report {
     promoted: bool,
@@ -35,7 +35,7 @@ struct Report {
     reloaded_because: Option<String>,
 }
 
-/// Whether the Services of a new standby still keep clients away.
+/// Returns whether the Services of a new standby still keep clients away.
 pub(crate) fn is_closed(state: &DesiredState, observed: &Observed) -> bool {
     state.standby.as_ref().is_some_and(|status| status.phase == Loading) && is_new(state, observed)
 }
@@ -44,7 +44,7 @@ fn is_new(state: &DesiredState, observed: &Observed) -> bool {
     state.bootstrap.phase == BootstrapPhase::Forming || Closure::UNTIL_LOADED.is_observed(observed)
 }
 
-/// Runs or stops the follower of a cluster, and returns its status.
+/// Runs or stops the cluster's follower Deployment, and returns the standby status.
 pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbyStatus>> {
     let ClusterStep { applier, cluster, state, observed } = step;
     let prior = cluster.status.as_ref().and_then(|status| status.standby.as_ref());
@@ -54,12 +54,13 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbySta
     }
 
     let running = read::<Deployment>(step.source(), name(cluster)).await?;
-    let first = if is_new(state, observed) { Loading } else { Pending };
-    // A promoted cluster follows again only after a demotion of its own.
-    let returns = state.demotion == Some(Demotion::Complete)
+    let initial_phase = if is_new(state, observed) { Loading } else { Pending };
+    // A promoted cluster becomes a standby again only after it has been demoted itself.
+    let follows_again = state.demotion == Some(Demotion::Complete)
         && spec.is_some_and(|spec| spec.promote.is_none());
-    let status = prior.filter(|prior| prior.phase != Promoted || !returns).cloned();
-    let status = status.unwrap_or(StandbyStatus { phase: first, ..StandbyStatus::default() });
+    let status = prior.filter(|prior| prior.phase != Promoted || !follows_again).cloned();
+    let status =
+        status.unwrap_or(StandbyStatus { phase: initial_phase, ..StandbyStatus::default() });
 
     let status = match (spec, status.phase, state.mode) {
         (_, _, Mode::Paused) => return Ok(Some(status)),
@@ -72,6 +73,8 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbySta
         (Some(_), Promoted, _) | (Some(_), _, Mode::Hibernated) => Some(status),
         (Some(spec), ..) => return follow(step, spec, running.as_ref(), status).await.map(Some),
     };
+
+    // Every case that gets here needs no follower.
     if let Some(running) = running {
         applier.delete_observed::<Deployment>(&running.metadata).await?;
     }
@@ -82,7 +85,8 @@ fn name(cluster: &FlinCluster) -> String {
     unique_name(cluster, "-standby")
 }
 
-/// The builder, once the follower can start.
+/// Returns the pod builder once the follower can start, or otherwise what the follower is waiting
+/// for.
 fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     const FORMING: &str = "waiting until the cluster is formed";
     let ClusterStep { cluster, state, .. } = step;
@@ -112,12 +116,14 @@ async fn follow(
         Ok(patch) => patch,
         Err(invalid) => return Ok(stalled(status, format!("spec.standby.{invalid}"))),
     };
+
     let promotion = spec.promote.filter(|_| matches!(status.phase, Following | Promoting));
     if promotion.is_some() {
         status.phase = Promoting;
     }
 
-    // Only a pod with these arguments shows that a promotion was called off.
+    // Include the arguments in the fingerprint, because only a report from a pod with the current
+    // arguments proves that a promotion was cancelled.
     let arguments = arguments(spec, promotion);
     let fingerprint = fingerprint(client, cluster, &spec.store).await?.unwrap_or_default();
     let fingerprint = format!("{fingerprint}-{}", short_hash(&arguments.join(" ")));
@@ -143,6 +149,7 @@ async fn follow(
     if let Some(report) = report {
         return Ok(reported(status, report, promotion));
     }
+
     if let Some(done) = output::last_report::<TransferProgress>(client, pod).await {
         let all = done.partitions;
         let done = done.partitions_done;
@@ -150,6 +157,7 @@ async fn follow(
         let phase = if promotion.is_some() { Promoting } else { Loading };
         return Ok(StandbyStatus { phase, message, problem: None, followed_until: None, ..status });
     }
+
     Ok(match diagnose(client, running, pod).await {
         Some(problem) => stalled(status, problem),
         None => StandbyStatus { message: format!("waiting for Deployment {name}"), ..status },
@@ -167,7 +175,7 @@ fn arguments(spec: &StandbySpec, promotion: Option<Promotion>) -> Vec<String> {
 }
 
 fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) -> StandbyStatus {
-    // The status stores whole seconds.
+    // Truncate to whole seconds, which is all that the status stores.
     let time = report.data_time.and_then(|time| Timestamp::from_second(time.0.as_second()).ok());
     let (phase, message) = match (time, promotion) {
         (Some(time), _) if report.promoted => {
@@ -182,6 +190,7 @@ fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) 
         }
         (Some(_), Some(Promotion::Forced)) => (Promoting, "the standby is being promoted"),
     };
+
     let mut message = message.to_owned();
     message.extend(report.problem.iter().map(|problem| format!("; {problem}")));
     StandbyStatus {

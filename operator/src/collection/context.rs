@@ -1,4 +1,4 @@
-//! What all passes over one kind of collection share.
+//! The context that all passes over one kind of collection share.
 
 use std::sync::Arc;
 
@@ -14,27 +14,27 @@ use crate::observe;
 use crate::reconcile::{Error, Failures};
 use crate::secrets;
 
-/// The context of passes over one kind.
+/// The state that all passes over one kind of collection share.
 pub struct Context<K: Collection> {
-    /// The client of the API server.
+    /// The API server client.
     pub client: Client,
-    /// The calls to clusters.
+    /// The client for calls to clusters.
     pub collections: Arc<dyn Collections<K>>,
-    /// All resources of the kind.
+    /// All resources of this kind.
     pub all: Store<K>,
-    /// The metrics.
+    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
-    /// The consecutive failures of each resource.
+    /// The number of consecutive failures for each resource.
     pub failures: Failures,
 }
 
-/// Why a collection or user is not as its spec says.
+/// The reason why a collection or user does not match its spec.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SyncError {
-    /// A user must change something; the status says what.
+    /// An administrator must change something. The status explains what.
     #[error(transparent)]
     NotReady(#[from] NotReady),
-    /// The pass failed and is tried again.
+    /// The pass failed and will be retried.
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -57,7 +57,7 @@ impl From<secrets::Error> for SyncError {
 }
 
 impl<K: Collection> Context<K> {
-    /// Gets a collection from its cluster; `None` if it does not exist.
+    /// Fetches a collection from its cluster, or returns `None` if it does not exist.
     pub(super) async fn get(
         &self,
         reference: &CollectionRef<'_>,

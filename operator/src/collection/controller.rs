@@ -1,5 +1,5 @@
-//! The controller of queues and topics. A change of the spec triggers a pass. Clusters are not
-//! watched: each resource is reconciled again after a while.
+//! The controller for queues and topics. A change to the spec triggers a pass. Clusters are not
+//! watched, so each resource is also reconciled periodically.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::controller::ControllerOptions;
 use crate::nodes::RemoteNodes;
 use crate::reconcile::{Context as OperatorContext, Failures};
 
-/// Runs the controller of one kind until the future is dropped.
+/// Runs the controller for one kind until the future is dropped.
 pub async fn run<K: Collection>(operator: &OperatorContext, options: ControllerOptions)
 where
     RemoteNodes: Collections<K>,
@@ -20,6 +20,7 @@ where
     let client = operator.client.clone();
     let (all, resources) = options.watch::<K>(&client);
     K::report_metrics(options.namespace.clone(), &all, &operator.metrics);
+
     let context = Arc::new(Context {
         client,
         collections: Arc::new(RemoteNodes),
@@ -27,13 +28,14 @@ where
         metrics: Arc::clone(&operator.metrics),
         failures: Failures::default(),
     });
+
     let controller = Controller::for_stream(spec_changes(resources), all);
     let failures = context.failures.clone();
     options.run_passes(controller, reconcile::<K>, context, failures).count().await;
 }
 
-/// Filters out changes of the status. A pass over a busy queue writes new counts to the status,
-/// which would trigger the next pass.
+/// Filters out changes that only affect the status. Every pass over a busy queue writes new counts
+/// to the status, which would otherwise trigger another pass.
 fn spec_changes<K: Collection>(
     resources: impl Stream<Item = Result<K, watcher::Error>>,
 ) -> impl Stream<Item = Result<K, watcher::Error>> {

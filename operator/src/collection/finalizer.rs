@@ -1,6 +1,6 @@
-//! The finalizer that delays the deletion of a resource until its data is deleted. Only users and
-//! collections with the deletion policy `Delete` have it, so that others can be deleted without an
-//! operator.
+//! Manages the finalizer that delays a resource's deletion until its data has been deleted. Only
+//! users, and collections with the `Delete` deletion policy, get the finalizer, so that other
+//! resources can be deleted without a running operator.
 
 use flin_crds::names::FINALIZER;
 use kube::api::Patch;
@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::reconcile::{Error, Result, write_error};
 use crate::requests::{Namespaced, api_of, patch_params};
 
-/// Whether the resource has the finalizer.
+/// Returns whether the resource has the finalizer.
 pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
     meta.finalizers.iter().flatten().any(|finalizer| finalizer == FINALIZER)
 }
@@ -19,7 +19,7 @@ pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
 /// Adds or removes the finalizer, and returns the updated resource.
 ///
 /// # Errors
-/// [`Error::Conflict`] if the resource was changed since it was read.
+/// Returns [`Error::Conflict`] if the resource has changed since it was read.
 pub(crate) async fn set_finalizer<K: Namespaced>(
     client: &Client,
     resource: &K,
@@ -29,11 +29,13 @@ pub(crate) async fn set_finalizer<K: Namespaced>(
     if has_finalizer(meta) == is_desired {
         return Ok(resource.clone());
     }
+
     let mut finalizers = meta.finalizers.clone().unwrap_or_default();
     finalizers.retain(|finalizer| finalizer != FINALIZER);
     if is_desired {
         finalizers.push(FINALIZER.to_owned());
     }
+
     let patch = json!({"metadata": {
         "resourceVersion": meta.resource_version, "finalizers": finalizers,
     }});

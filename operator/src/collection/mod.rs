@@ -1,9 +1,9 @@
-//! The controllers of FlinQueue and FlinTopic. Each resource manages a collection, which is one key
-//! of a FlinCluster. [`queue`] and [`topic`] compare it with the spec, as pure functions; the rest
-//! is shared.
+//! The controllers for FlinQueue and FlinTopic. Each resource manages a collection, which is a
+//! single key in a FlinCluster. [`queue`] and [`topic`] contain the pure functions that compare a
+//! collection with its spec. All other code is shared.
 //!
-//! Data is deleted only if the deletion policy of the resource says so, only in the cluster in
-//! which it was created, and only if no other resource has the same key.
+//! Data is deleted only if the resource's deletion policy asks for it, only in the cluster where
+//! the data was created, and only if no other resource refers to the same key.
 
 mod context;
 mod controller;
@@ -41,41 +41,43 @@ pub trait Collection:
 {
     /// The state of the collection in its cluster.
     type Observed: Send + Sync;
-    /// A change of the collection.
+    /// A change to the collection.
     type Change: Debug + Send + Sync;
 
-    /// The key that the resource manages, and its cluster.
+    /// Returns the key that the resource manages, and its cluster.
     fn reference(&self) -> CollectionRef<'_>;
 
-    /// Compares the collection with the spec; `observed` is `None` if it does not exist.
+    /// Compares the collection with the spec. `observed` is `None` if the collection does not
+    /// exist.
     ///
     /// # Errors
-    /// [`NotReady`] if the key has something that cannot be changed to what the spec says.
+    /// Returns [`NotReady`] if the key holds something that cannot be changed to match the spec.
     fn plan(&self, observed: Option<Self::Observed>) -> Result<Plan<Self>, NotReady>;
 
-    /// Writes the numbers of the collection to the status.
+    /// Writes the collection's counts to the status.
     fn set_counts(status: &mut Self::Status, observed: &Self::Observed);
 
-    /// The part of the status that queues and topics have in common.
+    /// Returns the part of the status that queues and topics have in common.
     fn common_status(status: &mut Self::Status) -> &mut CollectionStatus;
 
-    /// Reports the numbers of all resources of the kind as metrics, if it has any.
+    /// Exports the counts of all resources of this kind as metrics, if the kind has metrics.
     fn report_metrics(_namespace: Option<String>, _all: &Store<Self>, _metrics: &Metrics) {}
 }
 
-/// What a pass does with a collection.
+/// The action that a pass takes on a collection.
 #[derive(Debug)]
 pub enum Plan<K: Collection> {
-    /// Nothing, because it is as the spec says.
+    /// Leaves the collection alone, because it matches the spec.
     Keep(K::Observed),
-    /// Change it.
+    /// Applies this change to the collection.
     Change(K::Change),
 }
 
-/// The calls to clusters for one kind of collection. All are idempotent. Tests replace them.
+/// The cluster calls for one kind of collection. All calls are idempotent. Tests substitute a fake
+/// implementation.
 #[tonic::async_trait]
 pub trait Collections<K: Collection>: Send + Sync {
-    /// Gets the collection; `None` if it does not exist.
+    /// Fetches the collection, or returns `None` if it does not exist.
     async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<K::Observed>>;
 
     /// Creates or changes the collection, and returns its new state.
@@ -90,12 +92,13 @@ pub trait Collections<K: Collection>: Send + Sync {
     async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()>;
 }
 
-/// Converts a time of a spec for a cluster.
+/// Converts a duration in a spec from seconds to the milliseconds that the cluster expects.
 fn milliseconds(seconds: i32) -> u64 {
     number(seconds.into()) * 1_000
 }
 
-/// Converts a number of a spec for a cluster. The schema does not allow negative ones.
+/// Converts a number in a spec to the unsigned type that the cluster expects. The schema does not
+/// allow negative values.
 fn number(written: i64) -> u64 {
     written.max(0).unsigned_abs()
 }

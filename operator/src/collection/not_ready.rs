@@ -1,5 +1,6 @@
-//! Why a queue or topic is not ready, with a message that says what to do. The message has no
-//! addresses or details that change with each attempt, so that the status stays the same.
+//! The reasons why a queue or topic is not ready, each with a message that tells the user what to
+//! do. The messages omit addresses and other details that vary between attempts, so that the status
+//! stays stable.
 
 use flin_crds::reason;
 use tonic::Code;
@@ -41,7 +42,7 @@ impl NotReady {
         Self { reason: reason::CLAIMED_TWICE, message }
     }
 
-    /// Converts a failed call to a cluster.
+    /// Converts the error from a failed call to a cluster.
     pub(super) fn from_call(reference: &CollectionRef<'_>, error: &NodeError) -> Self {
         debug!(
             cluster = reference.cluster,
@@ -49,6 +50,7 @@ impl NotReady {
             error = %error_chain(error),
             "call to the cluster failed"
         );
+
         let NodeError::Call { status, .. } = error else {
             return Self::cluster_not_available(reference);
         };
@@ -63,7 +65,7 @@ impl NotReady {
         }
     }
 
-    /// Adds how to end the wait for the deletion of the data.
+    /// Appends a hint on how to stop waiting for the data to be deleted.
     pub(super) fn while_deleting(mut self) -> Self {
         self.message += "; to keep the data and end the wait set spec.deletionPolicy to Retain";
         self

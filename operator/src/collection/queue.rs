@@ -9,12 +9,13 @@ use crate::metrics::Metrics;
 use crate::not_ready::NotReady;
 use crate::units::as_i64;
 
-/// A queue in its cluster. A queue without messages and settings always exists.
+/// The state of a queue in its cluster. Every queue implicitly exists, even if it has no messages
+/// or settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Queue {
-    /// All its settings.
+    /// All of the queue's settings.
     pub settings: QueueSettings,
-    /// The numbers of its messages.
+    /// The queue's message counts.
     pub lengths: Lengths,
 }
 
@@ -34,14 +35,19 @@ impl Collection for FlinQueue {
 
     fn plan(&self, observed: Option<Queue>) -> Result<Plan<Self>, NotReady> {
         let mut desired = settings(&self.spec);
-        // The number of shards never shrinks, because each may have messages.
+
+        // Never reduce the number of shards, because any shard may hold messages.
         let current = observed.as_ref().and_then(|queue| queue.settings.shards);
         desired.shards = desired.shards.max(current);
-        // Nodes before 0.4.0 know no delays, which is right as long as none is wanted.
-        let is_older = observed.as_ref().is_some_and(|it| it.settings.retry_delay_ms.is_none());
+
+        // Nodes before 0.4.0 do not support retry delays, which is fine as long as the spec does
+        // not ask for one.
+        let is_older =
+            observed.as_ref().is_some_and(|queue| queue.settings.retry_delay_ms.is_none());
         if is_older && self.spec.retry_delay_seconds == 0 {
             (desired.retry_delay_ms, desired.retry_delay_max_ms) = (None, None);
         }
+
         Ok(match observed {
             Some(queue) if queue.settings == desired => Plan::Keep(queue),
             _ => Plan::Change(desired),
@@ -63,7 +69,8 @@ impl Collection for FlinQueue {
     }
 }
 
-/// The settings of the spec. All are set, so that changes by hand are reverted.
+/// Converts the spec to queue settings. Every setting is specified, so that manual changes are
+/// reverted.
 fn settings(spec: &FlinQueueSpec) -> QueueSettings {
     QueueSettings {
         max_deliveries: Some(number(spec.max_deliveries.into())),

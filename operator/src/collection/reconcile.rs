@@ -1,5 +1,5 @@
-//! Reconciles a queue or topic: gets it from its cluster, changes it to what the spec says, and
-//! writes its numbers to the status.
+//! Reconciles a queue or topic: fetches it from its cluster, changes it to match the spec and
+//! writes its counts to the status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +19,17 @@ use crate::reconcile::{Result, replace_status, run_with_deadline};
 use crate::requests::{kind_of, namespace_of};
 use crate::status::ConditionStatus;
 
-/// The time until the next pass, which updates the numbers and reverts changes by hand.
+/// The delay before the next pass over a ready resource. That pass refreshes the counts and reverts
+/// manual changes.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
-/// The time until the next attempt if the resource is not ready.
+/// The delay before the next attempt if the resource is not ready.
 const REQUEUE_NOT_READY: Duration = Duration::from_secs(5);
 
-/// Reconciles a resource within a deadline. Returns when to do it again.
+/// Reconciles a resource within a deadline and returns when to reconcile it next.
 ///
 /// # Errors
-/// [`Error`](crate::reconcile::Error); the error policy schedules the next attempt.
+/// Returns an [`Error`](crate::reconcile::Error), for which the error policy schedules the next
+/// attempt.
 pub async fn reconcile<K: Collection>(
     resource: Arc<K>,
     context: Arc<Context<K>>,
@@ -45,8 +47,8 @@ async fn pass<K: Collection>(resource: &K, context: &Context<K>) -> Result<Actio
     write_status(&resource, sync(&resource, context).await, context).await
 }
 
-/// Handles a resource that is being deleted: deletes its data if the policy says so, and removes
-/// the finalizer.
+/// Handles a resource that is being deleted by deleting its data, if the policy asks for that, and
+/// then removing the finalizer.
 async fn finalize<K: Collection>(resource: &K, context: &Context<K>) -> Result<Action> {
     if !finalizer::has_finalizer(resource.meta()) {
         return Ok(Action::await_change());
@@ -58,8 +60,9 @@ async fn finalize<K: Collection>(resource: &K, context: &Context<K>) -> Result<A
     Ok(Action::await_change())
 }
 
-/// Deletes the collection of a resource that is being deleted, if the deletion policy says so and
-/// the collection certainly belongs to the resource. After that the finalizer can be removed.
+/// Deletes the collection of a resource that is being deleted, provided that the deletion policy
+/// asks for it and the collection definitely belongs to the resource. Once this succeeds, the
+/// finalizer can be removed.
 async fn delete_collection<K: Collection>(
     resource: &K,
     context: &Context<K>,
@@ -71,14 +74,17 @@ async fn delete_collection<K: Collection>(
     if reference.deletion_policy == RetainPolicy::Retain || created_in.is_none() || is_shared {
         return Ok(());
     }
+
     let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
     if cluster.cluster_id() != created_in.as_deref() {
-        // The cluster was deleted, and another one may have its name now.
+        // The original cluster was deleted, and a different cluster may have taken its name.
         return Ok(());
     }
     let ClusterAccess::Available(endpoint) = cluster else {
         return Err(NotReady::cluster_not_available(&reference).while_deleting().into());
     };
+
+    // Leave the key alone if it holds something that this resource could not have managed.
     let observed = match context.get(&reference, &endpoint).await {
         Err(not_ready) if not_ready.reason == reason::KEY_IN_USE => None,
         observed => observed.map_err(NotReady::while_deleting)?,
@@ -92,13 +98,14 @@ async fn delete_collection<K: Collection>(
     Ok(())
 }
 
-/// Changes the collection to what the spec says, if it differs.
+/// Changes the collection to match the spec, if it differs.
 async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settled<K>, SyncError> {
     let reference = resource.reference();
     let others = with_same_key(resource, &context.all.state());
     if let Some(oldest) = others.first().filter(|oldest| age(&***oldest) < age(resource)) {
         return Err(NotReady::claimed_twice(&reference, kind_of::<K>(), &oldest.name_any()).into());
     }
+
     let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
     let endpoint = match cluster {
         ClusterAccess::Available(endpoint) => endpoint,
@@ -109,6 +116,7 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
             return Err(NotReady::cluster_not_found(reference.cluster).into());
         }
     };
+
     let observed = context.get(&reference, &endpoint).await?;
     let observed = match resource.plan(observed)? {
         Plan::Keep(observed) => observed,
@@ -123,8 +131,8 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
     Ok(Settled { cluster_id: endpoint.cluster_id, observed })
 }
 
-/// Writes the status if it has changed. After a failure the earlier counts stay. Equal results give
-/// an equal status, so that nothing is written while nothing changes.
+/// Writes the status if it has changed. After a failure, the previous counts are kept. The same
+/// result always produces the same status, so nothing is written while nothing changes.
 async fn write_status<K: Collection>(
     resource: &K,
     result: Result<Settled<K>, SyncError>,
@@ -141,19 +149,21 @@ async fn write_status<K: Collection>(
         Err(SyncError::NotReady(not_ready)) => not_ready.into(),
         Err(SyncError::Failed(error)) => return Err(error),
     };
+
     let common = K::common_status(&mut status);
     let generation = resource.meta().generation;
     common.conditions = state.as_ready(&common.conditions, generation, Timestamp::now());
     common.observed_generation = generation;
+
     if resource.status() != Some(&status) {
         replace_status(&context.client, &context.metrics, resource, status).await?;
     }
     Ok(Action::requeue(delay))
 }
 
-/// The result of a successful pass: the collection is as its spec says.
+/// The result of a successful pass, after which the collection matches its spec.
 struct Settled<K: Collection> {
-    /// The id of its cluster.
+    /// The id of the collection's cluster.
     cluster_id: String,
     observed: K::Observed,
 }

@@ -1,5 +1,5 @@
-//! Which key a resource manages. If several resources have the same key, the oldest manages it and
-//! the others wait.
+//! Identifies the key that a resource manages. If several resources refer to the same key, the
+//! oldest resource manages it and the rest wait.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use kube::ResourceExt;
 
 use super::Collection;
 
-/// A key of a cluster.
+/// A reference to a key in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionRef<'a> {
     /// The name of the FlinCluster.
     pub cluster: &'a str,
     /// The key.
     pub key: &'a str,
-    /// Whether its data is deleted with the resource.
+    /// Whether the key's data is deleted along with the resource.
     pub deletion_policy: RetainPolicy,
 }
 
-/// The other resources with the same key that are not being deleted, the oldest first.
+/// Returns the other resources that refer to the same key and are not being deleted, oldest first.
 pub(super) fn with_same_key<K: Collection>(resource: &K, all: &[Arc<K>]) -> Vec<Arc<K>> {
     let own = resource.reference();
     let has_same_key = |other: &K| {
@@ -29,12 +29,12 @@ pub(super) fn with_same_key<K: Collection>(resource: &K, all: &[Arc<K>]) -> Vec<
     };
     let others = all.iter().filter(|other| other.uid() != resource.uid() && has_same_key(other));
     let mut others: Vec<_> =
-        others.filter(|it| it.meta().deletion_timestamp.is_none()).cloned().collect();
+        others.filter(|other| other.meta().deletion_timestamp.is_none()).cloned().collect();
     others.sort_by_key(|other| age(&**other));
     others
 }
 
-/// A sort key that puts older resources first.
+/// Returns a sort key that puts older resources first.
 pub(super) fn age<K: Collection>(resource: &K) -> (Option<Timestamp>, Option<String>) {
     (resource.creation_timestamp().map(|time| time.0), resource.uid())
 }

@@ -1,4 +1,4 @@
-//! Calls to clusters for queues and topics.
+//! The gRPC calls that manage queues and topics in a cluster.
 
 use flin_crds::{FlinQueue, FlinTopic};
 use flin_proto::keys::queues_client::QueuesClient;
@@ -69,7 +69,7 @@ impl Collections<FlinTopic> for RemoteNodes {
     }
 }
 
-/// Gets a queue, after changing its settings if some are given.
+/// Fetches a queue, after first applying `settings` if they are given.
 async fn queue(
     connection: &NodeConnection,
     key: &str,

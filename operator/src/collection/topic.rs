@@ -7,29 +7,29 @@ use super::{Collection, CollectionRef, Plan, milliseconds, number};
 use crate::not_ready::NotReady;
 use crate::units::{as_i32, as_i64};
 
-/// The number of groups that a status lists.
+/// The maximum number of consumer groups that a status lists.
 const GROUPS_MAX: usize = 100;
 
-/// A topic in its cluster.
+/// The state of a topic in its cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
-    /// Its shards and settings.
+    /// The topic's shards and settings.
     pub topic: keys::Topic,
-    /// Its consumer groups, by name.
+    /// The topic's consumer groups, ordered by name.
     pub groups: Vec<TopicGroup>,
 }
 
-/// A change of a topic.
+/// A change to a topic.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TopicChange {
-    /// Create it.
+    /// Creates the topic.
     Create {
         /// The number of shards, which cannot change later.
         shards: u32,
-        /// Its retention.
+        /// The topic's retention settings.
         settings: StreamSettings,
     },
-    /// Change its retention.
+    /// Changes the topic's retention settings.
     Configure(StreamSettings),
 }
 
@@ -53,9 +53,11 @@ impl Collection for FlinTopic {
         let Some(observed) = observed else {
             return Ok(Plan::Change(TopicChange::Create { shards, settings }));
         };
+
         if !observed.topic.has_groups {
             return Err(NotReady::key_in_use(&self.reference(), "a stream that is no topic"));
         }
+
         let existing = observed.topic.shards.len();
         if existing != shards as usize {
             let message = format!(
@@ -65,6 +67,7 @@ impl Collection for FlinTopic {
             );
             return Err(NotReady { reason: reason::SHARDS_FIXED, message });
         }
+
         if normalized(&observed.topic.settings.unwrap_or_default()) != normalized(&settings) {
             return Ok(Plan::Change(TopicChange::Configure(settings)));
         }
@@ -77,6 +80,7 @@ impl Collection for FlinTopic {
         status.entries = Some(as_i64(shards.iter().map(|shard| shard.length).sum()));
         status.bytes = Some(as_i64(shards.iter().map(|shard| shard.bytes).sum()));
         status.lag = observed.groups.iter().map(lag).max().map(as_i64);
+
         let group = |group: &TopicGroup| GroupStatus {
             name: group.name.clone(),
             members: as_i32(group.members.len()),
@@ -90,7 +94,8 @@ impl Collection for FlinTopic {
     }
 }
 
-/// The settings of the spec. All are set, so that changes by hand are reverted.
+/// Converts the spec to stream settings. Every setting is specified, so that manual changes are
+/// reverted.
 fn settings(spec: &FlinTopicSpec) -> StreamSettings {
     StreamSettings {
         max_length: Some(number(spec.max_length)),
@@ -100,7 +105,7 @@ fn settings(spec: &FlinTopicSpec) -> StreamSettings {
     }
 }
 
-/// Normalizes settings for a comparison: an absent limit is the same as 0.
+/// Normalizes settings for comparison by treating an absent limit as 0.
 fn normalized(settings: &StreamSettings) -> ([u64; 3], bool) {
     let limits = [settings.max_length, settings.retention_ms, settings.max_bytes];
     (limits.map(Option::unwrap_or_default), settings.compact())

@@ -1,5 +1,6 @@
-//! The ConfigMap with the bootstrap file, which tells nodes to which cluster they belong, and with
-//! what they advertise. Pods mount it as a directory, so that they see a change without a restart.
+//! Builds the ConfigMap with the bootstrap file, which tells nodes which cluster they belong to,
+//! and with the addresses and zones that they should advertise. Pods mount the ConfigMap as a
+//! directory, so that they see changes without a restart.
 
 use flin_crds::{BootstrapMember, BootstrapPhase, names};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -23,7 +24,7 @@ struct BootstrapFile<'a> {
 struct Member<'a> {
     #[serde(flatten)]
     member: &'a BootstrapMember,
-    /// Empty: the zone is not known before the pod runs. The node reports it itself.
+    /// Always empty, because the zone is unknown until the pod runs. The node reports its own zone.
     zone: &'static str,
 }
 
@@ -41,6 +42,7 @@ pub(super) fn bootstrap_config(
     };
     let json = serde_json::to_string_pretty(&file)
         .map_err(|source| SerializeError { what: "the bootstrap file", source })?;
+
     let advertised = serde_json::json!(state.advertisements.nodes).to_string();
     let files = [(names::BOOTSTRAP_FILE, json), (names::ADVERTISE_FILE, advertised)];
     Ok(ConfigMap {

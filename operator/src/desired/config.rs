@@ -1,4 +1,4 @@
-//! The ConfigMap with the settings of the nodes, which they read when they start.
+//! Builds the ConfigMap with the settings that the nodes read at startup.
 
 use flin_crds::{NodeSettings, names};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -26,15 +26,15 @@ pub(super) fn config(cluster: &ValidatedCluster, state: &DesiredState) -> Config
     }
 }
 
-/// The configuration file. It has only the settings of the spec: the node has defaults for the
-/// others.
+/// Renders the configuration file. It contains only the settings from the spec, because the node
+/// has defaults for the rest.
 fn toml(settings: &NodeSettings) -> String {
     let mut text = String::from("# Written by flin-operator from spec.config.\n");
     text.extend(settings.iter().map(|(key, value)| toml_line(key, value)));
     text
 }
 
-/// The JSON of a number, flag or word is valid TOML.
+/// Renders one setting. The JSON form of a number, boolean or simple string is also valid TOML.
 fn toml_line(key: &str, value: impl Serialize) -> String {
     format!("{key} = {}\n", json!(value))
 }

@@ -1,5 +1,5 @@
-//! The PodDisruptionBudget: one node with replicas at a time, and none while a replica is missing.
-//! A pod that is not ready can always be evicted.
+//! Builds the PodDisruptionBudget. It allows evicting one node that holds replicas at a time, and
+//! no such node while a replica is missing. A pod that is not ready can always be evicted.
 
 use flin_crds::names;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
@@ -15,13 +15,15 @@ pub(super) fn disruption_budget(
     state: &DesiredState,
 ) -> PodDisruptionBudget {
     let Disruptions { allows_one, exempt } = &state.disruptions;
-    // Kubernetes expects all pods of the StatefulSet, and counts exempt ones as unavailable.
+    // Kubernetes expects all of the StatefulSet's pods and counts the exempt ones as unavailable,
+    // so raise the budget by their number.
     let unavailable = i32::from(*allows_one) + i32::try_from(exempt.len()).unwrap_or_default();
     let not_exempt = LabelSelectorRequirement {
         key: names::LABEL_POD_NAME.to_owned(),
         operator: "NotIn".to_owned(),
         values: Some(exempt.clone()),
     };
+
     PodDisruptionBudget {
         metadata: metadata(cluster, cluster.name.clone()),
         spec: Some(PodDisruptionBudgetSpec {

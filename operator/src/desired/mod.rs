@@ -1,5 +1,5 @@
-//! Builds the Kubernetes objects of a cluster from its desired state. The Services share a file,
-//! and each other object has its own.
+//! Builds a cluster's Kubernetes objects from its desired state. The Services share one module, and
+//! every other object has its own.
 
 mod bootstrap_config;
 mod config;
@@ -26,7 +26,7 @@ use kube::core::ObjectMeta;
 use crate::plan::DesiredState;
 use crate::validate::ValidatedCluster;
 
-/// The ports of a node, by name.
+/// The names and numbers of a node's ports.
 const PORTS: [(&str, i32); 5] = [
     ("resp", names::PORT_RESP),
     ("grpc", names::PORT_GRPC),
@@ -35,34 +35,35 @@ const PORTS: [(&str, i32); 5] = [
     ("cluster", names::PORT_CLUSTER),
 ];
 
-/// The objects of a cluster, in the order in which they are applied. The Secret is not among them:
+/// A cluster's objects, in the order in which they are applied. The Secret is not included, because
 /// it is created once and never changed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredObjects {
-    /// The ServiceAccount of the pods.
+    /// The pods' ServiceAccount.
     pub service_account: ServiceAccount,
-    /// The bootstrap file of the nodes.
+    /// The ConfigMap with the nodes' bootstrap file.
     pub bootstrap_config: ConfigMap,
-    /// The settings of the nodes.
+    /// The ConfigMap with the nodes' settings.
     pub config: ConfigMap,
     /// The Service that gives pods their DNS names.
     pub headless_service: Service,
     /// The Service for clients.
     pub client_service: Service,
-    /// The Service for the leader, if the cluster has one.
+    /// The leader Service, if the cluster has one.
     pub leader_service: Option<Service>,
-    /// The Services of single nodes, by ordinal.
+    /// The per-node Services, keyed by ordinal.
     pub external_services: BTreeMap<u32, Service>,
     /// The PodDisruptionBudget.
     pub disruption_budget: PodDisruptionBudget,
-    /// The StatefulSet of the nodes; `None` while they lack passwords or a permitted image.
+    /// The nodes' StatefulSet, or `None` while the passwords are missing or the image is not
+    /// permitted.
     pub statefulset: Option<StatefulSet>,
 }
 
-/// Builds the objects.
+/// Builds all of a cluster's objects.
 ///
 /// # Errors
-/// If the bootstrap file cannot be serialized, which does not happen with a valid spec.
+/// Fails if the bootstrap file cannot be serialized, which does not happen with a valid spec.
 pub fn desired_objects(cluster: &ValidatedCluster, state: &DesiredState) -> Result<DesiredObjects> {
     let leader = state.leader_selection.as_ref();
     let statefulset = state.writes_statefulset().then(|| statefulset::statefulset(cluster, state));
@@ -82,24 +83,24 @@ pub fn desired_objects(cluster: &ValidatedCluster, state: &DesiredState) -> Resu
 /// The result of building an object.
 pub type Result<T, E = SerializeError> = std::result::Result<T, E>;
 
-/// Something could not be serialized.
+/// An error while serializing a value.
 #[derive(Debug, thiserror::Error)]
 #[error("serialize {what}")]
 pub struct SerializeError {
-    /// What it is.
+    /// A description of the value.
     pub what: &'static str,
-    /// The cause.
+    /// The underlying error.
     pub source: serde_json::Error,
 }
 
-/// The metadata of every object of a cluster.
+/// Returns the metadata that every object of a cluster gets.
 pub(crate) fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     let own = own_metadata(cluster, name);
     let labels = cluster.spec.labels.clone().into_iter().chain(own.labels.into_iter().flatten());
     ObjectMeta { labels: Some(labels.collect()), ..own }
 }
 
-/// The same without `spec.labels`.
+/// Returns the metadata for a cluster's object without the labels from `spec.labels`.
 pub(crate) fn own_metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),

@@ -1,4 +1,4 @@
-//! The pod template. The pod has one container, which runs a node without privileges.
+//! Builds the pod template. The pod has a single unprivileged container, which runs the node.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::pod_config::PodConfig;
 use crate::secrets::projection;
 use crate::validate::ValidatedCluster;
 
-/// The name of the data volume, and the prefix of the names of the claims.
+/// The name of the data volume, which is also the prefix of the claim names.
 pub(super) const VOLUME_DATA: &str = "data";
 const VOLUME_BOOTSTRAP: &str = "bootstrap";
 const VOLUME_CONFIG: &str = "config";
@@ -37,13 +37,13 @@ const DIRECTORY_CONFIG: &str = "/etc/flin/config";
 const DIRECTORY_SECRETS: &str = "/etc/flin/secrets";
 const DIRECTORY_TLS: &str = "/etc/flin/tls";
 
-/// The user and group of the node, as in its image. Its volumes get the same group.
+/// The node's user and group id, matching its image. Its volumes get the same group.
 const USER: i64 = 65532;
-/// How long a node may take to hand its leaderships over and stop.
+/// How long a node may take to transfer its leaderships and shut down.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
-/// The mode of files from a ConfigMap.
+/// The mode of files that are mounted from a ConfigMap.
 const CONFIG_FILE_MODE: i32 = 0o444;
-/// Readable for the node's group only.
+/// The mode of files that are mounted from a Secret, which only the node's group can read.
 const SECRET_FILE_MODE: i32 = 0o440;
 
 pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodTemplateSpec {
@@ -51,6 +51,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
     let scheduling = &pod_config.scheduling;
     let reference = |name: &String| LocalObjectReference { name: name.clone() };
     let pull_secrets: Vec<_> = scheduling.image_pull_secrets.iter().map(reference).collect();
+
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(names::labels(&cluster.name)),
@@ -60,7 +61,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
         spec: Some(PodSpec {
             service_account_name: Some(cluster.name.clone()),
             automount_service_account_token: Some(false),
-            // The variables for a Service named "flin" would look like settings of the node.
+            // The environment variables for a Service named "flin" would look like node settings.
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
             security_context: Some(pod_security(state.sets_user_ids.then_some(USER))),
@@ -87,6 +88,7 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
     };
+
     Container {
         name: names::CONTAINER_NODE.to_owned(),
         image: Some(pod_config.image.clone()),
@@ -95,14 +97,14 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
         env: Some([environment(cluster), listen_addresses(cluster)].concat()),
         ports: Some(PORTS.map(port).into()),
         resources: resources(&pod_config.resources),
-        // A node may take ten minutes to recover a large log. After that it is restarted if it does
-        // not respond for a minute.
+        // Give a node ten minutes at startup to recover a large log. After startup, restart it if
+        // it does not respond for a minute.
         startup_probe: Some(Probe { failure_threshold: Some(300), ..probe("/healthz", 2, 2) }),
         liveness_probe: Some(Probe { failure_threshold: Some(6), ..probe("/healthz", 10, 5) }),
         readiness_probe: Some(Probe { failure_threshold: Some(2), ..probe("/readyz", 2, 2) }),
         security_context: Some(container_security()),
-        // The last line of the log says why a node cannot use its data directory; the status
-        // repeats it.
+        // If a node cannot use its data directory, its last log line explains why. This policy lets
+        // the status report that line.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(vec![
             mount(VOLUME_DATA, DIRECTORY_DATA, false),
@@ -117,26 +119,30 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
 
 fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     let ValidatedCluster { name, defaults, .. } = cluster;
-    // `$(...)` refers to a variable that is defined before. A pod that is restored into another
-    // namespace so gets addresses of its own, by which the node knows that it is a copy.
+
+    // `$(...)` expands to a variable that is defined earlier. A pod that is restored into another
+    // namespace therefore gets different addresses, which tells the node that it is a copy.
     let namespace = "$(POD_NAMESPACE)";
     let host = names::host("$(FLIN_NODE_NAME)", name, namespace, &defaults.cluster_domain);
-    // The dot at the end makes the name absolute. Names with fewer than five dots are tried in
-    // every search domain first, which may take longer than the timeout of the node.
+
+    // The trailing dot makes the name absolute. Otherwise, a name with fewer than five dots is
+    // tried in every search domain first, which may exceed the node's timeout.
     let service = names::service_host(&names::headless_service(name), namespace);
     let nodes = format!("{service}.{}.", defaults.cluster_domain.trim_end_matches('.'));
+
     let client = names::SECRET_CLIENT_PASSWORD;
     let peer = names::SECRET_PEER_SECRET;
     vec![
         field("FLIN_NODE_NAME", "metadata.name"),
         field("POD_NAMESPACE", "metadata.namespace"),
-        // Kubernetes copies this label from the machine to its pods since 1.35. Before that it is
-        // empty, and the node finds its zone beside the bootstrap file.
+        // Kubernetes 1.35 and later copy this label from the Kubernetes node to its pods. On older
+        // versions the value is empty, and the node reads its zone from a file next to the
+        // bootstrap file.
         field("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
         variable("FLIN_ADVERTISED_PEER_ADDRESS", format!("{host}:{}", names::PORT_PEER)),
         variable("FLIN_ADVERTISED_CLIENT_ADDRESS", format!("{host}:{}", names::PORT_CLUSTER)),
-        // The first members may have been removed; this name resolves to the current nodes, ready
-        // or not.
+        // The initial members may have been removed, so use a name that resolves to all current
+        // nodes, whether or not they are ready.
         variable("FLIN_JOIN_ADDRESS", format!("{nodes}:{}", names::PORT_PEER)),
         variable("FLIN_CONFIG_FILE", format!("{DIRECTORY_CONFIG}/{}", names::CONFIG_FILE)),
         variable("FLIN_DATA_DIR", DIRECTORY_DATA),
@@ -147,15 +153,16 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     ]
 }
 
-/// A variable with a field of the pod.
+/// Returns an environment variable that holds a field of the pod.
 fn field(name: &str, path: &str) -> EnvVar {
     let selector =
         ObjectFieldSelector { api_version: Some("v1".to_owned()), field_path: path.to_owned() };
     variable_from(name, EnvVarSource { field_ref: Some(selector), ..EnvVarSource::default() })
 }
 
-/// The default of `event_loops` follows it. Older nodes refuse unknown variables that begin with
-/// `FLIN_`.
+/// Returns the environment variable with the CPU request, which determines the default for
+/// `event_loops`. Its name has no `FLIN_` prefix, because older nodes reject unknown variables with
+/// that prefix.
 fn cpu_request() -> EnvVar {
     let selector = ResourceFieldSelector {
         resource: "requests.cpu".to_owned(),
@@ -166,7 +173,8 @@ fn cpu_request() -> EnvVar {
     variable_from("POD_CPU_REQUEST", source)
 }
 
-/// Nodes listen on IPv4 by default. A socket for IPv6 accepts both.
+/// Returns the variables that make nodes listen on IPv6, if the platform uses it. Nodes listen on
+/// IPv4 by default, whereas an IPv6 socket accepts both.
 fn listen_addresses(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     let ports = [
         ("FLIN_RESP_ADDRESS", names::PORT_RESP),
@@ -204,22 +212,25 @@ fn volumes(cluster: &ValidatedCluster, requires_tls: bool) -> Vec<Volume> {
         }),
         ..Volume::default()
     };
+
     let internal = names::internal_secret(&cluster.name);
-    let of_user = [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET];
-    let of_operator = [names::SECRET_OPERATOR_PASSWORD, names::SECRET_METRICS_PASSWORD];
+    let user_keys = [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET];
+    let operator_keys = [names::SECRET_OPERATOR_PASSWORD, names::SECRET_METRICS_PASSWORD];
     let passwords = vec![
-        projection(cluster.passwords.secret_name(), &of_user, false),
-        projection(&internal, &of_operator, true),
+        projection(cluster.passwords.secret_name(), &user_keys, false),
+        projection(&internal, &operator_keys, true),
     ];
-    // Without these files a node has no TLS, so a pod that requires it does not start without them.
+
+    // A node has no TLS without these files, so a pod that requires TLS must not start without
+    // them.
     let tls =
         projection(&internal, &[CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE], !requires_tls);
+
     vec![
         config_map(VOLUME_BOOTSTRAP, names::bootstrap_config_map(&cluster.name)),
         config_map(VOLUME_CONFIG, names::config_map(&cluster.name)),
-        // Every pod has the volumes with passwords and certificates, so that TLS is switched on
-        // without a restart. Nodes find the files by their default paths, and those of 0.1.0
-        // ignore them.
+        // Every pod mounts the password and certificate volumes, so that TLS can be enabled without
+        // a restart. Nodes find the files at their default paths, and 0.1.0 nodes ignore them.
         projected_volume(VOLUME_SECRETS, passwords, Some(SECRET_FILE_MODE)),
         projected_volume(VOLUME_TLS, vec![tls], Some(SECRET_FILE_MODE)),
     ]
@@ -249,8 +260,8 @@ fn container_security() -> SecurityContext {
     }
 }
 
-/// Prefers different hosts, so that the loss of a host affects one node. Nodes share hosts if there
-/// are too few.
+/// Returns an affinity that prefers a separate host for each node, so that losing a host affects
+/// only one node. Nodes share hosts if there are too few hosts.
 fn host_anti_affinity(cluster: &ValidatedCluster) -> Affinity {
     let pod_affinity_term = machines_of(names::selector(&cluster.name));
     let preference = WeightedPodAffinityTerm { weight: 100, pod_affinity_term };
@@ -271,7 +282,7 @@ fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConst
     }
 }
 
-/// The revision of the pod, and where Prometheus scrapes it.
+/// Returns the pod's annotations, which hold its revision and tell Prometheus where to scrape it.
 fn annotations(pod_config: &PodConfig) -> BTreeMap<String, String> {
     string_map([
         (names::ANNOTATION_REVISION, &pod_config.revision()),

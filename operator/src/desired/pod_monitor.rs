@@ -1,4 +1,4 @@
-//! The PodMonitor, which tells the Prometheus Operator how to scrape the nodes.
+//! Builds the PodMonitor, which tells the Prometheus Operator how to scrape the nodes.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct PodMonitor {
     spec: Value,
 }
 
-/// What the HTTP port of the nodes asks for.
+/// The security that the nodes' HTTP port requires.
 #[derive(Clone, Copy)]
 pub(crate) struct ScrapeSecurity {
     pub(crate) tls: bool,
@@ -38,10 +38,11 @@ pub(crate) fn pod_monitor(
             // A sidecar may have a port with the same name.
             {"action": "keep", "sourceLabels": ["__meta_kubernetes_pod_container_name"], "regex": names::CONTAINER_NODE},
             {"action": "replace", "targetLabel": "flin_cluster", "replacement": cluster.name},
-            // Unlike its address, the name of a pod outlasts a restart.
+            // Unlike its address, a pod's name survives a restart.
             {"action": "replace", "targetLabel": "instance", "sourceLabels": ["__meta_kubernetes_pod_name"]},
         ],
     });
+
     if security.tls {
         let host = names::service_host(&cluster.name, &cluster.namespace);
         endpoint["scheme"] = "https".into();
@@ -52,6 +53,7 @@ pub(crate) fn pod_monitor(
         endpoint["basicAuth"] =
             json!({"username": secret("username"), "password": secret("password")});
     }
+
     let mut metadata = metadata(cluster, names::metrics(&cluster.name));
     metadata.labels.get_or_insert_default().extend(labels.clone());
     let selector = json!({"matchLabels": names::selector(&cluster.name)});

@@ -1,4 +1,5 @@
-//! The Secret with random passwords. The operator creates it once, and only users change it.
+//! Builds the Secret with random passwords. The operator creates it once, and after that only users
+//! change it.
 
 use flin_crds::names;
 use k8s_openapi::ByteString;
@@ -8,10 +9,10 @@ use super::metadata;
 use crate::secrets::random_password;
 use crate::validate::ValidatedCluster;
 
-/// A Secret with new random passwords.
+/// Builds a Secret with new random passwords.
 ///
 /// # Errors
-/// If the operating system does not return random bytes.
+/// Fails if the operating system cannot provide random bytes.
 pub fn secret(cluster: &ValidatedCluster) -> Result<Secret, getrandom::Error> {
     let mut data = std::collections::BTreeMap::new();
     for key in [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET] {

@@ -1,4 +1,5 @@
-//! The ServiceAccount of the pods. It has no token, because nodes do not use the API server.
+//! Builds the pods' ServiceAccount. Its token is not mounted, because nodes do not use the API
+//! server.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 

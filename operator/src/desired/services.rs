@@ -1,4 +1,4 @@
-//! The Services of a cluster.
+//! Builds a cluster's Services.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use super::{PORTS, metadata};
 use crate::plan::LeaderSelection;
 use crate::validate::ValidatedCluster;
 
-/// The headless Service. It gives each pod a DNS name, and its own name resolves to all pods,
-/// through which new nodes join. It includes pods that are not ready, because nodes become ready
-/// only after they have found each other.
+/// Builds the headless Service. It gives each pod a DNS name, and its own name resolves to all
+/// pods, which is how new nodes join. It includes pods that are not ready, because nodes become
+/// ready only after they have found each other.
 pub(super) fn headless_service(cluster: &ValidatedCluster) -> Service {
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
@@ -23,7 +23,7 @@ pub(super) fn headless_service(cluster: &ValidatedCluster) -> Service {
     service(cluster, names::headless_service(&cluster.name), spec)
 }
 
-/// The Service for clients. It selects every ready node, because each node serves all keys.
+/// Builds the Service for clients. It selects every ready node, because every node serves all keys.
 pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bool) -> Service {
     let wanted = &cluster.spec.service;
     let NodePorts { resp, grpc } = wanted.node_ports.clone().unwrap_or_default();
@@ -34,20 +34,24 @@ pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bo
     if !has_metrics_service {
         ports.push(port("http", names::PORT_HTTP));
     }
+
     let spec = ServiceSpec {
         type_: Some(wanted.type_.as_str().to_owned()),
         load_balancer_source_ranges: wanted.load_balancer_source_ranges.clone(),
         load_balancer_class: wanted.load_balancer_class.clone(),
-        external_traffic_policy: wanted.external_traffic_policy.map(|it| it.as_str().to_owned()),
+        external_traffic_policy: wanted
+            .external_traffic_policy
+            .map(|policy| policy.as_str().to_owned()),
         ip_family_policy: wanted.dual_stack.then(|| "PreferDualStack".to_owned()),
         ..selecting(cluster, None, ports)
     };
+
     let mut service = service(cluster, cluster.name.clone(), spec);
     service.metadata.annotations = Some(wanted.annotations.clone()).filter(|all| !all.is_empty());
     service
 }
 
-/// The Service that leads to the node that leads most partitions.
+/// Builds the Service that routes to the node that leads the most partitions.
 pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelection) -> Service {
     let pod = match selection {
         LeaderSelection::Pod(pod) => Some(pod.clone()),
@@ -57,8 +61,8 @@ pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelec
     service(cluster, names::leader_service(&cluster.name), selecting(cluster, pod, ports))
 }
 
-/// The Services that lead Redis Cluster clients from outside to single nodes, for so many nodes,
-/// by ordinal.
+/// Builds one Service for each of `replicas` nodes, keyed by ordinal. These Services let external
+/// Redis Cluster clients reach individual nodes.
 pub(super) fn external_services(
     cluster: &ValidatedCluster,
     replicas: u32,
@@ -73,6 +77,7 @@ fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal
     for value in annotations.values_mut() {
         *value = value.replace(ExternalAccess::NODE_PLACEHOLDER, &pod);
     }
+
     let ports = vec![port("cluster", access.port.unwrap_or(names::PORT_CLUSTER))];
     let spec = ServiceSpec {
         type_: Some(access.type_.as_str().to_owned()),
@@ -80,16 +85,19 @@ fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal
         publish_not_ready_addresses: Some(true),
         load_balancer_source_ranges: access.load_balancer_source_ranges.clone(),
         load_balancer_class: access.load_balancer_class.clone(),
-        external_traffic_policy: access.external_traffic_policy.map(|it| it.as_str().to_owned()),
+        external_traffic_policy: access
+            .external_traffic_policy
+            .map(|policy| policy.as_str().to_owned()),
         ..selecting(cluster, Some(pod), ports)
     };
+
     let mut service = service(cluster, names::external_service(&cluster.name, ordinal), spec);
     service.metadata.annotations = Some(annotations);
     service
 }
 
-/// The Service that Prometheus scrapes: a headless one with the HTTP port of all nodes, also of
-/// those that are not ready.
+/// Builds the Service that Prometheus scrapes. It is headless and exposes the HTTP port of all
+/// nodes, including those that are not ready.
 pub(crate) fn metrics_service(cluster: &ValidatedCluster) -> Service {
     let mut service = headless_service(cluster);
     service.metadata = metadata(cluster, names::metrics(&cluster.name));
@@ -102,7 +110,7 @@ fn service(cluster: &ValidatedCluster, name: String, spec: ServiceSpec) -> Servi
     Service { metadata: metadata(cluster, name), spec: Some(spec), status: None }
 }
 
-/// A spec that selects one pod of the cluster, or with `None` all.
+/// Returns a spec that selects one of the cluster's pods, or all of them if `pod` is `None`.
 fn selecting(
     cluster: &ValidatedCluster,
     pod: Option<String>,
@@ -113,7 +121,7 @@ fn selecting(
     ServiceSpec { selector: Some(selector), ports: Some(ports), ..ServiceSpec::default() }
 }
 
-/// A port of a Service with the container port of the same name as target.
+/// Returns a Service port that targets the container port with the same name.
 fn port(name: &str, number: i32) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),

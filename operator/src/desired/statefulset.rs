@@ -1,8 +1,8 @@
-//! The StatefulSet of the nodes.
+//! Builds the nodes' StatefulSet.
 //!
-//! Its pod management is Parallel, because after the loss of all pods a majority must start
-//! together. Its update strategy is OnDelete, because the operator restarts the nodes, one at a
-//! time.
+//! The pod management policy is Parallel, because a majority must be able to start together after
+//! all pods are lost. The update strategy is OnDelete, because the operator restarts the nodes
+//! itself, one at a time.
 
 use flin_crds::{Bootstrap, names};
 use k8s_openapi::api::apps::v1::{
@@ -32,15 +32,18 @@ pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> R
         (ANNOTATION_RESOURCES, &json!(state.pod_config.resources).to_string()),
         (ANNOTATION_ORIGIN, &json!(state.origin).to_string()),
     ]));
+
     let replicas = match state.mode {
         Mode::Hibernated => 0,
         Mode::Active | Mode::Paused => as_i32(state.scale.replicas),
     };
+
     let mut template = pod::template(cluster, state);
     if let Some(patch) = &state.pod_config.pod_template {
         let what = "the pod template";
         template = patch.apply(&template).map_err(|source| SerializeError { what, source })?;
     }
+
     Ok(StatefulSet {
         metadata,
         spec: StatefulSetSpec {
@@ -61,7 +64,8 @@ pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> R
     })
 }
 
-/// The StatefulSet keeps all claims; the operator decides which are deleted.
+/// Returns a policy that makes the StatefulSet keep all claims. The operator decides which claims
+/// to delete.
 fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     StatefulSetPersistentVolumeClaimRetentionPolicy {
         when_deleted: Some("Retain".to_owned()),
@@ -69,7 +73,7 @@ fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     }
 }
 
-/// The claim of a pod as the StatefulSet would create it, but with the size of the spec.
+/// Builds a pod's volume claim as the StatefulSet would create it, but with the size from the spec.
 pub fn volume_claim(
     cluster: &ValidatedCluster,
     bootstrap: &Bootstrap,
@@ -82,8 +86,9 @@ pub fn volume_claim(
     claim
 }
 
-/// The template of the volume claims. Its annotations identify the cluster, so that another
-/// FlinCluster can adopt the volumes. It must never change, because Kubernetes does not allow it.
+/// Builds the volume claim template. Its annotations identify the cluster, so that another
+/// FlinCluster can adopt the volumes. The template must never change, because Kubernetes does not
+/// allow that.
 fn claim_template(bootstrap: &Bootstrap, volume: &VolumeTemplate) -> PersistentVolumeClaim {
     let annotations = string_map([
         (names::ANNOTATION_CLUSTER_ID, &bootstrap.cluster_id),
@@ -91,6 +96,7 @@ fn claim_template(bootstrap: &Bootstrap, volume: &VolumeTemplate) -> PersistentV
         (names::ANNOTATION_REPLICATION_FACTOR, &bootstrap.replication_factor.to_string()),
     ]);
     let size = Quantity(volume.size.clone());
+
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(pod::VOLUME_DATA.to_owned()),

@@ -1,4 +1,4 @@
-//! Elections against an API server with one lease, in virtual time.
+//! Tests leader election in virtual time, against a fake API server that holds one lease.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 struct ApiServer(Arc<Mutex<(u64, serde_json::Map<String, Value>)>>);
 
 struct Operator {
-    /// Its work holds a clone.
+    /// A token that the operator's work holds a clone of while it runs.
     work: Arc<()>,
     cut_off: CancellationToken,
     stop: CancellationToken,
@@ -31,7 +31,8 @@ impl Operator {
 }
 
 impl ApiServer {
-    /// Applies a merge patch, if there is one. Returns the status code and the lease.
+    /// Applies `patch` as a merge patch, if it contains any fields. Returns the status code and the
+    /// lease.
     fn respond(&self, patch: &Value) -> (u16, Value) {
         let (version, spec) = &mut *self.0.lock().expect("no test panics with the lock");
         let expected = patch["metadata"]["resourceVersion"].as_str();
@@ -73,6 +74,7 @@ impl ApiServer {
         let work = Arc::new(());
         let leases = Api::default_namespaced(self.client(cut_off.clone()));
         let candidate = Candidate::new(leases, None, name.to_owned());
+
         let weak = Arc::downgrade(&work);
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
@@ -82,6 +84,7 @@ impl ApiServer {
             };
             candidate.lead(&Metrics::default(), &stopped, work).await
         });
+
         Operator { work, cut_off, stop, _task: AbortOnDropHandle::new(task) }
     }
 

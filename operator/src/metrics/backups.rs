@@ -1,4 +1,4 @@
-//! The status of backups, schedules, restores and standbys as metrics.
+//! Exports the status of backups, schedules, restores and standbys as metrics.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::Stores;
 
 type Labels = Vec<(&'static str, String)>;
-/// Name, help and value.
+/// A gauge's name, its help text and a function that extracts its value.
 type Gauge = (&'static str, &'static str, fn(&Series) -> Option<f64>);
 
 const GAUGES: [Gauge; 9] = [
@@ -48,7 +48,8 @@ const GAUGES: [Gauge; 9] = [
     }),
 ];
 
-/// Reads the statuses for each scrape, so that deleted resources leave no series.
+/// A collector that reads the statuses on each scrape, so that deleted resources leave no series
+/// behind.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BackupCollector {
     pub(crate) backups: Stores<FlinBackup>,
@@ -79,6 +80,7 @@ impl Collector for BackupCollector {
                 ConstGauge::new(value).encode(family.encode_family(labels)?)?;
             }
         }
+
         let name = "backup_schedule_ready";
         let help = "Whether a schedule is ready";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
@@ -101,8 +103,11 @@ impl BackupCollector {
             let series = all.entry(labels).or_default();
             (series.last, series.next) = (status.last_backup, status.next_schedule_time);
             series.archived = status.archived_until;
-            series.ready = status.conditions.into_iter().find(|one| one.type_ == condition::READY);
+            series.ready =
+                status.conditions.into_iter().find(|entry| entry.type_ == condition::READY);
         }
+
+        // Process the backups from oldest to newest, so that the newest result wins.
         let mut backups = self.backups.all();
         backups.sort_by_key(|backup| backup.creation_timestamp());
         for backup in backups {
@@ -111,27 +116,34 @@ impl BackupCollector {
             let series =
                 all.entry(labels(&*backup, &backup.spec.cluster, Some(schedule))).or_default();
             let status = backup.status.clone().unwrap_or_default().transfer;
-            series.last =
-                series.last.take().into_iter().chain(status.backup).max_by_key(|one| one.time.0);
+            series.last = series
+                .last
+                .take()
+                .into_iter()
+                .chain(status.backup)
+                .max_by_key(|summary| summary.time.0);
             series.backup = status.progress.or(series.backup);
             if matches!(status.phase, TransferPhase::Succeeded | TransferPhase::Failed) {
                 series.has_failed = Some(status.phase == TransferPhase::Failed);
             }
         }
+
         for cluster in self.clusters.all() {
             let status = cluster.status.as_ref();
             let series = all.entry(labels(&*cluster, &cluster.name_any(), None)).or_default();
             series.restore = status.and_then(|status| status.restore.as_ref()?.progress);
             let standby = status.and_then(|status| status.standby.clone());
-            series.standby = standby.filter(|it| it.phase != StandbyPhase::Promoted);
+            series.standby =
+                standby.filter(|standby_status| standby_status.phase != StandbyPhase::Promoted);
         }
+
         all
     }
 }
 
 fn labels(resource: &impl Resource, cluster: &str, schedule: Option<String>) -> Labels {
     let namespace = resource.namespace().unwrap_or_default();
-    // The name is from a spec, and the encoder does not escape it.
+    // Sanitize the name, because it comes from a spec and the encoder does not escape it.
     let cluster = cluster.replace(['"', '\\', '\n'], "_");
     let mut labels = vec![("namespace", namespace), ("flin_cluster", cluster)];
     labels.extend(schedule.map(|name| ("schedule", name)));
@@ -158,6 +170,7 @@ mod tests {
         let metrics = Metrics::default();
         let (store, mut writer) = reflector::store();
         metrics.backups.backups.insert(None, store);
+
         let good =
             json!({"name": "a", "clusterId": "c", "time": "1970-01-01T00:01:00Z", "keys": 1});
         for (day, status) in [
@@ -178,6 +191,7 @@ mod tests {
                 serde_json::from_value(backup).unwrap(),
             ));
         }
+
         let text =
             metrics.text().replace(r#"{namespace="shop",flin_cluster="demo",schedule=""}"#, "");
         let values: Vec<_> =
@@ -203,6 +217,7 @@ mod tests {
         });
         writer
             .apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(schedule).unwrap()));
+
         let series = r#"flin_cluster="demo",schedule="daily",reason="WaitingForBackup"} 0"#;
         assert!(metrics.text().contains(series), "{}", metrics.text());
     }

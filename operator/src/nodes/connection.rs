@@ -1,5 +1,5 @@
-//! An authenticated gRPC connection to a node: how the operator logs in to the nodes of a cluster,
-//! and how it recognizes them.
+//! Authenticated gRPC connections to nodes. This module logs the operator in to a cluster's nodes
+//! and verifies their identity.
 
 use std::time::Duration;
 
@@ -17,31 +17,31 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{NodeError, Result};
 
-/// The timeout for connecting, with the TLS handshake.
+/// The timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout of a call about a queue, topic or user.
+/// The timeout for calls that manage a queue, topic or user.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The operator's credentials for one cluster. They are never printed.
 #[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
 #[debug("Credentials(hidden)")]
 pub struct Credentials {
-    /// The password of the operator's own user, which no user changes.
+    /// The password of the operator's own user, which users cannot change.
     pub operator_password: Option<String>,
-    /// The password of clients, for nodes of 0.1.0, which have no other.
+    /// The client password, for 0.1.0 nodes, which accept no other password.
     pub client_password: String,
-    /// The mode of the nodes.
+    /// The nodes' TLS mode.
     pub tls_mode: TlsMode,
-    /// Whether all of them accept TLS.
+    /// Whether all nodes accept TLS.
     pub is_tls_available: bool,
-    /// The CAs of their certificates, as PEM.
+    /// The CAs that signed the nodes' certificates, in PEM format.
     pub trust_bundle: String,
-    /// A name that all their certificates have.
+    /// A server name that all of the nodes' certificates contain.
     pub server_name: String,
 }
 
 impl Credentials {
-    /// The values for the header `authorization`, in the order in which to try them.
+    /// Returns the values for the `authorization` header, in the order in which to try them.
     pub(super) fn authorizations(&self) -> impl Iterator<Item = String> {
         let own = self.operator_password.iter().map(|password| {
             format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{password}", names::OPERATOR)))
@@ -58,19 +58,20 @@ impl Credentials {
     }
 }
 
-/// What the operator needs to call a cluster.
+/// Everything that the operator needs to call a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterEndpoint {
-    /// The address of a node, or of the Service, which leads to any ready node.
+    /// The address of a node, or of the Service, which routes to any ready node.
     pub address: String,
-    /// What the operator logs in with.
+    /// The credentials that the operator logs in with.
     pub credentials: Credentials,
-    /// Its id, to check that the address does not lead to another cluster.
+    /// The cluster's id, which is used to check that the address does not belong to another
+    /// cluster.
     pub cluster_id: String,
 }
 
 impl ClusterEndpoint {
-    /// Connects to the cluster, and checks its id.
+    /// Connects to the cluster and verifies its id.
     pub(crate) async fn connect(&self) -> Result<NodeConnection> {
         let connection =
             NodeConnection::connect(&self.address, &self.credentials, CALL_TIMEOUT).await?;
@@ -85,7 +86,7 @@ impl ClusterEndpoint {
 /// A channel that adds the password to each request.
 type AuthenticatedChannel = InterceptedService<Channel, Authorization>;
 
-/// The value of the header `authorization`.
+/// The value of the `authorization` header.
 #[derive(Clone)]
 pub(crate) struct Authorization(MetadataValue<Ascii>);
 
@@ -104,10 +105,10 @@ pub(crate) struct NodeConnection {
 }
 
 impl NodeConnection {
-    /// Connects to `address`. Each later call has this timeout.
+    /// Connects to `address`. `timeout` applies to each subsequent call.
     ///
     /// # Errors
-    /// [`NodeError`] if the connection fails, or the address or password is invalid.
+    /// Returns a [`NodeError`] if the connection fails or the address or password is invalid.
     pub(crate) async fn connect(
         address: &str,
         credentials: &Credentials,
@@ -134,30 +135,30 @@ impl NodeConnection {
         Ok(connection)
     }
 
-    /// Whether the node accepts the password.
+    /// Returns whether the node accepts the password.
     async fn is_accepted(&self) -> Result<bool> {
         match self.admin().get_node(GetNodeRequest {}).await {
             Err(status) if status.code() == Code::Unauthenticated => Ok(false),
-            // The timeout: the next call would wait as long again.
+            // The call timed out. Fail here, because the next call would wait just as long.
             Err(status) if status.code() == Code::Cancelled => self.check("log in", Err(status)),
             _ => Ok(true),
         }
     }
 
-    /// The channel, to create clients of the node's services with.
+    /// Returns the authenticated channel, for creating clients of the node's services.
     pub(crate) fn channel(&self) -> AuthenticatedChannel {
         InterceptedService::new(self.channel.clone(), Authorization(self.authorization.clone()))
     }
 
-    /// A client of the administration service.
+    /// Returns a client for the administration service.
     pub(super) fn admin(&self) -> AdminClient<AuthenticatedChannel> {
         AdminClient::new(self.channel())
     }
 
-    /// Returns the message of a response.
+    /// Extracts the message from a response.
     ///
     /// # Errors
-    /// [`NodeError::Call`] if the node rejected the call or failed.
+    /// Returns [`NodeError::Call`] if the node rejected the call or failed.
     pub(crate) fn check<T>(
         &self,
         call: &'static str,

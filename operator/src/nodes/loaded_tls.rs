@@ -1,5 +1,6 @@
-//! Asks a node which TLS files it has loaded. It says so in the headers of `/healthz`, which needs
-//! neither TLS nor a password, and so works whatever the node has loaded.
+//! Asks a node which TLS files it has loaded. The node reports them in the response headers of
+//! `/healthz`. That endpoint needs neither TLS nor a password, so it works no matter what the node
+//! has loaded.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,14 +15,15 @@ use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The TLS files that a node works with.
+/// The TLS files that a node has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadedTls {
-    /// Its mode.
+    /// The node's TLS mode.
     pub mode: Mode,
-    /// The fingerprint of its certificate and trust bundle; empty if it has none.
+    /// The fingerprint of the node's certificate and trust bundle, or an empty string if it has
+    /// none.
     pub fingerprint: String,
-    /// The number of its connections with other nodes that are not encrypted.
+    /// The number of unencrypted connections between this node and other nodes.
     pub plain_peer_connections: u64,
 }
 

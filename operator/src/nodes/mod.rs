@@ -1,5 +1,5 @@
-//! The interface to the nodes of a cluster: reports and commands. [`RemoteNodes`] implements it
-//! with their gRPC administration service.
+//! The interface to a cluster's nodes, which provides reports and accepts commands. [`RemoteNodes`]
+//! implements it on top of the nodes' gRPC administration service.
 
 mod connection;
 mod loaded_tls;
@@ -18,11 +18,11 @@ use tonic::{Code, Status};
 
 use crate::units::bytes_roughly;
 
-/// The state of a cluster as one of its nodes reports it. Unlike [`flin_proto::admin::Cluster`] it
-/// says which node that is, always has a [`Rebalance`], and has `None` for what is not set.
+/// The state of a cluster as reported by one of its nodes. Unlike [`flin_proto::admin::Cluster`],
+/// it identifies the reporting node, always has a [`Rebalance`], and uses `None` for unset values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
-    /// The address of that node, `host:port`.
+    /// The address of the reporting node, as `host:port`.
     pub address: String,
     /// The cluster's id.
     pub cluster_id: String,
@@ -32,7 +32,7 @@ pub struct Report {
     pub partitions: u32,
     /// The number of replicas that each partition should have.
     pub replication_factor: u32,
-    /// The revision of the metadata that the report is from.
+    /// The metadata revision that the report is based on.
     pub revision: u64,
     /// The number of partitions with fewer live and caught-up replicas than they should have.
     pub under_replicated: u32,
@@ -40,7 +40,7 @@ pub struct Report {
     pub leaderless: u32,
     /// Whether the meta group has a leader.
     pub meta_led: bool,
-    /// The members.
+    /// The cluster's members.
     pub members: Vec<Member>,
     /// The state of rebalancing.
     pub rebalance: Rebalance,
@@ -48,27 +48,31 @@ pub struct Report {
     pub raft_groups: RaftGroups,
     /// The key families.
     pub key_families: Vec<String>,
-    /// The version of the node.
+    /// The version of the reporting node.
     pub version: String,
-    /// The feature level of the cluster; 0 if the node is of the first release, which has level 1.
+    /// The cluster's feature level. A node of the first release reports 0, although that release
+    /// has level 1.
     pub feature_level: u32,
-    /// The oldest version that can read the data of the cluster; empty if unknown.
+    /// The oldest version that can read the cluster's data, or an empty string if it is unknown.
     pub oldest_version: String,
-    /// Why zones give the nodes different shares of the data, with the remedy.
+    /// Why spreading replicas across zones gives the nodes unequal shares of the data, and how to
+    /// fix that.
     pub uneven_zones: Option<String>,
 }
 
-/// From this feature level on, zones come before equal shares.
+/// The feature level from which spreading replicas across zones takes priority over balancing them
+/// evenly.
 pub(crate) const ZONES_FIRST_LEVEL: u32 = 4;
 
 impl Report {
-    /// Whether the nodes keep replicas in different zones also where that makes their shares
+    /// Returns whether the nodes keep replicas in different zones even if that makes their shares
     /// unequal.
     pub fn has_zones_first(&self) -> bool {
         self.feature_level >= ZONES_FIRST_LEVEL
     }
 
-    /// What is stalled, or else the slowest of the slow nodes, for a message.
+    /// Describes what is stalled or, if nothing is, the slowest of the nodes that are receiving
+    /// data slowly.
     pub fn transfer_problem(&self) -> Option<String> {
         if !self.rebalance.stalled.is_empty() {
             return Some(self.rebalance.stalled.clone());
@@ -80,7 +84,7 @@ impl Report {
         Some(format!("{} takes only {rate} a second (check its disk and network)", member.name))
     }
 
-    /// The splits and merges that are left, for a message; `None` if there are none.
+    /// Describes the remaining splits and merges, or returns `None` if there are none.
     fn remaining_handovers(&self) -> Option<String> {
         let RaftGroups { count, wanted, handovers_running, .. } = self.raft_groups;
         let left = match self.rebalance.handovers_left.max(handovers_running) {
@@ -91,8 +95,8 @@ impl Report {
         Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
     }
 
-    /// Completes a message about `moves` with the splits and merges that are left, and with what
-    /// holds the work up. Returns `None` if no work is left.
+    /// Extends a message about `moves` with the remaining splits and merges and with whatever is
+    /// delaying the work. Returns `None` if no work remains.
     pub(crate) fn describe_work(&self, moves: Option<String>) -> Option<String> {
         let work = moves.into_iter().chain(self.remaining_handovers());
         let mut message = work.reduce(|moves, handovers| format!("{moves}; {handovers}"))?;
@@ -105,12 +109,12 @@ impl Report {
         Some(message)
     }
 
-    /// Whether the node of a pod is a member that the others get heartbeats from.
+    /// Returns whether a pod's node is a member that the other nodes receive heartbeats from.
     pub(crate) fn is_alive(&self, pod: &str) -> bool {
         self.members.iter().any(|member| member.name == pod && member.alive)
     }
 
-    /// The transfers to the node of a pod.
+    /// Returns the transfers to a pod's node.
     pub fn transfers_to(&self, pod: &str) -> impl Iterator<Item = &Transfer> {
         self.rebalance.transfers.iter().filter(move |transfer| {
             self.members.iter().any(|member| member.node_id == transfer.to && member.name == pod)
@@ -121,60 +125,63 @@ impl Report {
 /// The Raft groups that own the partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftGroups {
-    /// Their number.
+    /// The current number of Raft groups.
     pub count: u32,
-    /// The number that was set; `None` if it follows the nodes.
+    /// The configured number of Raft groups, or `None` if it follows the number of nodes.
     pub fixed: Option<u32>,
-    /// The number that splits and merges lead to; 0 if the node does not say.
+    /// The number of Raft groups that splits and merges are working towards, or 0 if the node does
+    /// not report it.
     pub wanted: u32,
     /// The number of splits and merges in progress.
     pub handovers_running: u32,
-    /// Why the nodes hold the data unevenly, or why keys that are used together are apart.
+    /// Why the data is spread unevenly across the nodes, or why keys that are used together are
+    /// stored apart.
     pub uneven: Option<String>,
-    /// The cause of `uneven`, as the reason of a condition. Nodes before 0.5.0 send none.
+    /// The cause of `uneven`, in the form of a condition reason. Nodes before 0.5.0 do not send it.
     pub uneven_reason: String,
-    /// The size of the group that has most of the tied partitions; 0 if none are tied.
+    /// The size of the Raft group that holds the most tied partitions, or 0 if no partitions are
+    /// tied.
     pub home_bytes: u64,
-    /// What the last scale-up has achieved, or why it could not help.
+    /// What the last scale-up achieved, or why it did not help.
     pub last_scale_up: Option<String>,
-    /// What would make the cluster faster.
+    /// Suggestions for making the cluster faster.
     pub advice: Vec<String>,
 }
 
-/// The feature level from which a cluster takes [`AdminCommand::UpdateDraining`].
+/// The minimum feature level at which a cluster accepts [`AdminCommand::UpdateDraining`].
 pub const UPDATES_FEATURE_LEVEL: u32 = 4;
 
 /// A command to the cluster, which any node accepts. Commands are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
-    /// Change the number of replicas of each partition.
+    /// Changes the number of replicas of each partition.
     SetReplicationFactor(u32),
-    /// Fix the number of Raft groups, or with `None` let it follow the nodes.
+    /// Sets a fixed number of Raft groups, or lets it follow the number of nodes if `None`.
     SetRaftGroups(Option<u32>),
-    /// Change the settings of rebalancing.
+    /// Changes the rebalancing settings.
     SetRebalance(RebalanceSettings),
-    /// Drain exactly these nodes; all others get their share of replicas.
+    /// Drains exactly these nodes. All other nodes get their share of replicas.
     SetDraining(BTreeSet<u64>),
-    /// Begin and end drains, and leave all other nodes as they are. It needs
+    /// Starts and cancels individual drains without affecting any other node. Requires
     /// [`UPDATES_FEATURE_LEVEL`].
     UpdateDraining {
         /// The nodes to drain.
         drain: BTreeSet<u64>,
-        /// The nodes that get their share of replicas again.
+        /// The nodes whose drain is cancelled, so that they get their share of replicas again.
         undo: BTreeSet<u64>,
     },
-    /// Remove a drained node from the cluster.
+    /// Removes a drained node from the cluster.
     RemoveMember(u64),
-    /// Raise the feature level to the newest one that all nodes know.
+    /// Raises the feature level to the highest level that all nodes support.
     FinalizeUpgrade,
-    /// Refuse all clients, or serve them again.
+    /// Makes the cluster reject all clients, or serve them again.
     SetDemoted(bool),
 }
 
 /// The result of a call to a node.
 pub type Result<T, E = NodeError> = std::result::Result<T, E>;
 
-/// Why a call to a node failed.
+/// An error from a call to a node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The address or password is invalid.
@@ -182,7 +189,7 @@ pub enum NodeError {
     Prepare {
         /// The node's address.
         address: String,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
     /// The connection failed.
@@ -190,30 +197,30 @@ pub enum NodeError {
     Connect {
         /// The node's address.
         address: String,
-        /// The cause.
+        /// The underlying error.
         source: Box<tonic::transport::Error>,
     },
     /// The node belongs to another cluster.
     #[error("{address} belongs to another cluster")]
     WrongCluster {
-        /// The address.
+        /// The node's address.
         address: String,
     },
     /// The node rejected the call or failed.
     #[error("{call} at {address}: {}", status.message())]
     Call {
-        /// The call.
+        /// The name of the call.
         call: &'static str,
         /// The node's address.
         address: String,
-        /// The status it returned.
+        /// The status that the node returned.
         status: Box<Status>,
     },
 }
 
 impl NodeError {
-    /// The message of a node that rejected a command. Sending it again does not help until
-    /// something changes.
+    /// Returns the node's message if it rejected a command. Retrying a rejected command does not
+    /// help until something changes.
     pub fn rejection(&self) -> Option<&str> {
         match self {
             Self::Call { status, .. }
@@ -226,26 +233,27 @@ impl NodeError {
     }
 }
 
-/// The calls to nodes. Tests replace them.
+/// The calls that the operator makes to nodes. Tests substitute a fake implementation.
 #[tonic::async_trait]
 pub trait Nodes: Send + Sync {
-    /// Gets the state of the cluster from the node at `address`.
+    /// Fetches the state of the cluster from the node at `address`.
     async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report>;
 
-    /// Gets the TLS files that the node at `ip` works with; `None` if its version has no TLS.
+    /// Asks the node at `ip` which TLS files it has loaded. Returns `None` if its version does not
+    /// support TLS.
     async fn loaded_tls(&self, ip: &str) -> io::Result<Option<LoadedTls>>;
 
-    /// Checks that DNS knows a name of the nodes.
+    /// Checks that one of the nodes' DNS names resolves.
     async fn resolve(&self, name: &str) -> io::Result<()>;
 
-    /// Tells the cluster that the status records it as formed. Idempotent.
+    /// Tells the cluster that the status records it as formed. The call is idempotent.
     async fn confirm_formed(&self, at: &ClusterEndpoint) -> Result<()>;
 
     /// Sends a command. Returns once the cluster has committed it.
     async fn execute(&self, at: &ClusterEndpoint, command: &AdminCommand) -> Result<()>;
 
-    /// Tells the node at `address` to hand its leaderships over, or with `undo` that it may lead
-    /// again. Returns how many it still has; the transfer continues in the background, so call it
-    /// again.
+    /// Tells the node at `address` to transfer its leaderships or, if `undo` is set, that it may
+    /// lead again. Returns the number of leaderships that it still holds. The transfers continue in
+    /// the background, so call this again to poll.
     async fn step_down(&self, address: &str, credentials: &Credentials, undo: bool) -> Result<u32>;
 }

@@ -1,4 +1,4 @@
-//! Calls to nodes over the network.
+//! Implements the calls to nodes over the network.
 
 use std::io;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::{
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The timeout of reads.
+/// The timeout for reads.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout of commands, which return once a majority of the meta group has committed them.
+/// The timeout for commands, which return once a majority of the meta group has committed them.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Calls nodes through their gRPC administration service.
+/// A client that calls nodes through their gRPC administration service.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RemoteNodes;
 
@@ -30,7 +30,7 @@ impl Nodes for RemoteNodes {
         let response = node.get_cluster(admin::GetClusterRequest {}).await;
         let cluster = connection.check("get cluster", response)?;
 
-        // The report is useful without the version, too.
+        // Ignore errors, because the report is useful even without the version.
         let response = node.get_node(admin::GetNodeRequest {}).await;
         let version = response.map(|node| node.into_inner().version).unwrap_or_default();
         Ok(report(address, cluster, version))
@@ -132,7 +132,7 @@ fn report(address: &str, cluster: admin::Cluster, version: String) -> Report {
         rebalance: cluster.rebalance.unwrap_or_default(),
         version,
         feature_level: cluster.feature_level,
-        uneven_zones: Some(cluster.uneven_zones).filter(|words| !words.is_empty()),
+        uneven_zones: Some(cluster.uneven_zones).filter(|text| !text.is_empty()),
         oldest_version: cluster.oldest_version,
     }
 }

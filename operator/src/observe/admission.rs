@@ -1,5 +1,5 @@
-//! Asks the API server in a dry run whether it would create the pod of a node. A StatefulSet does
-//! not say that in its status, and a rollout has to know before it deletes the old pod.
+//! Uses a dry run to ask the API server whether it would create a node's pod. A StatefulSet does
+//! not report that in its status, and a rollout needs to know before it deletes the old pod.
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -12,7 +12,8 @@ use super::{Error, Pod, Result};
 use crate::object_parts::claim_volume;
 use crate::requests::{self, Namespaced, api_of};
 
-/// Why the API server would refuse the pod of `set` with this ordinal, once `replaced` is gone.
+/// Returns why the API server would reject the pod of `set` with this ordinal once `replaced` is
+/// gone, or `None` if it would accept the pod.
 pub(crate) async fn try_pod(
     client: &Client,
     set: &StatefulSet,
@@ -22,13 +23,16 @@ pub(crate) async fn try_pod(
     let new = pod(set, ordinal);
     let refusal = try_create(client, &new).await?;
 
-    // A quota may count only the pods of one PriorityClass. Without one, a pod gets the default.
+    // A quota may be scoped to one PriorityClass, so the old pod only frees quota if it has the
+    // same class. A pod that names no class gets the default class.
     let class = new.spec.and_then(|spec| spec.priority_class_name);
     let replaced = replaced.filter(|old| class.is_none() || old.priority_class == class);
-    Ok(refusal.filter(|words| !replaced.is_some_and(|old| fits_instead(words, &old.quota_usage))))
+    Ok(refusal
+        .filter(|message| !replaced.is_some_and(|old| fits_instead(message, &old.quota_usage))))
 }
 
-/// Why the API server would refuse the volume claim of that pod.
+/// Returns why the API server would reject the volume claim for the pod with this ordinal, or
+/// `None` if it would accept the claim.
 pub(super) async fn try_claim(
     client: &Client,
     set: &StatefulSet,
@@ -46,16 +50,16 @@ async fn try_create<K: Namespaced>(client: &Client, object: &K) -> Result<Option
     let api = api_of::<K>(client, object.meta());
     match api.create(&PostParams { dry_run: true, ..requests::post_params() }, object).await {
         Ok(_) => Ok(None),
-        // The name is checked last, after admission.
+        // The name is checked last, so the object has passed admission.
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(None),
         Err(source) => match requests::refusal(&source) {
-            Some(words) => Ok(Some(words)),
+            Some(message) => Ok(Some(message)),
             None => Err(Error::new::<K>(object.name_any(), source)),
         },
     }
 }
 
-/// The pod as the StatefulSet would create it.
+/// Builds the pod as the StatefulSet would create it.
 fn pod(set: &StatefulSet, ordinal: u32) -> KubePod {
     let cluster = set.name_any();
     let template = set.spec.template.clone();

@@ -1,4 +1,4 @@
-//! The volume claims of the pods. A StatefulSet finds them by name, whatever their labels are.
+//! Reads the pods' volume claims. A StatefulSet finds claims by name, regardless of their labels.
 
 use flin_crds::{Quantity, names};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -9,60 +9,64 @@ use kube::core::ObjectMeta;
 use super::pods::Pod;
 use super::{Observer, Result, list, read, read_if_allowed};
 
-/// A volume claim that a pod of this cluster uses, or would use.
+/// A volume claim that one of this cluster's pods uses, or would use.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct VolumeClaim {
-    /// Its name.
+    /// The claim's name.
     pub name: String,
-    /// The ordinal of that pod.
+    /// The ordinal of the pod that the claim belongs to.
     pub ordinal: u32,
-    /// Whether it is being deleted.
+    /// Whether the claim is being deleted.
     pub terminating: bool,
-    /// The id of the cluster whose data it has, from its annotation.
+    /// The id of the cluster whose data the volume holds, according to the claim's annotation.
     pub cluster_id: Option<String>,
-    /// The number of partitions of that cluster.
+    /// The number of partitions in the cluster whose data the volume holds.
     pub partitions: Option<u32>,
-    /// Its StorageClass.
+    /// The claim's StorageClass.
     pub class: Option<String>,
-    /// The bytes that it requests.
+    /// The requested size in bytes.
     pub requested_bytes: u64,
-    /// The bytes that its volume has; `None` while it has no volume.
+    /// The size of the claim's volume in bytes, or `None` while it has no volume.
     pub capacity_bytes: Option<u64>,
-    /// Whether it waits for a new, empty volume, and so has no data.
+    /// Whether the claim is waiting for a new, empty volume and therefore has no data.
     pub is_blank: bool,
-    /// What Kubernetes says about the growth of its volume.
+    /// The message from Kubernetes about the volume's expansion, if any.
     pub resize_message: Option<String>,
-    /// Its metadata, with owners and the preconditions of writes.
+    /// The claim's metadata, including its owners and the preconditions for writes.
     pub metadata: ObjectMeta,
 }
 
 impl VolumeClaim {
-    /// Whether it has a volume with fewer bytes.
+    /// Returns whether the claim has a volume that is smaller than `bytes`.
     pub fn is_smaller_than(&self, bytes: u64) -> bool {
         self.capacity_bytes.is_some_and(|capacity| capacity < bytes)
     }
 }
 
 impl Observer<'_> {
-    /// Reads the claims, by ordinal. Only a new cluster looks at all claims of the namespace.
+    /// Reads the claims, sorted by ordinal. Only a new cluster lists all claims in the namespace.
     pub(super) async fn claims(&self, pods: &[Pod]) -> Result<Vec<VolumeClaim>> {
         let at = self.source();
         let cluster = self.cluster;
         let label = cluster.bootstrap.as_ref().map(|_| self.label());
         let mut all = list::<PersistentVolumeClaim>(at, "PersistentVolumeClaims", label).await?;
+
+        // A pod's claim may lack the cluster label, so read any missing claims by name.
         for pod in pods {
             let name = names::volume_claim(&cluster.name, pod.ordinal);
             if !all.iter().any(|claim| claim.metadata.name.as_ref() == Some(&name)) {
                 all.extend(read(at, name).await?);
             }
         }
+
         let mut claims: Vec<_> =
             all.into_iter().filter_map(|claim| parse(&cluster.name, claim)).collect();
         claims.sort_by_key(|claim| claim.ordinal);
         Ok(claims)
     }
 
-    /// The StorageClass of claims that are too small, if it is known not to allow their expansion.
+    /// Returns the StorageClass of the claims that are too small, if that class is known not to
+    /// allow expansion.
     pub(super) async fn fixed_size_class(&self, claims: &[VolumeClaim]) -> Result<Option<String>> {
         let small =
             claims.iter().filter(|claim| claim.is_smaller_than(self.cluster.volume.bytes()));
@@ -83,15 +87,18 @@ fn parse(cluster: &str, claim: PersistentVolumeClaim) -> Option<VolumeClaim> {
     let annotation = |key: &str| claim.metadata.annotations.as_ref()?.get(key);
     let spec = claim.spec.unwrap_or_default();
     let status = claim.status.unwrap_or_default();
-    let names_data = spec.volume_name.is_some()
+
+    let refers_to_data = spec.volume_name.is_some()
         || spec.selector.is_some()
         || spec.data_source.is_some()
         || spec.data_source_ref.is_some();
-    let is_blank = status.phase.as_deref() == Some("Pending") && !names_data;
+    let is_blank = status.phase.as_deref() == Some("Pending") && !refers_to_data;
+
     let [requested_bytes, capacity_bytes] =
         [spec.resources.and_then(|resources| resources.requests), status.capacity]
             .map(|amounts| Quantity::from(amounts?.get("storage")?.0.as_str()).units());
     let conditions = status.conditions.into_iter().flatten();
+
     Some(VolumeClaim {
         ordinal: names::volume_claim_ordinal(cluster, &name)?,
         name,

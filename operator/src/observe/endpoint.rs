@@ -1,4 +1,4 @@
-//! Finds the address and credentials of a cluster, for the controllers of queues, topics and users.
+//! Finds a cluster's address and credentials for the queue, topic and user controllers.
 
 use flin_crds::{BootstrapPhase, FlinCluster};
 use futures::try_join;
@@ -15,9 +15,9 @@ use crate::validate::PasswordSource;
 pub enum ClusterAccess {
     /// The FlinCluster does not exist, or is being deleted.
     NotFound,
-    /// It is not formed or restored yet, or its Service or Secret is missing.
+    /// The cluster has not been formed or restored yet, or its Service or Secret is missing.
     Unavailable {
-        /// Its id, if it is recorded.
+        /// The cluster's id, if it has been recorded.
         cluster_id: Option<String>,
     },
     /// Clients can connect.
@@ -25,7 +25,7 @@ pub enum ClusterAccess {
 }
 
 impl ClusterAccess {
-    /// The id of the cluster.
+    /// Returns the cluster's id, if it is known.
     pub fn cluster_id(&self) -> Option<&str> {
         match self {
             Self::NotFound => None,
@@ -38,7 +38,7 @@ impl ClusterAccess {
 /// Finds the endpoint of a FlinCluster.
 ///
 /// # Errors
-/// [`Error`](super::Error) if the API server cannot be read.
+/// Returns an [`Error`](super::Error) if reading from the API server fails.
 pub async fn find_cluster(client: &Client, namespace: &str, name: &str) -> Result<ClusterAccess> {
     let at = (client, namespace);
     let found = read::<FlinCluster>(at, name.to_owned()).await?;
@@ -50,11 +50,13 @@ pub async fn find_cluster(client: &Client, namespace: &str, name: &str) -> Resul
     else {
         return Ok(ClusterAccess::Unavailable { cluster_id: None });
     };
+
     let cluster_id = bootstrap.cluster_id.clone();
     let secret = PasswordSource::of(name, cluster.spec.auth.as_ref());
     let (service, (passwords, _)) =
         try_join!(read::<Service>(at, name.to_owned()), passwords::read(at, name, &secret))?;
-    // A Service that the operator did not create may lead anywhere.
+
+    // Only trust a Service that the operator created, because any other could route anywhere.
     let service = service.filter(|service| is_owned_by(service, &cluster));
     let is_open = bootstrap.phase == BootstrapPhase::Formed && !cluster.is_restoring();
     Ok(match (service.and_then(|service| service.spec?.cluster_ip), passwords.credentials()) {

@@ -1,4 +1,5 @@
-//! The machines (Kubernetes Nodes) of pods, as far as the pods do not say enough about them.
+//! Reads the Kubernetes nodes that the pods run on, when the pods themselves do not provide the
+//! zone or address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,20 +11,21 @@ use kube::ResourceExt;
 use super::pods::Pod;
 use super::{Observer, Result, read_if_allowed};
 
-/// A machine that a pod runs on.
+/// A Kubernetes node that a pod runs on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Machine {
-    /// Its zone.
+    /// The Kubernetes node's zone.
     pub zone: Option<String>,
-    /// Its public IP address.
+    /// The Kubernetes node's public IP address.
     pub external_ip: Option<String>,
 }
 
 impl Observer<'_> {
     pub(super) async fn machines(&self, pods: &[Pod]) -> Result<BTreeMap<String, Machine>> {
         let access = self.cluster.spec.external_access.as_ref();
-        let needs_address =
-            access.is_some_and(|it| it.type_ == ServiceType::NodePort && it.host.is_none());
+        let needs_address = access.is_some_and(|external| {
+            external.type_ == ServiceType::NodePort && external.host.is_none()
+        });
         let needed = pods.iter().filter(|pod| needs_address || !pod.has_zone);
         let needed: BTreeSet<_> = needed.filter_map(|pod| pod.machine.as_deref()).collect();
         let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(self.client, name));

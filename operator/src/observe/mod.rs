@@ -1,5 +1,5 @@
-//! Observes the current state: the objects of the cluster, its pods and their machines, its volume
-//! claims, and the report of the nodes.
+//! Observes a cluster's current state: its objects, its pods and the Kubernetes nodes that they run
+//! on, its volume claims and the report from its Flin nodes.
 
 mod admission;
 mod bootstrap_config;
@@ -49,56 +49,57 @@ use crate::validate::ValidatedCluster;
 /// The current state of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// The ServiceAccount of the pods.
+    /// The pods' ServiceAccount.
     pub service_account: Option<ServiceAccount>,
     /// The Service that gives pods their DNS names.
     pub headless_service: Option<Service>,
     /// The Service for clients.
     pub client_service: Option<Service>,
-    /// The Service for the leader.
+    /// The leader Service.
     pub leader_service: Option<Service>,
-    /// The bootstrap file of the nodes.
+    /// The ConfigMap with the nodes' bootstrap file.
     pub bootstrap_config: Option<ConfigMap>,
-    /// The settings of the nodes.
+    /// The ConfigMap with the nodes' settings.
     pub config: Option<ConfigMap>,
     /// The PodDisruptionBudget.
     pub disruption_budget: Option<PodDisruptionBudget>,
-    /// The StatefulSet of the nodes.
+    /// The nodes' StatefulSet.
     pub statefulset: Option<StatefulSet>,
     /// The Secret with the passwords.
     pub passwords: ObservedPasswords,
-    /// The Secret with the operator's own password and the state of TLS.
+    /// The Secret with the operator's own password and the TLS state.
     pub internal_secret: Option<Secret>,
-    /// The pods of the StatefulSet, by ordinal.
+    /// The StatefulSet's pods, sorted by ordinal.
     pub pods: Vec<Pod>,
-    /// Volume claims with the names of this cluster's, by ordinal.
+    /// The volume claims whose names match this cluster, sorted by ordinal.
     pub claims: Vec<VolumeClaim>,
-    /// The StorageClass of claims that should grow, if it does not allow that.
+    /// The StorageClass of the claims that need to grow, if that class does not allow volume
+    /// expansion.
     pub fixed_size_class: Option<String>,
-    /// The Services of single nodes, by ordinal.
+    /// The per-node Services, keyed by ordinal.
     pub external_services: BTreeMap<u32, Service>,
-    /// The machines whose zone or address is needed, by name.
+    /// The Kubernetes nodes whose zone or address is needed, keyed by name.
     pub machines: BTreeMap<String, Machine>,
-    /// The report of the nodes, if one of them responded.
+    /// The nodes' report, if any node responded.
     pub report: Option<Report>,
-    /// What keeps a node from running.
+    /// The problem that keeps a node from running, if any.
     pub obstacle: Option<Obstacle>,
-    /// Whether `spec.deletionProtection` is enforced; `None` if it is not set.
+    /// Whether `spec.deletionProtection` is enforced, or `None` if it is not set.
     pub protection: Option<Protection>,
 }
 
 /// The result of a read.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an object could not be read.
+/// An error while reading an object.
 #[derive(Debug, thiserror::Error)]
 #[error("read {kind} {name}")]
 pub struct Error {
-    /// Its kind.
+    /// The object's kind.
     pub kind: &'static str,
-    /// Its name, or the owner of several objects.
+    /// The object's name or, for a list, the owner of the objects.
     pub name: String,
-    /// The cause.
+    /// The underlying error.
     pub source: kube::Error,
 }
 
@@ -111,7 +112,8 @@ impl Error {
 /// Reads the current state of a cluster.
 ///
 /// # Errors
-/// [`Error`] if the API server cannot be read. If no node responds, the report is `None`.
+/// Returns an [`Error`] if reading from the API server fails. It is not an error if no node
+/// responds. The report is `None` in that case.
 pub async fn observe(
     client: &Client,
     nodes: &dyn Nodes,
@@ -121,6 +123,7 @@ pub async fn observe(
     let at = observer.source();
     let name = &cluster.name;
     let mut found = Observed::default();
+
     (found.service_account, found.headless_service, found.client_service) = try_join!(
         read(at, name.clone()),
         read(at, names::headless_service(name)),
@@ -151,6 +154,7 @@ pub async fn observe(
     if let Some(report) = &found.report {
         pods::forget_past_disk_errors(&mut found.pods, report);
     }
+
     if cluster.spec.deletion_protection {
         found.protection = Some(protection::read(client).await?);
     }
@@ -158,7 +162,7 @@ pub async fn observe(
     Ok(found)
 }
 
-/// Reads the parts of [`Observed`] for one cluster.
+/// A reader that fetches the parts of [`Observed`] for one cluster.
 struct Observer<'a> {
     client: &'a Client,
     nodes: &'a dyn Nodes,
@@ -170,18 +174,19 @@ impl Observer<'_> {
         (self.client, &self.cluster.namespace)
     }
 
-    /// The label of the cluster's objects.
+    /// Returns the label that the cluster's objects carry.
     fn label(&self) -> (&str, &str) {
         (names::LABEL_CLUSTER, &self.cluster.name)
     }
 }
 
 impl Observed {
-    /// The existing objects, each with its kind.
+    /// Returns the metadata of the existing objects, each with its kind.
     pub fn objects(&self) -> impl Iterator<Item = (&'static str, &ObjectMeta)> {
         fn of<K: Namespaced>(object: Option<&K>) -> Option<(&'static str, &ObjectMeta)> {
             object.map(|object| (kind_of::<K>(), object.meta()))
         }
+
         [
             of(self.statefulset.as_ref()),
             of(self.client_service.as_ref()),
@@ -197,29 +202,30 @@ impl Observed {
         .chain(self.external_services.values().map(|service| ("Service", &service.metadata)))
     }
 
-    /// The number of pods that the StatefulSet asks for.
+    /// Returns the number of pods that the StatefulSet asks for.
     pub fn statefulset_replicas(&self) -> Option<u32> {
         u32::try_from(self.statefulset.as_ref()?.spec.replicas?).ok()
     }
 
-    /// Whether the bootstrap file says that the cluster is formed.
+    /// Returns whether the bootstrap file says that the cluster is formed.
     pub fn is_published_as_formed(&self) -> bool {
         self.bootstrap_config.as_ref().and_then(published_phase) == Some(BootstrapPhase::Formed)
     }
 
-    /// Whether the pod with this name is ready.
+    /// Returns whether the named pod is ready.
     pub fn is_ready(&self, name: &str) -> bool {
         self.pods.iter().any(|pod| pod.name == name && pod.ready)
     }
 
-    /// The node that has reported, to send commands for the cluster with this id to.
+    /// Returns the endpoint of the node that sent the report, for sending commands to the cluster
+    /// with this id.
     pub fn endpoint(&self, cluster_id: &str) -> Option<ClusterEndpoint> {
         let address = self.report.as_ref()?.address.clone();
         let credentials = self.passwords.credentials()?.clone();
         Some(ClusterEndpoint { address, credentials, cluster_id: cluster_id.to_owned() })
     }
 
-    /// The number of ready pods.
+    /// Returns the number of ready pods.
     pub fn ready(&self) -> usize {
         self.pods.iter().filter(|pod| pod.ready).count()
     }
@@ -236,7 +242,8 @@ pub(crate) async fn read<K: Namespaced>(
     api.get_opt(&name).await.map_err(|source| Error::new::<K>(name, source))
 }
 
-/// Lists the objects with this value of a `label`, or all of the namespace.
+/// Lists the objects that have the given `label` key and value, or all objects in the namespace if
+/// it is `None`.
 pub(crate) async fn list<K: Namespaced>(
     (client, namespace): Source<'_>,
     kind: &'static str,
@@ -249,7 +256,7 @@ pub(crate) async fn list<K: Namespaced>(
     all.map(|all| all.items).map_err(|source| Error { kind, name, source })
 }
 
-/// Reads an object outside of namespaces. An operator with rights in namespaces only gets `None`.
+/// Reads a cluster-scoped object. Returns `None` if the operator only has namespaced permissions.
 async fn read_if_allowed<K>(client: &Client, name: &str) -> Result<Option<K>>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,

@@ -1,5 +1,5 @@
-//! Finds what keeps a node from running, in the words of Kubernetes: admission, the scheduler, the
-//! kubelet, a provisioner, or DNS.
+//! Finds out what keeps a node from running, and quotes the explanation from admission control, the
+//! scheduler, the kubelet, a volume provisioner or DNS.
 
 use flin_crds::{names, reason};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -15,22 +15,23 @@ use super::{Observed, Observer, Pod, Result};
 use crate::error_chain::error_chain;
 use crate::pod_config;
 
-/// For so long a pod may wait without a word. Most wait a few seconds for their volume.
+/// How long a pod may wait before it is reported as stuck. Most pods wait a few seconds for their
+/// volume.
 const PATIENCE_SECONDS: i64 = 15;
 
-/// What keeps a node from running.
+/// A problem that keeps a node from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The reason of the condition NodesBlocked.
+    /// The reason for the NodesBlocked condition.
     pub reason: &'static str,
-    /// Whom it concerns, and its kind.
+    /// A summary of what is affected and what kind of problem it has.
     pub summary: String,
-    /// What Kubernetes says about it.
+    /// The explanation from Kubernetes, if any.
     pub words: Option<String>,
 }
 
 impl Obstacle {
-    /// The message of the condition.
+    /// Returns the message for the condition.
     pub fn message(&self) -> String {
         match &self.words {
             Some(words) => format!("{}: {words}", self.summary),
@@ -38,14 +39,15 @@ impl Obstacle {
         }
     }
 
-    /// Whether the API server refuses pods.
+    /// Returns whether the API server rejects pods.
     pub fn is_refusal(&self) -> bool {
         self.reason == reason::POD_REFUSED
     }
 }
 
 impl Observer<'_> {
-    /// Finds the first obstacle in what else is `observed`. A healthy cluster costs no request.
+    /// Finds the first obstacle, based on the rest of the `observed` state. Makes no requests for a
+    /// healthy cluster.
     pub(super) async fn obstacle(&self, observed: &Observed) -> Result<Option<Obstacle>> {
         let Some(set) = &observed.statefulset else { return Ok(None) };
         if let Some(refused) = self.refused_pod(set, observed).await? {
@@ -72,7 +74,8 @@ impl Observer<'_> {
         }
     }
 
-    /// Tries the first pod that is missing, or else the one that a rollout deletes next.
+    /// Dry-runs the creation of the first missing pod or, if none is missing, of the pod that a
+    /// rollout would delete next.
     async fn refused_pod(
         &self,
         set: &StatefulSet,
@@ -91,7 +94,9 @@ impl Observer<'_> {
             if words.is_none() {
                 words = try_pod(self.client, set, ordinal, None).await?;
             }
-            // The StatefulSet may have created the pod meanwhile, and with it used up a quota.
+
+            // The StatefulSet may have created the pod in the meantime, which could be what used up
+            // the quota.
             if words.is_none() || !lacks(&self.pods(Some(set)).await?, ordinal) {
                 return Ok(None);
             }
@@ -108,7 +113,8 @@ impl Observer<'_> {
         Ok(words.map(|words| refused(summary, words)))
     }
 
-    /// `None` for a pod that is only slow, for instance because it pulls its image.
+    /// Describes why a pod is stuck. Returns `None` for a pod that is merely slow, for example
+    /// because it is pulling its image.
     async fn stuck_pod(&self, pod: &Pod, observed: &Observed) -> Option<Obstacle> {
         let mut words = None;
         let mut claims = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_none());
@@ -140,7 +146,8 @@ impl Observer<'_> {
     }
 }
 
-/// The newest warning about an object. An operator without the right to list events does without.
+/// Returns the newest warning event for an object. Returns `None` if the operator lacks permission
+/// to list events.
 pub(crate) async fn last_warning(client: &Client, object: &ObjectMeta) -> Option<String> {
     let selector = format!("type=Warning,involvedObject.uid={}", object.uid.as_ref()?);
     let api = Api::<Event>::namespaced(client.clone(), object.namespace.as_ref()?);

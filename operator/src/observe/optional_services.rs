@@ -1,5 +1,5 @@
-//! The Services that only some clusters have: those that lead from outside to single nodes, and the
-//! one for the leader.
+//! Reads the Services that only some clusters have: the external per-node Services and the leader
+//! Service.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use super::{Observer, Result, list, read};
 type ByOrdinal = BTreeMap<u32, Service>;
 
 impl Observer<'_> {
-    /// Reads the external Services by ordinal, and the one for the leader. Services of other owners
-    /// are included if they have a name which the cluster needs.
+    /// Reads the external Services, keyed by ordinal, and the leader Service. Services with other
+    /// owners are included if they occupy a name that the cluster needs.
     pub(super) async fn optional_services(&self) -> Result<(ByOrdinal, Option<Service>)> {
         let labelled = list::<Service>(self.source(), "Services", Some(self.label())).await?;
         let leader = self.leader_service(&labelled).await?;
@@ -36,11 +36,14 @@ impl Observer<'_> {
         let cluster = self.cluster;
         let ordinal =
             |service: &Service| names::external_service_ordinal(&cluster.name, &service.name_any());
-        let external = labelled.into_iter().filter_map(|it| Some((ordinal(&it)?, it)));
+        let external =
+            labelled.into_iter().filter_map(|service| Some((ordinal(&service)?, service)));
         let mut services: ByOrdinal = external.collect();
         if cluster.spec.external_access.is_none() {
             return Ok(services);
         }
+
+        // Also look for unlabelled Services that occupy the names that the cluster needs.
         for ordinal in 0..cluster.replicas.max(cluster.recorded.replicas) {
             if !services.contains_key(&ordinal) {
                 let name = names::external_service(&cluster.name, ordinal);

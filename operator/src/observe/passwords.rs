@@ -1,4 +1,4 @@
-//! The Secret with the passwords, and the credentials of the operator.
+//! Reads the Secret with the passwords and derives the operator's credentials.
 
 use flin_crds::names;
 use futures::try_join;
@@ -10,19 +10,19 @@ use crate::secrets::text;
 use crate::tls::InternalSecret;
 use crate::validate::PasswordSource;
 
-/// The observed Secret.
+/// The observed state of the Secret with the passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ObservedPasswords {
-    /// It does not exist.
+    /// The Secret does not exist.
     #[default]
     Missing,
-    /// It cannot be used.
+    /// The Secret exists but cannot be used.
     Unusable(SecretProblem),
-    /// It has both passwords.
+    /// The Secret contains both passwords.
     Complete {
-        /// What the operator logs in with.
+        /// The credentials that the operator logs in with.
         credentials: Credentials,
-        /// The resource version of the Secret.
+        /// The Secret's resource version.
         version: Option<String>,
     },
 }
@@ -32,12 +32,12 @@ pub enum ObservedPasswords {
 pub enum SecretProblem {
     /// This key is missing or empty.
     MissingKey(&'static str),
-    /// It is being deleted.
+    /// The Secret is being deleted.
     Terminating,
 }
 
 impl ObservedPasswords {
-    /// The credentials of the operator, if the Secret can be used.
+    /// Returns the operator's credentials, if the Secret is usable.
     pub fn credentials(&self) -> Option<&Credentials> {
         match self {
             Self::Complete { credentials, .. } => Some(credentials),
@@ -45,7 +45,7 @@ impl ObservedPasswords {
         }
     }
 
-    /// The resource version of the Secret, if it can be used.
+    /// Returns the Secret's resource version, if the Secret is usable.
     pub fn version(&self) -> Option<&str> {
         match self {
             Self::Complete { version, .. } => version.as_deref(),
@@ -54,7 +54,7 @@ impl ObservedPasswords {
     }
 }
 
-/// Returns the passwords, and the operator's internal Secret.
+/// Reads the passwords and the operator's internal Secret.
 pub(super) async fn read(
     at: Source<'_>,
     cluster: &str,
@@ -77,6 +77,7 @@ fn observed(
         Ok(password) => password.to_owned(),
         Err(problem) => return ObservedPasswords::Unusable(problem),
     };
+
     let internal = internal.and_then(InternalSecret::parse).unwrap_or_default();
     let credentials = Credentials {
         operator_password: Some(internal.operator_password).filter(|text| !text.is_empty()),
@@ -89,7 +90,7 @@ fn observed(
     ObservedPasswords::Complete { credentials, version: secret.metadata.resource_version }
 }
 
-/// Returns the password of clients.
+/// Checks that the Secret is usable and returns the client password.
 fn parse(secret: &Secret) -> Result<&str, SecretProblem> {
     if secret.metadata.deletion_timestamp.is_some() {
         return Err(SecretProblem::Terminating);

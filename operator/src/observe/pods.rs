@@ -1,4 +1,4 @@
-//! The pods of the StatefulSet, with the fields that planning and status need.
+//! Reads the StatefulSet's pods and extracts the fields that planning and the status need.
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -13,91 +13,97 @@ use super::{Observer, Result, list};
 use crate::nodes::Report;
 use crate::requests::is_owned_by;
 
-/// The exit code of a node that cannot use its data directory, for instance because it belongs to
-/// another cluster, or is damaged while the other nodes cannot do without it.
+/// The exit code of a node that cannot use its data directory. For example, the directory may
+/// belong to another cluster, or it may be corrupted while the other nodes still depend on its
+/// data.
 const EXIT_DATA_DIR: i32 = 78;
 /// The exit code of a node whose volume is full.
 const EXIT_DISK_FULL: i32 = 73;
-/// How it begins its message.
+/// The start of the message from a node whose volume is full.
 const DISK_FULL: &str = "the data volume is full";
-/// What a node of 0.3.0 says instead, with [`EXIT_DATA_DIR`].
+/// The message that a 0.3.0 node logs instead when its volume is full. It exits with
+/// [`EXIT_DATA_DIR`].
 const NO_SPACE: &str = "No space left on device";
-/// The exit code of a node that rejects its settings, for instance one that its version does not
-/// know.
+/// The exit code of a node that rejects its settings, for example because its version does not know
+/// one of them.
 const EXIT_SETTINGS: i32 = 64;
-/// A part of what a node says whose version cannot read its data directory. It exits with
-/// [`EXIT_DATA_DIR`], too.
+/// Part of the message from a node whose version is too old to read its data directory. Such a node
+/// also exits with [`EXIT_DATA_DIR`].
 const VERSION_TOO_OLD: &str = "this version reads up to";
-/// The longest message of a node that is repeated in the status.
+/// The maximum length of a node's message when it is quoted in the status.
 const EXIT_REASON_CHARS_MAX: usize = 240;
 
-/// A pod of the StatefulSet.
+/// One of the StatefulSet's pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its ordinal in the StatefulSet.
+    /// The pod's ordinal in the StatefulSet.
     pub ordinal: u32,
-    /// Its uid, which differs from that of earlier and later pods with its name.
+    /// The pod's UID, which distinguishes it from earlier and later pods with the same name.
     pub uid: String,
-    /// The revision of the pod template it was created from.
+    /// The revision of the pod template that the pod was created from.
     pub revision: Option<String>,
-    /// Whether it is being deleted.
+    /// Whether the pod is being deleted.
     pub terminating: bool,
-    /// When it should be gone, if it is being deleted.
+    /// The time by which the pod should be gone, if it is being deleted.
     pub deletion_deadline: Option<Timestamp>,
-    /// Whether none of its containers has started.
+    /// Whether none of the pod's containers has started yet.
     pub is_pending: bool,
-    /// Whether the container of the node runs.
+    /// Whether the node container is running.
     pub is_running: bool,
-    /// Its IP address.
+    /// The pod's IP address.
     pub ip: Option<String>,
-    /// Whether it is ready, and so serves clients.
+    /// Whether the pod is ready and therefore serves clients.
     pub ready: bool,
-    /// Since when it is not ready.
+    /// The time since which the pod has not been ready.
     pub unready_since: Option<Timestamp>,
-    /// Why the node cannot use its data directory, in its own words.
+    /// The node's own explanation of why it cannot use its data directory.
     pub disk_error: Option<String>,
-    /// Why the node rejects its settings, in its own words.
+    /// The node's own explanation of why it rejects its settings.
     pub settings_error: Option<String>,
-    /// Why its container is not running, as Kubernetes reports it.
+    /// Why the node container is not running, as reported by Kubernetes.
     pub waiting_reason: Option<String>,
-    /// What the scheduler or the kubelet says about the reason why it waits.
+    /// The message from the scheduler or the kubelet that explains why the pod is waiting.
     pub waiting_message: Option<String>,
     /// Why a sidecar or an init container is not running.
     pub sidecar_problem: Option<String>,
-    /// The name of its machine.
+    /// The name of the Kubernetes node that the pod runs on.
     pub machine: Option<String>,
-    /// The IP address of its machine.
+    /// The IP address of the Kubernetes node that the pod runs on.
     pub host_ip: Option<String>,
-    /// Whether it has the label with its zone.
+    /// Whether the pod has the zone label.
     pub has_zone: bool,
-    /// Its annotation with what it should advertise.
+    /// The value of the annotation that says what the node should advertise.
     pub advertised: Option<String>,
-    /// What it counts for in a quota.
+    /// The resources that the pod counts against a quota.
     pub quota_usage: QuotaUsage,
-    /// Its PriorityClass.
+    /// The pod's PriorityClass.
     pub priority_class: Option<String>,
 }
 
 impl Pod {
-    /// Why the pod cannot become ready.
+    /// Returns why the pod cannot become ready.
     pub fn problem(&self) -> Option<&str> {
         self.node_problem().or(self.sidecar_problem.as_deref())
     }
 
-    /// Why the node cannot run. Its own words say most.
+    /// Returns why the node cannot run. The node's own explanation is preferred, because it is the
+    /// most informative.
     pub fn node_problem(&self) -> Option<&str> {
         let problems = [&self.disk_error, &self.settings_error, &self.waiting_reason];
         problems.into_iter().find_map(Option::as_deref)
     }
 
-    /// Whether the node cannot start only because its volume is full.
+    /// Returns whether a full volume is the only reason why the node cannot start.
     pub fn has_full_disk(&self) -> bool {
-        self.disk_error.as_deref().is_some_and(|it| it.contains(DISK_FULL) || it.contains(NO_SPACE))
+        self.disk_error
+            .as_deref()
+            .is_some_and(|error| error.contains(DISK_FULL) || error.contains(NO_SPACE))
     }
 
-    /// Whether a newer version has written the data directory, and this one cannot read it.
+    /// Returns whether the data directory was written by a newer version that this version cannot
+    /// read.
     pub fn is_too_old(&self) -> bool {
         self.disk_error.as_deref().is_some_and(|error| error.contains(VERSION_TOO_OLD))
     }
@@ -116,9 +122,10 @@ impl Observer<'_> {
     }
 }
 
-/// Kubernetes keeps the last exit of a container for good. A node that takes part again has got
-/// over it, for instance by emptying its damaged data directory, and may be unready for long while
-/// it gets its replicas.
+/// Clears the disk errors of nodes that have rejoined the cluster. Kubernetes keeps a container's
+/// last exit status indefinitely, but a node that is participating again has recovered, for example
+/// by wiping its corrupted data directory. Such a node may stay unready for a long time while it
+/// receives its replicas.
 pub(super) fn forget_past_disk_errors(pods: &mut [Pod], report: &Report) {
     for pod in pods.iter_mut().filter(|pod| pod.is_running && report.is_alive(&pod.name)) {
         pod.disk_error = None;
@@ -130,6 +137,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
     let ordinal = names::pod_ordinal(cluster, &name)?;
     let status = pod.status.as_ref();
     let conditions = || status.and_then(|status| status.conditions.as_ref()).into_iter().flatten();
+
     let terminating = pod.metadata.deletion_timestamp.is_some();
     let readiness = conditions().find(|condition| condition.type_ == "Ready");
     let ready = !terminating && readiness.is_some_and(|condition| condition.status == "True");
@@ -137,22 +145,27 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         .and_then(|condition| condition.last_transition_time.as_ref())
         .or(pod.metadata.creation_timestamp.as_ref())
         .map(|time| time.0);
-    let container = status
-        .and_then(|status| status.container_statuses.as_ref())
-        .and_then(|containers| containers.iter().find(|one| one.name == names::CONTAINER_NODE));
-    let now = container.and_then(|container| container.state.as_ref());
-    let before = container.and_then(|container| container.last_state.as_ref());
+
+    let container =
+        status.and_then(|status| status.container_statuses.as_ref()).and_then(|containers| {
+            containers.iter().find(|candidate| candidate.name == names::CONTAINER_NODE)
+        });
+    let current_state = container.and_then(|container| container.state.as_ref());
+    let last_state = container.and_then(|container| container.last_state.as_ref());
     let exit_with = |code| {
-        let ended = exit(now, code).or_else(|| exit(before, code));
+        let ended = exit(current_state, code).or_else(|| exit(last_state, code));
         ended.filter(|_| !ready).map(exit_reason)
     };
+
     let unschedulable = conditions().find(|condition| {
         condition.type_ == "PodScheduled"
             && condition.reason.as_deref() == Some("Unschedulable")
             && condition.status == "False"
     });
-    let waiting_reason =
-        now.and_then(waiting_reason).or_else(|| unschedulable.map(|_| "Unschedulable".to_owned()));
+    let waiting_reason = current_state
+        .and_then(waiting_reason)
+        .or_else(|| unschedulable.map(|_| "Unschedulable".to_owned()));
+
     Some(Pod {
         name,
         ordinal,
@@ -161,7 +174,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         terminating,
         deletion_deadline: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
         is_pending: status.is_some_and(|status| status.phase.as_deref() == Some("Pending")),
-        is_running: now.is_some_and(|state| state.running.is_some()),
+        is_running: current_state.is_some_and(|state| state.running.is_some()),
         ip: status.and_then(|status| status.pod_ip.clone()).filter(|ip| !ip.is_empty()),
         ready,
         unready_since: unready_since.filter(|_| !ready),
@@ -181,7 +194,8 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
     })
 }
 
-/// That of a crash only has the length of the back-off.
+/// Returns the message of a waiting container. Skips crash loops, whose message only states the
+/// backoff delay.
 fn waiting_message(status: &PodStatus) -> Option<String> {
     let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     all.filter_map(|container| container.state.as_ref()?.waiting.as_ref())
@@ -201,8 +215,9 @@ fn sidecar_problem(status: &PodStatus) -> Option<String> {
     })
 }
 
-/// Kubernetes alternates between the reason of a failure and that of the back-off. Both are
-/// reported as one, because the status would change with each attempt otherwise.
+/// Returns why a container is waiting. Kubernetes alternates between reporting a failure and
+/// reporting the backoff. Both map to the same reason here, because the status would otherwise
+/// change with every attempt.
 fn waiting_reason(state: &ContainerState) -> Option<String> {
     match state.waiting.as_ref()?.reason.as_deref()? {
         "ContainerCreating" | "PodInitializing" => None,
@@ -215,9 +230,9 @@ fn exit(state: Option<&ContainerState>, code: i32) -> Option<&ContainerStateTerm
     state?.terminated.as_ref().filter(|ended| ended.exit_code == code)
 }
 
-/// The reason in the last line that the node logged: `<time> ERROR ...: node ended reason="..."`,
-/// or `flin-node: ...` if it ended before it could log. Without the time, because the status would
-/// change with each restart otherwise.
+/// Extracts the reason from the node's last log line, which is
+/// `<time> ERROR ...: node ended reason="..."`, or `flin-node: ...` if the node exited before it
+/// could log. The time is dropped, because the status would otherwise change with every restart.
 fn exit_reason(ended: &ContainerStateTerminated) -> String {
     let logged = ended.message.as_deref().unwrap_or_default();
     let line = logged.lines().map(str::trim).rfind(|line| !line.is_empty());

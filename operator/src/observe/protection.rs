@@ -1,4 +1,4 @@
-//! Whether the admission policies of `spec.deletionProtection` exist.
+//! Checks whether the admission policies that enforce `spec.deletionProtection` exist.
 
 use k8s_openapi::api::admissionregistration::v1::{
     ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
@@ -7,17 +7,17 @@ use kube::{Api, Client};
 
 use super::{Error, Result};
 
-/// The names of the policies, and of their bindings.
+/// The names of the policies. Their bindings have the same names.
 const POLICIES: [&str; 2] = ["protect-clusters.flin.io", "protect-namespaces.flin.io"];
 
 /// What the operator knows about the policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
-    /// All exist.
+    /// All policies and bindings exist.
     Enforced,
-    /// The policy or the binding with this name does not.
+    /// The policy or binding with this name does not exist.
     Missing(&'static str),
-    /// It may not read them.
+    /// The operator lacks permission to read the policies.
     Unknown,
 }
 

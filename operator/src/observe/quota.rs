@@ -1,19 +1,22 @@
-//! Whether a new pod fits into a ResourceQuota in the place of an old one.
+//! Determines whether a new pod fits within a ResourceQuota once it replaces an old pod.
 
 use std::collections::BTreeMap;
 
 use flin_crds::Quantity;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 
-/// What a pod counts for in a ResourceQuota, in thousandths by the name of the resource.
+/// The amounts that a pod counts against a ResourceQuota, in thousandths and keyed by resource
+/// name.
 pub type QuotaUsage = BTreeMap<String, u128>;
 
-/// What a running pod counts for. Init containers that end are left out, so it may be more.
+/// Returns what a running pod counts against a quota. Init containers that run to completion are
+/// ignored, so the actual usage may be higher.
 pub(super) fn quota_usage(spec: &PodSpec) -> QuotaUsage {
     let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
     let containers =
         spec.containers.iter().chain(spec.init_containers.iter().flatten().filter(is_sidecar));
     let mut usage = QuotaUsage::from(["pods", "count/pods"].map(|name| (name.to_owned(), 1_000)));
+
     for resources in containers.filter_map(|container| container.resources.as_ref()) {
         let requests = &resources.requests;
         let limits = &resources.limits;
@@ -26,8 +29,9 @@ pub(super) fn quota_usage(spec: &PodSpec) -> QuotaUsage {
     usage
 }
 
-/// Whether a quota has refused a pod only because the pod that it replaces still counts. Quotas are
-/// checked after all other admission.
+/// Returns whether a quota rejected a pod only because the pod that it replaces still counts
+/// against the quota. Quotas are checked after all other admission, so the pod has passed
+/// everything else.
 pub(super) fn fits_instead(refusal: &str, freed: &QuotaUsage) -> bool {
     let Some((_, numbers)) = refusal.split_once("exceeded quota: ") else { return false };
     let amounts = |title: &str| {

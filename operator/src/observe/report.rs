@@ -1,5 +1,5 @@
-//! The report of the nodes about their cluster. Several nodes are queried at the same time, because
-//! one may be partitioned from the others and have old metadata.
+//! Fetches the nodes' report about their cluster. Several nodes are queried concurrently, because
+//! any one of them may be partitioned from the rest and have stale metadata.
 
 use std::cmp::Reverse;
 
@@ -12,14 +12,14 @@ use crate::error_chain::error_chain;
 use crate::nodes::{Credentials, Nodes, Report};
 use crate::version::Version;
 
-/// The number of nodes that are queried in a pass.
+/// The maximum number of nodes to query in one pass.
 const NODES_QUERIED_MAX: usize = 5;
 
-/// Queries the nodes and returns the report with the newest metadata; `None` if no node of this
-/// cluster responds.
+/// Queries the nodes and returns the report with the newest metadata, or `None` if none of this
+/// cluster's nodes responds.
 ///
-/// It uses the IP addresses of the pods and not their names, because DNS caches for half a minute
-/// that a name did not exist. Reports of other clusters are ignored.
+/// The nodes are addressed by pod IP rather than by name, because DNS caches a failed lookup for 30
+/// seconds. Reports from other clusters are ignored.
 pub(super) async fn query(
     nodes: &dyn Nodes,
     cluster_id: &str,
@@ -30,6 +30,7 @@ pub(super) async fn query(
     candidates.sort_by_key(|pod| (!pod.ready, pod.ordinal));
     let ips = candidates.into_iter().filter_map(|pod| pod.ip.as_deref());
     let addresses: Vec<_> = ips.take(NODES_QUERIED_MAX).map(address).collect();
+
     let mut reports = Vec::new();
     for response in join_all(addresses.iter().map(|to| nodes.report(to, credentials))).await {
         match response {
@@ -38,12 +39,15 @@ pub(super) async fn query(
         }
     }
     reports.retain(|report| report.cluster_id == cluster_id);
-    // The sort is stable: among equal reports the one of the first ready node is used, so that the
-    // status does not change with the order of responses.
+
+    // The sort is stable, so ties go to the first ready node. This keeps the status from changing
+    // with the order of the responses.
     reports.sort_by_key(|report| {
         (Reverse(report.revision), report.leaderless, report.under_replicated)
     });
-    let versions = reports.iter().map(|report| &report.version).filter(|it| !it.is_empty());
+
+    let versions =
+        reports.iter().map(|report| &report.version).filter(|version| !version.is_empty());
     let lowest = versions.min_by_key(|version| Version::parse(version)).cloned();
     let mut best = with_versions(reports)?;
     best.members.sort_by_key(|member| member.node_id);
@@ -51,11 +55,12 @@ pub(super) async fn query(
     Some(best)
 }
 
-/// The first report. Nodes of the first release know neither feature level nor versions; they are
-/// taken from the next report that has them.
+/// Returns the first report. Nodes of the first release report neither the feature level nor
+/// versions, so those are filled in from the next report that has them.
 fn with_versions(reports: Vec<Report>) -> Option<Report> {
     let informed = reports.iter().find(|report| report.feature_level > 0).cloned();
     let mut best = reports.into_iter().next()?;
+
     if let Some(informed) = informed.filter(|_| best.feature_level == 0) {
         best.feature_level = informed.feature_level;
         best.oldest_version = informed.oldest_version;
@@ -70,12 +75,12 @@ fn with_versions(reports: Vec<Report>) -> Option<Report> {
     Some(best)
 }
 
-/// The address of a node's administration service.
+/// Returns the address of a node's administration service.
 pub fn address(ip: &str) -> String {
     host_and_port(ip, names::PORT_GRPC)
 }
 
-/// Joins them; an IPv6 address gets brackets.
+/// Formats `host:port`, putting brackets around an IPv6 address.
 pub fn host_and_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
@@ -102,6 +107,7 @@ mod tests {
             members: vec![member("0.2.0", 2)],
             ..Report::default()
         };
+
         let best = with_versions(vec![first_release.clone(), newer]).expect("there are two");
         assert_eq!((best.revision, best.feature_level), (7, 1));
         assert_eq!(best.members, [member("0.2.0", 2)]);

@@ -1,6 +1,6 @@
-//! Plans what nodes advertise and cannot find out themselves: their address outside of Kubernetes,
-//! and their zone if their pod has no label with it. A machine without a zone counts as a zone of
-//! its own. Nodes read both from a file while they run.
+//! Plans the values that nodes advertise but cannot discover themselves: their address outside
+//! Kubernetes, and their zone if their pod has no zone label. A Kubernetes node without a zone
+//! counts as a zone of its own. Nodes read both values from a file while they are running.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,20 @@ use super::input::PlanInput;
 use crate::observe::{Advertised, host_and_port, published_advertisements};
 use crate::units::join_names;
 
-/// The plan for what nodes advertise.
+/// The plan for what the nodes advertise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertisements {
-    /// The content of the file, by node.
+    /// The contents of the file, keyed by node name.
     pub nodes: BTreeMap<String, Advertised>,
-    /// The external addresses for the status, by node. Certificates get their names from there.
+    /// The external addresses to record in the status, keyed by node name. Certificates take their
+    /// host names from the status.
     pub addresses: BTreeMap<String, String>,
     /// The nodes whose external address is not in the file yet.
     pending: Vec<String>,
 }
 
 impl Advertisements {
-    /// Which nodes still wait for their external address.
+    /// Describes which nodes are still waiting for their external address.
     pub fn progress(&self) -> Option<String> {
         let names = join_names(&self.pending);
         (!self.pending.is_empty()).then(|| format!("waiting for the external address of {names}"))
@@ -35,19 +36,23 @@ pub(super) fn plan(input: PlanInput<'_>, replicas: u32) -> Advertisements {
     let published = observed.bootstrap_config.as_ref().and_then(published_advertisements);
     let mut published = published.unwrap_or_default();
     let mut plan = Advertisements::default();
+
     for ordinal in 0..replicas {
         let name = names::pod(&cluster.name, ordinal);
         let pod = observed.pods.iter().find(|pod| pod.ordinal == ordinal);
         let machine = pod.and_then(|pod| observed.machines.get(pod.machine.as_ref()?));
-        // A node whose pod restarts must not fall back to its internal address, or lose its zone.
+
+        // Start from the published values, so that a node whose pod is restarting neither falls
+        // back to its internal address nor loses its zone.
         let Advertised { mut client_address, zone } = published.remove(&name).unwrap_or_default();
         let zone = match pod.and_then(|pod| Some((pod.has_zone, pod.machine.clone()?))) {
             Some((true, _)) => None,
             Some((false, machine_name)) => {
-                machine.and_then(|it| it.zone.clone()).or(Some(machine_name))
+                machine.and_then(|known| known.zone.clone()).or(Some(machine_name))
             }
             None => zone,
         };
+
         let mut upcoming = None;
         match &cluster.spec.external_access {
             _ if cluster.spec.paused => {}
@@ -58,7 +63,8 @@ pub(super) fn plan(input: PlanInput<'_>, replicas: u32) -> Advertisements {
                 let service = observed.external_services.get(&ordinal);
                 let found = service.and_then(|service| address(access, &name, service, machine_ip));
                 upcoming = found.as_ref().map(|(host, port)| host_and_port(host, *port));
-                // A host is advertised after it is in the status, and so in the certificate.
+                // Advertise a host only after it is in the status, and therefore in the
+                // certificate.
                 if found.is_some_and(|(host, _)| cluster.external_hosts.contains(&host)) {
                     client_address.clone_from(&upcoming);
                 } else {
@@ -66,14 +72,18 @@ pub(super) fn plan(input: PlanInput<'_>, replicas: u32) -> Advertisements {
                 }
             }
         }
-        plan.addresses.extend(upcoming.or(client_address.clone()).map(|at| (name.clone(), at)));
+
+        plan.addresses
+            .extend(upcoming.or(client_address.clone()).map(|endpoint| (name.clone(), endpoint)));
         plan.nodes.insert(name, Advertised { client_address, zone });
     }
+
     plan.nodes.retain(|_, advertised| *advertised != Advertised::default());
     plan
 }
 
-/// The host and port at which clients reach `service`, once Kubernetes has assigned them.
+/// Returns the host and port at which clients can reach `service`, once Kubernetes has assigned
+/// them.
 fn address(
     access: &ExternalAccess,
     node: &str,
@@ -83,6 +93,7 @@ fn address(
     let port = service.spec.as_ref()?.ports.as_ref()?.first()?;
     let named =
         access.host.as_ref().map(|host| host.replace(ExternalAccess::NODE_PLACEHOLDER, node));
+
     let (host, port) = match access.type_ {
         ServiceType::ClusterIP => (named, port.port),
         ServiceType::NodePort => (named.or(machine_ip), port.node_port?),

@@ -1,6 +1,6 @@
-//! Plans the bootstrap of a cluster, which happens once. Its id is recorded before any object is
-//! created, existing data is never overwritten, and `Formed` is recorded only when every first
-//! member takes part.
+//! Plans a cluster's one-time bootstrap. The cluster id is recorded before any object is created,
+//! existing data is never overwritten, and `Formed` is recorded only once every initial member is
+//! participating.
 
 use flin_crds::{Bootstrap, BootstrapMember, BootstrapPhase, Phase, names, reason};
 use kube::ResourceExt;
@@ -14,21 +14,23 @@ use crate::pod_config::Origin;
 use crate::units::{as_i32, join_names};
 use crate::validate::ValidatedCluster;
 
-/// What is left of an attempt to form the cluster with another spec.
+/// The leftovers of an attempt to form the cluster with a different spec.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Abandoned {
-    /// Its StatefulSet.
+    /// The abandoned StatefulSet.
     pub statefulset: Option<ObjectMeta>,
-    /// Its volume claims.
+    /// The abandoned volume claims.
     pub claims: Vec<ObjectMeta>,
 }
 
-/// Plans for a cluster without a recorded bootstrap.
+/// Plans a pass for a cluster that has no recorded bootstrap.
 pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &NewClusterId) -> Plan {
-    // The status was lost, and the objects belong to this FlinCluster.
+    // The objects belong to this FlinCluster, so a published bootstrap means that the status was
+    // lost.
     if let Some(published) = published(observed) {
         return Plan::RecordBootstrap(published);
     }
+
     let claims = &observed.claims;
     if let Some(claim) = claims.iter().find(|claim| claim.terminating) {
         let name = &claim.name;
@@ -39,7 +41,9 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     if claims.is_empty() {
         return Plan::RecordBootstrap(new_bootstrap(cluster, &new_id.0, BootstrapPhase::Forming));
     }
-    // An earlier cluster never got its volumes, for instance because its StorageClass was wrong.
+
+    // Discard the claims of an earlier cluster that never got its volumes, for example because its
+    // StorageClass was wrong.
     let is_leftover = |claim: &VolumeClaim| {
         claim.is_blank
             && claim.cluster_id.is_some()
@@ -49,6 +53,8 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
         let claims = claims.iter().map(|claim| claim.metadata.clone()).collect();
         return Plan::Discard(Box::new(Abandoned { statefulset: None, claims }));
     }
+
+    // Any other claims may hold data, so they must be adopted explicitly.
     if !claims.iter().all(|claim| cluster.may_adopt(claim.cluster_id.as_deref())) {
         let message = format!(
             "found the volumes of an earlier cluster: {}. To use them with their data set \
@@ -65,18 +71,19 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     }
 }
 
-/// The bootstrap as the nodes read it.
+/// Returns the bootstrap that is currently published to the nodes.
 pub(super) fn published(observed: &Observed) -> Option<Bootstrap> {
     observed.bootstrap_config.as_ref().and_then(observe::published_bootstrap)
 }
 
-/// The phase in the bootstrap file, if the file is that of this bootstrap.
+/// Returns the phase in the bootstrap file, if the file belongs to this bootstrap.
 fn phase_in_file(bootstrap: &Bootstrap, observed: &Observed) -> Option<BootstrapPhase> {
     let file = published(observed)?;
     (file.cluster_id == bootstrap.cluster_id).then_some(file.phase)
 }
 
-/// Plans the next step of a forming cluster; `None` while it waits for its nodes.
+/// Plans the next step for a forming cluster. Returns `None` while the cluster is waiting for its
+/// nodes.
 pub(super) fn advance(
     input: PlanInput<'_>,
     bootstrap: &Bootstrap,
@@ -86,7 +93,8 @@ pub(super) fn advance(
     if let Some(abandoned) = abandoned(bootstrap, observed) {
         return Some(Plan::Discard(Box::new(abandoned)));
     }
-    // The status may be from a backup, and older than the file.
+
+    // The status may have been restored from a backup, so it can be older than the file.
     let was_formed = phase_in_file(bootstrap, observed) == Some(BootstrapPhase::Formed);
     let next = if must_start_over(cluster, observed, bootstrap) {
         Bootstrap {
@@ -101,8 +109,8 @@ pub(super) fn advance(
     Some(Plan::RecordBootstrap(next))
 }
 
-/// Gives the first members their addresses in the current DNS domain, if they have not found each
-/// other in an earlier one. Their pods are created again, and keep their volumes.
+/// Moves the initial members' addresses to the current DNS domain if they could not find each other
+/// in the previous domain. Their pods are recreated and keep their volumes.
 fn change_domain(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
     let members: Vec<_> =
@@ -111,6 +119,7 @@ fn change_domain(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
     if members == bootstrap.members || has_leaders || observed.ready() > 0 {
         return None;
     }
+
     Some(match &observed.statefulset {
         Some(set) => {
             let statefulset = Some(set.metadata.clone());
@@ -120,9 +129,10 @@ fn change_domain(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
     })
 }
 
-/// Whether the spec asks for another class or a smaller size of volumes, or for fewer nodes while a
-/// first member cannot start. That member cannot be removed, because its raft groups may have no
-/// majority without it.
+/// Returns whether the bootstrap must start over. That is the case if the cluster has never served
+/// clients and the spec asks for a different volume class, smaller volumes, or fewer nodes while an
+/// initial member cannot start. That member cannot be removed normally, because its Raft groups may
+/// have no majority without it.
 fn must_start_over(cluster: &ValidatedCluster, observed: &Observed, bootstrap: &Bootstrap) -> bool {
     let members = bootstrap.members.len();
     let can_start = observed.pods.iter().filter(|pod| pod.problem().is_none()).count();
@@ -133,11 +143,12 @@ fn must_start_over(cluster: &ValidatedCluster, observed: &Observed, bootstrap: &
     (has_too_many || has_other_volumes) && has_never_served(bootstrap, observed)
 }
 
-/// Whether the volumes certainly have no data of clients. The status alone does not prove it,
-/// because it may be from a backup.
+/// Returns whether the volumes definitely hold no client data. The status alone does not prove
+/// that, because it may have been restored from a backup.
 fn has_never_served(bootstrap: &Bootstrap, observed: &Observed) -> bool {
     let file_agrees = phase_in_file(bootstrap, observed) == Some(BootstrapPhase::Forming);
-    // Nodes without a majority do not report. A first member without a volume has never run.
+    // Nodes without a majority do not report. In that case, rely on the fact that an initial member
+    // without a volume has never run.
     let volumes = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_some()).count();
     let nodes_agree =
         observed.report.as_ref().map_or(volumes < bootstrap.members.len(), |report| !report.formed);
@@ -158,9 +169,9 @@ fn abandoned(bootstrap: &Bootstrap, observed: &Observed) -> Option<Abandoned> {
     (abandoned != Abandoned::default()).then_some(abandoned)
 }
 
-/// Whether a forming cluster is complete: every partition has a leader and every first member takes
-/// part. A first member that started later, with an empty disk in a formed cluster, would not be
-/// able to start.
+/// Returns whether a forming cluster is complete, which means that every partition has a leader and
+/// every initial member is participating. An initial member cannot start with an empty disk once
+/// the cluster is formed.
 fn is_complete(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
     let Some(report) = report else { return false };
     report.cluster_id == bootstrap.cluster_id
@@ -169,14 +180,17 @@ fn is_complete(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
         && bootstrap.members.iter().all(|member| report.is_alive(&member.name))
 }
 
-/// Whether the nodes have to be told that the cluster is recorded as formed.
+/// Returns whether the nodes still need to be told that the cluster is recorded as formed.
 pub(super) fn needs_confirmation(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
     bootstrap.phase == BootstrapPhase::Formed
-        && report.is_some_and(|it| !it.formed && it.partitions > 0 && it.leaderless == 0)
+        && report.is_some_and(|reported| {
+            !reported.formed && reported.partitions > 0 && reported.leaderless == 0
+        })
 }
 
-/// The phase for the bootstrap file. It changes from `Forming` to `Formed` once the nodes have
-/// confirmed it, and never back. If the file is missing, the phase of the status is used.
+/// Returns the phase for the bootstrap file. It changes from `Forming` to `Formed` once the nodes
+/// have confirmed it, and never changes back. If the file is missing, the phase in the status is
+/// used.
 pub(super) fn published_phase(bootstrap: &Bootstrap, observed: &Observed) -> BootstrapPhase {
     if bootstrap.phase == BootstrapPhase::Forming {
         return BootstrapPhase::Forming;
@@ -214,8 +228,8 @@ fn member(cluster: &ValidatedCluster, ordinal: u32) -> BootstrapMember {
     }
 }
 
-/// Checks that these are all volumes of one cluster, and that the spec fits it. Returns the id of
-/// the cluster.
+/// Checks that the claims are the complete set of volumes of a single cluster, and that the spec
+/// matches that cluster. Returns the cluster's id.
 pub(super) fn check_adoption<'a>(
     cluster: &ValidatedCluster,
     claims: &'a [VolumeClaim],
@@ -239,6 +253,7 @@ pub(super) fn check_adoption<'a>(
             ));
         }
     }
+
     if !claims.iter().map(|claim| claim.ordinal).eq(0..cluster.replicas) {
         return refuse(format!(
             "spec.replicas={} needs the volumes of exactly {} to {}, and there are {}",

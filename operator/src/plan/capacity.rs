@@ -1,5 +1,5 @@
-//! Checks that the data fits on the nodes that remain after a scale-down, or that hold fewer Raft
-//! groups.
+//! Checks that the data still fits on the nodes after a scale-down or a reduction in the number of
+//! Raft groups.
 
 use std::fmt;
 
@@ -10,11 +10,13 @@ use flin_shares::{Shares, zone_numbers};
 use crate::nodes::{Report, ZONES_FIRST_LEVEL};
 use crate::units::bytes_roughly;
 
-/// The share of each disk that is kept free, in percent: a node with a full disk stops.
+/// The percentage of each disk that is kept free, because a node stops when its disk is full.
 const RESERVE_PERCENT: u64 = 10;
-/// The most that is kept free, which is plenty for compactions. A disk may have other users.
+/// The upper limit on the reserve, which is plenty for compactions. The limit matters because a
+/// disk may be shared with other users.
 const RESERVE_BYTES_MAX: u64 = 10 << 30;
-/// Shares are computed as if there were so many partitions. Most numbers of nodes divide it.
+/// The nominal number of partitions that shares are computed with. It is divisible by most node
+/// counts.
 const PARTS: usize = 5_040;
 
 /// A node without enough space for its share of the data.
@@ -24,9 +26,9 @@ pub struct DiskShortage {
     pub node: String,
     /// The number of nodes that would remain.
     pub nodes: usize,
-    /// The bytes that would move to it.
+    /// The number of bytes that would move to the node.
     pub needed_bytes: u64,
-    /// The bytes that it has space for, without the reserve.
+    /// The free space on the node in bytes, excluding the reserve.
     pub room_bytes: u64,
 }
 
@@ -44,19 +46,19 @@ impl fmt::Display for DiskShortage {
     }
 }
 
-/// How the data is to be divided among the nodes.
+/// The rules for dividing the data among the nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Distribution {
     pub(super) replication_factor: u32,
-    /// With a fixed number of Raft groups a share consists of whole groups, and any node may get
-    /// the largest.
+    /// The fixed number of Raft groups, if there is one. A share then consists of whole groups, and
+    /// any node may get the largest share.
     pub(super) raft_groups: Option<u32>,
-    /// Whether shares are only as equal as the zones allow.
+    /// Whether spreading replicas across zones takes priority over equal shares.
     pub(super) zones_first: bool,
 }
 
 impl Distribution {
-    /// As it is now.
+    /// Returns the cluster's current distribution.
     pub(super) fn of(report: &Report) -> Self {
         Self {
             replication_factor: report.replication_factor,
@@ -65,7 +67,7 @@ impl Distribution {
         }
     }
 
-    /// How many of [`PARTS`] each of `members` holds.
+    /// Returns how many of the [`PARTS`] each of `members` would hold.
     fn shares(self, members: &[&Member]) -> Vec<usize> {
         let replicas = self.replication_factor as usize;
         let zones: Vec<_> = members.iter().map(|member| member.zone.as_str()).collect();
@@ -76,18 +78,18 @@ impl Distribution {
         }
     }
 
-    /// The bytes of such a `share` of the data.
+    /// Converts a `share` of the data to bytes.
     fn bytes_of(self, share: usize, data_bytes: f64) -> u64 {
         let units = self.raft_groups.map_or(PARTS, |groups| groups as usize);
         ((share * units).div_ceil(PARTS) as f64 / units as f64 * data_bytes).round() as u64
     }
 }
 
-/// Checks that each of `remaining_members` has space for its share of the data in this
-/// `distribution`. Nodes with a disk of unknown size pass.
+/// Checks that each of `remaining_members` has space for its share of the data under
+/// `distribution`. Nodes whose disk size is unknown pass the check.
 ///
 /// # Errors
-/// [`DiskShortage`], for the node that lacks the most space.
+/// Returns a [`DiskShortage`] for the node that lacks the most space.
 pub(super) fn check(
     report: &Report,
     remaining_members: &[&Member],
@@ -96,7 +98,7 @@ pub(super) fn check(
     let held: f64 = report.members.iter().map(|member| member.data_bytes as f64).sum();
     let data_bytes = held / f64::from(report.replication_factor.max(1));
 
-    // Tied partitions move as one group, and any node may get it.
+    // Tied partitions move as one Raft group, which may end up on any node.
     let home_bytes =
         if distribution.raft_groups.is_none() { report.raft_groups.home_bytes } else { 0 };
     let shortage = |(member, share): (&&Member, usize)| {
@@ -111,17 +113,19 @@ pub(super) fn check(
     };
 
     let shares = remaining_members.iter().zip(distribution.shares(remaining_members));
-    let worst = shares.filter_map(shortage).max_by_key(|it| it.needed_bytes - it.room_bytes);
+    let worst = shares.filter_map(shortage).max_by_key(|lack| lack.needed_bytes - lack.room_bytes);
     worst.map_or(Ok(()), Err)
 }
 
-/// The node that would lack space once an upgrade to 0.4.0 is final, and zones come first.
+/// Returns the node that would run out of space once an upgrade to 0.4.0 is finalized and spreading
+/// replicas across zones takes priority.
 pub(super) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
-    let serving: Vec<_> = report.members.iter().filter(|it| it.state() == State::Serving).collect();
-    let now = Distribution::of(report);
-    let after = Distribution { zones_first: true, ..now };
+    let serving: Vec<_> =
+        report.members.iter().filter(|node| node.state() == State::Serving).collect();
+    let current = Distribution::of(report);
+    let after = Distribution { zones_first: true, ..current };
     let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
-        && after.shares(&serving) != now.shares(&serving);
+        && after.shares(&serving) != current.shares(&serving);
     check(report, &serving, after).err().filter(|_| changes_shares)
 }
 
@@ -158,8 +162,8 @@ mod tests {
         )
     }
 
-    /// Checks the scale-down from four nodes with 3 GiB each to three, the first of which has this
-    /// disk.
+    /// Checks a scale-down from four nodes with 3 GiB of data each to three nodes. The first node
+    /// has a disk with the given `total` and `free` GiB.
     fn three_of_four(total: u64, free: u64) -> Result<(), DiskShortage> {
         let members = [
             node("a", 3, total, free),

@@ -1,5 +1,5 @@
-//! Plans scaling and restarts. Only one of them is in progress at a time; the one that has started
-//! is finished first.
+//! Plans scaling and restarts. Only one of the two runs at a time, and whichever has started
+//! finishes first.
 
 use flin_crds::{Bootstrap, BootstrapPhase};
 use k8s_openapi::jiff::Timestamp;
@@ -13,10 +13,10 @@ use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
 use crate::validate::ValidatedCluster;
 
-/// For so long a new pod is expected to join by itself.
+/// How long a new pod is expected to take to join the cluster on its own.
 const JOIN_SECONDS_MAX: i64 = 60;
 
-/// Plans both. `revision` is that of the desired pods.
+/// Plans scaling and the rollout. `revision` is the desired pod revision.
 pub(super) fn plan(
     input: PlanInput<'_>,
     bootstrap: &Bootstrap,
@@ -36,7 +36,9 @@ pub(super) fn plan(
         prior: &cluster.recorded.rollout,
         now,
     };
-    // A rollout waits for a node that is lost, and more nodes are what makes up for it.
+
+    // A rollout waits for a lost node, and adding nodes is how the cluster recovers from that loss,
+    // so the rollout must not block such a scale-up.
     let is_repair = cluster.replicas > recorded
         && cluster.recorded.rollout.current.is_none()
         && report.is_some_and(|report| report.members.iter().any(|member| !member.alive));
@@ -52,6 +54,7 @@ pub(super) fn plan(
         rollout: obstacle.as_deref(),
         prior: &cluster.recorded.scale,
     };
+
     let hold = match Mode::of(cluster, observed) {
         Mode::Paused => Some("spec.paused is set"),
         Mode::Hibernated => Some("spec.hibernated is set"),
@@ -62,14 +65,18 @@ pub(super) fn plan(
     if let Some(reason) = hold {
         return (scale::hold(&scale, reason), rollout::hold(&rollout, reason));
     }
+
     let scale = scale::plan(&scale);
     rollout.replicas = scale.replicas;
     if cluster.recorded.was_refused && cluster.rejection.is_none() {
-        // A restart that never happens must not block evictions and replacements.
+        // Hold the rollout, because a restart that never happens must not block evictions and
+        // replacements.
         return (scale, rollout::hold(&rollout, "waiting for the API server to accept the change"));
     }
+
     rollout.scale_under_way = scale.is_under_way();
-    let refusal = observed.obstacle.as_ref().filter(|it| it.is_refusal() && !scale.is_under_way());
+    let refusal =
+        observed.obstacle.as_ref().filter(|found| found.is_refusal() && !scale.is_under_way());
     let rollout = match refusal {
         Some(refusal) => rollout::block(&rollout, &refusal.message()),
         None => rollout::plan(&rollout),
@@ -77,15 +84,17 @@ pub(super) fn plan(
     (scale, rollout)
 }
 
-/// Whether the members know different feature levels, as far as they have reported them.
+/// Returns whether the members support different feature levels, counting only those that have
+/// reported one.
 fn has_mixed_versions(report: &Report) -> bool {
     let levels = report.members.iter().map(|member| member.feature_level);
     let known = levels.filter(|level| *level > 0);
     known.clone().min() != known.max()
 }
 
-/// `spec.replicas`, unless that takes back a scale-up whose nodes are starting. One of those could
-/// join just as its pod is deleted, so it joins first, and is then drained.
+/// Returns `spec.replicas`, unless that would revert a scale-up whose nodes are still starting.
+/// Such a node could join at the moment its pod is deleted, so it is allowed to join first and is
+/// drained afterwards.
 fn wanted_replicas(cluster: &ValidatedCluster, observed: &Observed, now: Timestamp) -> u32 {
     let is_starting = |pod: &&Pod| {
         let is_new = pod
@@ -100,12 +109,12 @@ fn wanted_replicas(cluster: &ValidatedCluster, observed: &Observed, now: Timesta
     starting.map(|pod| pod.ordinal + 1).fold(cluster.replicas, u32::max)
 }
 
-/// The number of nodes after the last pass.
+/// Returns the number of nodes after the last pass.
 fn recorded_replicas(input: PlanInput<'_>, bootstrap: &Bootstrap) -> u32 {
     let PlanInput { cluster, observed, .. } = input;
     match (bootstrap.phase, cluster.recorded.replicas) {
         (BootstrapPhase::Forming, _) => u32::try_from(bootstrap.members.len()).unwrap_or(u32::MAX),
-        // The status was lost, or volumes are adopted.
+        // The status was lost, or the cluster is adopting volumes.
         (_, 0) => {
             observed.statefulset_replicas().filter(|pods| *pods > 0).unwrap_or(cluster.replicas)
         }

@@ -1,7 +1,9 @@
-//! Recognizes a cluster whose objects were copied from another namespace, as a restore tool does.
+//! Recognizes a cluster whose objects were copied from another namespace, for example by a restore
+//! tool.
 //!
-//! The bootstrap of such a copy has the addresses of the original. The nodes stay out of Raft until
-//! it has their own, and the operator writes those only when a person asks for it.
+//! The copy's bootstrap still contains the original cluster's addresses. The nodes stay out of Raft
+//! until the bootstrap contains their own addresses, and the operator writes those only when an
+//! administrator asks it to.
 
 use flin_crds::{Bootstrap, BootstrapPhase, Phase, names, reason};
 
@@ -10,7 +12,7 @@ use super::bootstrap::{check_adoption, new_bootstrap, published};
 use super::input::PlanInput;
 use crate::validate::ValidatedCluster;
 
-/// The plan for a copy; `None` if the cluster is none.
+/// Returns the plan for a copied cluster, or `None` if the cluster is not a copy.
 pub(super) fn plan(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
     let mut namespaces = bootstrap
@@ -29,7 +31,7 @@ pub(super) fn plan(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> 
     })
 }
 
-/// The plan for a copy that was restored with its volumes but without its bootstrap.
+/// Returns the plan for a copy that was restored with its volumes but without its bootstrap.
 pub(super) fn plan_adoption(input: PlanInput<'_>) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
     if observed.claims.is_empty() || published(observed).is_some() {

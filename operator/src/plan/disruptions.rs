@@ -1,5 +1,5 @@
-//! Plans which pods may be evicted. The budget protects replicas, not pods: a node without
-//! replicas can always be evicted, and its absence keeps no other node from it.
+//! Plans which pods may be evicted. The budget protects replicas rather than pods. A node without
+//! replicas can always be evicted, and its absence does not block the eviction of any other node.
 
 use flin_crds::{ScalePhase, names};
 use flin_proto::admin::Member;
@@ -10,34 +10,37 @@ use super::scale::Scale;
 use crate::nodes::Report;
 use crate::observe::{Obstacle, Pod};
 
-/// The content of the PodDisruptionBudget.
+/// The contents of the PodDisruptionBudget.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disruptions {
-    /// Whether one node with replicas may be evicted.
+    /// Whether one node that holds replicas may be evicted.
     pub allows_one: bool,
     /// The pods that the budget does not cover.
     pub exempt: Vec<String>,
 }
 
-/// Plans the budget. `is_reserved`: the operator itself takes a node out of service.
+/// Plans the budget. `is_reserved` means that the operator itself is taking a node out of service.
 pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Disruptions {
     let PlanInput { cluster, observed, .. } = input;
     let Some(report) = &observed.report else { return Disruptions::default() };
-    // Only pods that the StatefulSet counts both before and after this pass.
+
+    // Only consider pods that the StatefulSet counts both before and after this pass.
     let replicas = observed.statefulset_replicas().unwrap_or_default().min(scale.replicas);
     let pods = observed.pods.iter().filter(|pod| pod.ordinal < replicas);
     let mut exempt: Vec<_> =
         pods.filter(|pod| is_exempt(pod, report)).map(|pod| pod.name.clone()).collect();
     if observed.obstacle.as_ref().is_some_and(Obstacle::is_refusal) {
-        let is_unborn = |name: &String| {
+        let never_existed = |name: &String| {
             observed.pods.iter().all(|pod| pod.name != *name)
                 && report.members.iter().all(|member| member.name != *name)
         };
         exempt.extend(
-            (0..replicas).map(|ordinal| names::pod(&cluster.name, ordinal)).filter(is_unborn),
+            (0..replicas).map(|ordinal| names::pod(&cluster.name, ordinal)).filter(never_existed),
         );
     }
-    // A change that ends by itself is awaited; one that is halted must not halt a drain, too.
+
+    // Evictions wait for a change that will finish on its own. A halted change must not block the
+    // drain of a Kubernetes node as well.
     let progress = &report.rebalance;
     let is_quiet = match scale.status.phase {
         _ if cluster.spec.paused => true,
@@ -48,7 +51,8 @@ pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Di
     Disruptions { allows_one: !is_reserved && is_quiet && can_spare_a_node(report), exempt }
 }
 
-/// Whether no leader or replica is missing, no replica moves, and no Raft group is split or merged.
+/// Returns whether no leader or replica is missing, no replica is moving, and no Raft group is
+/// being split or merged.
 pub(super) fn can_spare_a_node(report: &Report) -> bool {
     report.meta_led
         && report.leaderless == 0
@@ -58,7 +62,7 @@ pub(super) fn can_spare_a_node(report: &Report) -> bool {
         && report.members.iter().all(|member| member.alive || is_empty(member, report))
 }
 
-/// Whether the pod's node has no replicas, and gets none as things are.
+/// Returns whether the pod's node has no replicas and will not get any in the current state.
 fn is_exempt(pod: &Pod, report: &Report) -> bool {
     let mut members = report.members.iter().filter(|member| member.name == pod.name).peekable();
     match members.peek() {
@@ -67,8 +71,8 @@ fn is_exempt(pod: &Pod, report: &Report) -> bool {
     }
 }
 
-/// A serving node stays empty only if the layout is uneven: too few Raft groups, or tied
-/// partitions.
+/// Returns whether a member holds no replicas and will stay that way. A serving node stays empty
+/// only if the layout is uneven, because of too few Raft groups or tied partitions.
 fn is_empty(member: &Member, report: &Report) -> bool {
     let is_unused = report.raft_groups.uneven.is_some()
         && report.rebalance.handovers_left == 0

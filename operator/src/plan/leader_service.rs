@@ -1,5 +1,6 @@
-//! Plans where the Service of `spec.service.leader` leads. Every node serves all requests, so a
-//! node that no longer leads costs only forwarding. A node that is down would cost all requests.
+//! Plans which pod the Service for `spec.service.leader` selects. Every node serves all requests,
+//! so selecting a node that has stopped leading only costs a forwarding hop, whereas selecting a
+//! node that is down would fail all requests.
 
 use flin_crds::names;
 use flin_proto::admin::Member;
@@ -14,12 +15,12 @@ use super::rollout::Rollout;
 pub enum LeaderSelection {
     /// The pod with this name.
     Pod(String),
-    /// All ready pods, because no leader is known that stays in service.
+    /// All ready pods, because there is no known leader that will stay in service.
     AllPods,
 }
 
-/// Plans the selection; `None` if the cluster has no such Service. A paused cluster neither gets
-/// nor loses it, but its selection is kept up.
+/// Plans the selection, or returns `None` if the cluster has no leader Service. A paused cluster
+/// neither gains nor loses the Service, but its selection is still kept up to date.
 pub(super) fn plan(
     input: PlanInput<'_>,
     rollout: &Rollout,
@@ -32,6 +33,7 @@ pub(super) fn plan(
     if !is_desired {
         return None;
     }
+
     let selected = service
         .and_then(|service| service.spec.as_ref()?.selector.as_ref()?.get(names::LABEL_POD_NAME));
     let stays_in_service = |member: &&Member| {
@@ -43,11 +45,14 @@ pub(super) fn plan(
             && rollout.status.current.as_deref() != name
             && maintenance.node.as_deref() != name
     };
+
     let members = observed.report.iter().flat_map(|report| &report.members);
-    // Among equals the selected pod stays.
+    // Break ties in favor of the pod that is already selected.
     let leader = members
         .filter(stays_in_service)
         .filter(|member| member.leaders > 0)
         .max_by_key(|member| (member.leaders, selected == Some(&member.name)));
-    Some(leader.map_or(LeaderSelection::AllPods, |it| LeaderSelection::Pod(it.name.clone())))
+    Some(
+        leader.map_or(LeaderSelection::AllPods, |member| LeaderSelection::Pod(member.name.clone())),
+    )
 }

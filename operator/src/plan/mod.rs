@@ -1,5 +1,5 @@
 //! Plans what a reconcile pass does. The plan is a pure function of the spec, the observed state
-//! and the time, so that each decision can be tested with a table.
+//! and the time, so every decision can be covered by table-driven tests.
 
 mod advertise;
 mod bootstrap;
@@ -50,16 +50,16 @@ use crate::validate::{PasswordSource, ValidatedCluster};
 use crate::version::Version;
 use input::PlanInput;
 
-/// What a pass does.
+/// The action that a pass takes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Plan {
-    /// Change nothing: something has to be resolved first.
+    /// Changes nothing, because a problem must be resolved first.
     Blocked(Blocker),
-    /// Write this to the status before anything else, then plan again.
+    /// Writes this bootstrap to the status before doing anything else, then plans again.
     RecordBootstrap(Bootstrap),
-    /// Delete these objects before the cluster forms again.
+    /// Deletes these objects before the cluster is formed again.
     Discard(Box<Abandoned>),
-    /// Bring objects and nodes to the desired state.
+    /// Brings the objects and nodes to the desired state.
     Apply(Box<DesiredState>),
 }
 
@@ -69,94 +69,96 @@ impl Plan {
     }
 }
 
-/// Why nothing is changed.
+/// The reason why a pass changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocker {
-    /// The phase for the status.
+    /// The phase to report in the status.
     pub phase: Phase,
-    /// The reason in the conditions.
+    /// The reason to report in the conditions.
     pub reason: &'static str,
-    /// The message in the conditions, which says what to do.
+    /// The message to report in the conditions, which tells the user what to do.
     pub message: String,
 }
 
-/// The desired state of objects and nodes.
+/// The desired state of a cluster's objects and nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredState {
     /// The recorded bootstrap.
     pub bootstrap: Bootstrap,
-    /// The phase in the bootstrap file: `Formed` once that is recorded and the nodes have confirmed
-    /// it.
+    /// The phase to write to the bootstrap file. It is `Formed` once the status records that phase
+    /// and the nodes have confirmed it.
     pub published_phase: BootstrapPhase,
-    /// The configuration of the pods.
+    /// The pod configuration.
     pub pod_config: PodConfig,
-    /// The image of nodes if the spec names none.
+    /// The node image to use if the spec names none.
     pub default_image: String,
-    /// The template of the volume claims.
+    /// The template for the volume claims.
     pub volume: VolumeTemplate,
-    /// The origin of the StatefulSet.
+    /// The StatefulSet's origin.
     pub origin: Origin,
     /// The plan for the number of nodes and replicas.
     pub scale: Scale,
     /// The plan for the number of Raft groups.
     pub raft_groups: RaftGroupsPlan,
-    /// Where the Service for the leader leads; `None` if there is none.
+    /// The pods that the leader Service selects, or `None` if there is no such Service.
     pub leader_selection: Option<LeaderSelection>,
     /// The plan for restarts.
     pub rollout: Rollout,
-    /// The plan for an upgrade of the nodes.
+    /// The plan for upgrading the nodes.
     pub upgrade: Upgrade,
-    /// The restore, which [`crate::backup::restore`] adds.
+    /// The state of the restore, which [`crate::backup::restore`] fills in.
     pub restore: Option<Restore>,
-    /// The state of `spec.standby`, which the pass adds.
+    /// The state of `spec.standby`, which the pass fills in.
     pub standby: Option<StandbyStatus>,
-    /// That of `spec.demoted`.
+    /// The state of `spec.demoted`, which the pass fills in.
     pub demotion: Option<Demotion>,
-    /// The commands for the nodes, in this order. When they have taken effect, the pass plans
-    /// again.
+    /// The commands to send to the nodes, in order. The pass plans again once they have taken
+    /// effect.
     pub commands: Vec<AdminCommand>,
-    /// Changes of the spec that are rejected.
+    /// The spec changes that are rejected.
     pub rejections: Vec<Rejection>,
-    /// Whether to tell the nodes that the cluster is recorded as formed. After that, the pass plans
-    /// again.
+    /// Whether to tell the nodes that the cluster is recorded as formed. The pass plans again
+    /// afterwards.
     pub needs_confirmation: bool,
-    /// Whether to create the Secret with random passwords: only if no node was ever created with
-    /// others.
+    /// Whether to create the Secret with random passwords. This only happens if no node was ever
+    /// created with other passwords.
     pub generate_passwords: bool,
-    /// Whether pods must not start without a certificate. It is set when their Secret is written.
+    /// Whether pods must not start without a certificate. The pass sets this when it writes their
+    /// Secret.
     pub requires_tls: bool,
-    /// Why nodes cannot start with the Secret that exists.
+    /// Why the nodes cannot start with the existing Secret.
     pub passwords_problem: Option<NotReady>,
     /// Which pods may be evicted.
     pub disruptions: Disruptions,
     /// Whether the cluster is paused or hibernated.
     pub mode: Mode,
-    /// The plan for the maintenance of a node.
+    /// The plan for node maintenance.
     pub maintenance: Maintenance,
     /// The plan for the volume claims.
     pub volumes: Volumes,
-    /// The external addresses and zones of the nodes.
+    /// The nodes' external addresses and zones.
     pub advertisements: Advertisements,
-    /// Whether the pod template names user and group ids.
+    /// Whether the pod template specifies user and group ids.
     pub sets_user_ids: bool,
 }
 
 /// The state of `spec.bootstrap.restoreFrom`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Restore {
-    /// For the status.
+    /// The restore's status.
     pub status: TransferStatus,
-    /// Whether the Services lead to no node.
+    /// Whether the Services should select no node.
     pub blocks_clients: bool,
 }
 
 impl DesiredState {
-    /// Whether nodes have passwords, or get them in this pass.
+    /// Returns whether the nodes have passwords or will get them in this pass.
     pub fn has_passwords(&self) -> bool {
         self.passwords_problem.is_none()
     }
 
-    /// Whether the StatefulSet is written. It needs passwords, and an image that nodes may run.
+    /// Returns whether the pass writes the StatefulSet. That requires passwords and an image that
+    /// the nodes are allowed to run.
     pub fn writes_statefulset(&self) -> bool {
         let lacks_image = |rejection: &Rejection| {
             matches!(rejection, Rejection::VersionTooNew { has_statefulset: false, .. })
@@ -170,13 +172,15 @@ impl DesiredState {
 pub struct NewClusterId(pub String);
 
 impl NewClusterId {
-    /// Generates an id.
+    /// Generates a random id.
     ///
     /// # Errors
-    /// If the operating system does not return random bytes.
+    /// Fails if the operating system cannot provide random bytes.
     pub fn generate() -> Result<Self, getrandom::Error> {
         let mut bytes = [0; 16];
         getrandom::fill(&mut bytes)?;
+
+        // Set the version and variant bits of a version 4 UUID.
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         let hex = hex::encode(bytes);
@@ -185,7 +189,7 @@ impl NewClusterId {
     }
 }
 
-/// Plans a pass over `cluster` in the state `observed`.
+/// Plans a pass over `cluster`, given its `observed` state.
 pub fn plan(
     cluster: &ValidatedCluster,
     observed: &Observed,
@@ -194,9 +198,12 @@ pub fn plan(
 ) -> Plan {
     let report = observed.report.as_ref().filter(|report| cluster.is_formed() && report.formed);
     let input = PlanInput { cluster, observed, report, now };
+
     if let Some(blocked) = ownership::conflicting_object(input) {
         return blocked;
     }
+
+    // Nothing is created until a bootstrap has been recorded.
     let Some(bootstrap) = &cluster.bootstrap else {
         if cluster.spec.paused {
             let message = "spec.paused is set: nothing is created".to_owned();
@@ -205,6 +212,7 @@ pub fn plan(
         let blocked = copy::plan_adoption(input);
         return blocked.unwrap_or_else(|| bootstrap::plan(cluster, observed, new_id));
     };
+
     if let Some(step) = copy::plan(input, bootstrap) {
         return step;
     }
@@ -214,19 +222,23 @@ pub fn plan(
     {
         return step;
     }
+
     Plan::Apply(Box::new(desired_state(input, bootstrap)))
 }
 
 fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let PlanInput { cluster, observed, report, now } = input;
     let set = observed.statefulset.as_ref();
-    // Until the cluster is formed, a wrong default can be corrected.
+
+    // Keep the default image only once the cluster is formed, so that a wrong default can still be
+    // corrected before that.
     let kept_image = set.and_then(pod_config::default_image).filter(|_| cluster.is_formed());
     let default_image = kept_image.unwrap_or(&cluster.defaults.node_image);
     let (pod_config, image_rejection) = plan_pod_config(input, default_image);
     let volume = set.and_then(VolumeTemplate::of).unwrap_or_else(|| cluster.volume.clone());
     let origin = Origin::of(set, &cluster.volume);
     let mode = Mode::of(cluster, observed);
+
     let maintenance = maintenance::plan(input);
     let (scale, rollout) = changes::plan(input, bootstrap, &pod_config.revision(), &maintenance);
     let volumes = volumes::plan(input, &bootstrap.cluster_id, scale.replicas);
@@ -241,22 +253,26 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let needs_other_volumes = !cluster.is_formed() && origin.excludes(&cluster.volume);
     rejections.extend(needs_other_volumes.then_some(Rejection::VolumesExist));
     rejections.sort();
+
     let mut commands: Vec<_> = rebalance_command(input, &rollout).into_iter().collect();
     commands.extend(raft_groups.command.clone());
     commands.extend(scale.commands.iter().cloned());
+
     let (generate_passwords, passwords_problem) = check_passwords(input);
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
-    // An image that is too new waits for an upgrade to be finalized, so it must not hold that up.
+
+    // An image that is too new is waiting for the current upgrade to be finalized, so its rejection
+    // must not block finalization.
     let wants_older_image = matches!(
         image_rejection,
         Some(Rejection::VersionTooOld { .. } | Rejection::SkippedDowngrade { .. })
     );
     let mut upgrade = upgrade::plan(&upgrade::Input {
         settings: &cluster.spec.upgrade,
-        // A cluster that is told to be formed raises its feature level by itself, which the report
-        // from before does not show.
+        // A cluster raises its feature level automatically when it is told that it is formed, and a
+        // report from before that does not show the new level.
         report: report.filter(|_| observed.is_published_as_formed()),
         is_settled: is_settled && !wants_older_image,
         prior: &cluster.recorded.upgrade,
@@ -267,6 +283,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         upgrade.refuse(&format!("replicas would then be spread by zones first, and {shortage}"));
     }
     commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
+
     DesiredState {
         restore: None,
         standby: None,
@@ -278,7 +295,8 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
         disruptions: disruptions::plan(input, &scale, is_reserved),
         advertisements: advertise::plan(input, scale.replicas),
         leader_selection: leader_service::plan(input, &rollout, &maintenance),
-        // Pods that have run with the ids were granted them, and their files belong to them.
+        // If pods have already run with these ids, the platform has granted the ids and they own
+        // the files, so keep them.
         sets_user_ids: !cluster.defaults.platform.assigns_user_ids
             || (bootstrap.phase == BootstrapPhase::Formed
                 && set.and_then(pod_config::user_id).is_some()),
@@ -300,14 +318,15 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     }
 }
 
-/// The configuration of the pods, and why it does not have the image of the spec.
+/// Returns the pod configuration and, if it does not use the image from the spec, the reason why.
 fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Option<Rejection>) {
     let PlanInput { cluster, observed, report, .. } = input;
     let set = observed.statefulset.as_ref();
     let mut pod_config = cluster.pod_config.clone();
     pod_config.http_auth = http_auth(cluster, observed);
     if cluster.spec.image.is_none() {
-        // Without an image in the spec, nodes keep theirs when the operator is upgraded.
+        // If the spec names no image, the nodes keep their current image when the operator is
+        // upgraded.
         default_image.clone_into(&mut pod_config.image);
     }
     if let Some(set) = set {
@@ -315,7 +334,7 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
         pod_config.take_restart_of(set, &Origin::of(Some(set), &cluster.volume));
     }
 
-    // No node would start with a rejected image, so all keep theirs.
+    // No node would start with a rejected image, so all nodes keep their current image.
     let current_image = set.and_then(pod_config::image);
     let oldest_version = oldest_version(input);
     let mut image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
@@ -323,14 +342,16 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
         current_image.unwrap_or(&cluster.defaults.node_image).clone_into(&mut pod_config.image);
     }
 
-    // A deleted StatefulSet may have left its pods running. If it has not, a start of all nodes
-    // with a newer version could finalize the upgrade immediately, with no way back.
+    // Fall back to the recorded version, because a deleted StatefulSet may have left its pods
+    // running. If it has not, starting all nodes with a newer version could finalize the upgrade
+    // immediately, with no way back.
     let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
     let versions = rejection::ClusterVersions {
         current: current_image.map_or(recorded_version, Version::of_image),
         oldest_running: report.and_then(oldest_running_version).or(recorded_version),
         feature_level: feature_level(cluster, report),
     };
+
     let image = pod_config.image.clone();
     let skipping = match versions.skipped_upgrade(&image) {
         Some(skipped) => {
@@ -347,38 +368,40 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     (pod_config, image_rejection)
 }
 
-/// The oldest version that a member is known to run.
+/// Returns the oldest version that any member is known to run.
 fn oldest_running_version(report: &Report) -> Option<Version> {
     let members = report.members.iter().filter(|member| member.state() != State::Replaced);
     let versions = members.map(|member| &member.version).chain([&report.version]);
     versions.filter_map(|version| Version::parse(version)).min()
 }
 
-/// The oldest version that can read the data of the cluster. It is recorded, because nodes that do
-/// not respond at the moment must not get an older image.
+/// Returns the oldest version that can read the cluster's data. Falls back to the recorded value,
+/// because nodes must not get an older image just because they are not responding.
 fn oldest_version(input: PlanInput<'_>) -> Option<&str> {
     let recorded = input.cluster.recorded.upgrade.oldest_version.as_deref();
     let reported = input.report.map(|report| report.oldest_version.as_str());
     reported.filter(|version| !version.is_empty()).or(recorded)
 }
 
-/// The feature level of the cluster, as reported or recorded; `None` if it is neither. Nodes of the
-/// first release report 0.
+/// Returns the cluster's feature level as reported or recorded, or `None` if it is unknown. Nodes
+/// of the first release report 0, which means level 1.
 fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<u32> {
     let recorded = u32::try_from(cluster.recorded.upgrade.feature_level).ok();
     let reported = report.map(|report| report.feature_level.max(1));
     reported.max(recorded.filter(|level| *level > 0))
 }
 
-/// The command that applies `spec.rebalance`, if the nodes have other settings. A node must not be
-/// replaced while it restarts or is in maintenance.
+/// Returns the command that applies `spec.rebalance`, if the nodes' settings differ. Replacement is
+/// disabled while a node is restarting or in maintenance, because that node must not be replaced.
 fn rebalance_command(input: PlanInput<'_>, rollout: &Rollout) -> Option<AdminCommand> {
     let cluster = input.cluster;
     let report = input.report?;
-    // A pause in the middle of a restart must not leave replacements switched off.
+
+    // Pausing in the middle of a restart must not leave replacement disabled.
     if cluster.spec.paused && cluster.recorded.rollout.current.is_none() {
         return None;
     }
+
     let mut settings = cluster.rebalance;
     if rollout.is_restarting_a_pod() || cluster.recorded.maintenance.is_some() {
         settings.replace_after_seconds = 0;
@@ -386,18 +409,20 @@ fn rebalance_command(input: PlanInput<'_>, rollout: &Rollout) -> Option<AdminCom
     (settings != report.rebalance.settings()).then_some(AdminCommand::SetRebalance(settings))
 }
 
-/// Whether every member serves, no leader or replica is missing, and no replica moves.
+/// Returns whether every member is serving, no leader or replica is missing, and no replica is
+/// moving.
 fn is_healthy(report: &Report) -> bool {
     disruptions::can_spare_a_node(report)
         && report.members.iter().all(|member| member.alive && member.state() == State::Serving)
 }
 
-/// Returns whether to generate passwords, or what is wrong with the Secret. A deleted Secret is not
-/// created again, because a new password would lock all clients out.
+/// Returns whether to generate passwords, and what is wrong with the Secret, if anything. A deleted
+/// Secret is not recreated, because a new password would lock out all clients.
 fn check_passwords(input: PlanInput<'_>) -> (bool, Option<NotReady>) {
     let PlanInput { cluster, observed, .. } = input;
     let name = cluster.passwords.secret_name();
     let generated = matches!(cluster.passwords, PasswordSource::Generated(_));
+
     let message = match &observed.passwords {
         ObservedPasswords::Complete { .. } => return (false, None),
         ObservedPasswords::Missing if generated && observed.statefulset.is_none() => {
@@ -422,12 +447,13 @@ fn check_passwords(input: PlanInput<'_>) -> (bool, Option<NotReady>) {
     (false, Some(NotReady::new(reason::SECRET_MISSING, message)))
 }
 
-/// Whether the HTTP port asks for credentials: as the spec says. Otherwise an existing cluster
-/// stays as it is, and a new one asks for credentials if they do not travel in clear text.
+/// Returns whether the HTTP port requires credentials. The spec decides if it has a setting.
+/// Otherwise, an existing cluster keeps its current behavior, and a new cluster requires
+/// credentials if TLS keeps them from being sent in clear text.
 fn http_auth(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let file =
         observed.config.as_ref().and_then(|config| config.data.as_ref()?.get(names::CONFIG_FILE));
     let current = file.map(|file| file.contains(HTTP_AUTH_SETTING));
-    let of_spec = cluster.spec.metrics.as_ref().map(|metrics| metrics.authentication);
-    of_spec.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
+    let configured = cluster.spec.metrics.as_ref().map(|metrics| metrics.authentication);
+    configured.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
 }

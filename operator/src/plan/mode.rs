@@ -1,24 +1,25 @@
-//! Whether a cluster is run, paused or hibernated.
+//! Determines whether a cluster is active, paused or hibernated.
 
 use flin_crds::ScalePhase;
 
 use crate::observe::Observed;
 use crate::validate::ValidatedCluster;
 
-/// Whether the operator runs the cluster.
+/// The extent to which the operator manages the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It applies the spec.
+    /// The operator applies the spec.
     Active,
-    /// It only updates the status, the PodDisruptionBudget, the Service for the leader, the Secrets
-    /// and the owners of claims.
+    /// The operator only updates the status, the PodDisruptionBudget, the leader Service, the
+    /// Secrets and the owners of the volume claims.
     Paused,
     /// The StatefulSet has no pods.
     Hibernated,
 }
 
 impl Mode {
-    /// A cluster is formed, and scaling is finished, before it hibernates.
+    /// Returns the cluster's mode. A cluster hibernates only after it is formed and any scaling has
+    /// finished.
     pub(super) fn of(cluster: &ValidatedCluster, observed: &Observed) -> Self {
         let is_idle =
             observed.is_published_as_formed() && cluster.recorded.scale.phase == ScalePhase::Idle;

@@ -1,4 +1,4 @@
-//! Checks that the objects with the names of a cluster belong to its FlinCluster.
+//! Checks that the objects that have a cluster's names actually belong to its FlinCluster.
 
 use flin_crds::{Phase, names, reason};
 use kube::core::ObjectMeta;
@@ -7,7 +7,7 @@ use super::input::PlanInput;
 use super::{Plan, bootstrap};
 use crate::validate::ValidatedCluster;
 
-/// Blocks the plan if an object has a name of this cluster's objects and belongs to another owner.
+/// Blocks the plan if an object with one of this cluster's names belongs to another owner.
 pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
     let adopts_orphans = bootstrap::published(observed).is_some_and(|file| {
@@ -19,12 +19,15 @@ pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
         owners.any(|owner| owner.uid == cluster.owner.uid && owner.controller == Some(true))
             || (adopts_orphans && is_orphan(cluster, meta))
     };
+
     let mut foreign: Vec<_> = observed.objects().filter(|(_, meta)| !owned(meta)).collect();
-    // Objects that a user must delete come before those that are being deleted.
+    // Report objects that the user must delete ahead of objects that are already being deleted.
     foreign.sort_by_key(|(_, meta)| meta.deletion_timestamp.is_some());
     let (kind, meta) = foreign.first()?;
     let name = meta.name.as_deref().unwrap_or_default();
-    // The garbage collector has not yet deleted the objects of an earlier cluster with this name.
+
+    // The garbage collector may not have deleted the objects of an earlier cluster with this name
+    // yet.
     let of_earlier_cluster = meta.owner_references.iter().flatten().any(|owner| {
         owner.kind == cluster.owner.kind
             && owner.name == cluster.owner.name
@@ -34,6 +37,7 @@ pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
         let message = format!("{kind} {name} of an earlier cluster is still being deleted");
         return Some(Plan::blocked(Phase::Pending, reason::WAITING_FOR_DELETION, message));
     }
+
     let message = format!(
         "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
          FlinCluster another name"
@@ -41,8 +45,8 @@ pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
     Some(Plan::blocked(Phase::Pending, reason::OBJECT_NOT_OURS, message))
 }
 
-/// Whether the operator created an object that has no owner any more, as after a restore by a
-/// backup tool.
+/// Returns whether an object was created by the operator but has lost its owner, as happens when a
+/// backup tool restores it.
 fn is_orphan(cluster: &ValidatedCluster, meta: &ObjectMeta) -> bool {
     let label = |key| meta.labels.as_ref()?.get(key).map(String::as_str);
     meta.owner_references.as_ref().is_none_or(Vec::is_empty)

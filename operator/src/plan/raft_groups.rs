@@ -1,4 +1,5 @@
-//! Plans the command that applies `spec.raftGroups`. The nodes then split and merge by themselves.
+//! Plans the command that applies `spec.raftGroups`. The nodes then split and merge Raft groups on
+//! their own.
 
 use flin_proto::admin::member::State;
 use flin_proto::raft_groups::FEATURE_LEVEL;
@@ -8,18 +9,18 @@ use super::input::PlanInput;
 use super::rejection::Rejection;
 use crate::nodes::{AdminCommand, Report};
 
-/// The plan for `spec.raftGroups` in this pass. It is empty if the nodes have that setting.
+/// The plan for `spec.raftGroups` in this pass. It is empty if the nodes already have that setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftGroupsPlan {
-    /// The command for the nodes.
+    /// The command to send to the nodes.
     pub command: Option<AdminCommand>,
-    /// What the setting waits for.
+    /// What the change is waiting for.
     pub waiting: Option<String>,
-    /// Why it is rejected.
+    /// Why the change is rejected.
     pub rejection: Option<Rejection>,
 }
 
-/// Plans the setting. `is_reserved`: the operator takes a node out of service.
+/// Plans the change. `is_reserved` means that the operator is taking a node out of service.
 pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
     let PlanInput { cluster, report, .. } = input;
     let desired = cluster.raft_groups;
@@ -43,12 +44,14 @@ pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
     if let Some(rejection) = desired.and_then(|count| lack_of_space(report, count)) {
         return RaftGroupsPlan { rejection: Some(rejection), ..RaftGroupsPlan::default() };
     }
-    // The message is shown only if the command fails.
+
+    // The waiting message is shown only if the command fails.
     let command = Some(AdminCommand::SetRaftGroups(desired));
     RaftGroupsPlan { command, ..waiting("the nodes to accept it") }
 }
 
-/// Fewer groups put the data on fewer nodes, which must have space for it.
+/// Rejects a reduction in the number of Raft groups if the data would not fit. Fewer groups put the
+/// data on fewer nodes.
 fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
     if raft_groups >= report.raft_groups.count {
         return None;

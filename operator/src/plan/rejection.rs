@@ -1,4 +1,4 @@
-//! Changes of the spec that cannot be applied. The status says why, and the cluster runs on
+//! Spec changes that cannot be applied. The status explains why, and the cluster keeps running
 //! unchanged.
 
 use flin_crds::reason;
@@ -6,9 +6,9 @@ use flin_crds::reason;
 use super::capacity::DiskShortage;
 use crate::version::Version;
 
-/// The first version that knows feature level 3.
+/// The first version that supports feature level 3.
 const V0_3_0: Version = Version::new(0, 3, 0);
-/// The first version that serves no clients below feature level 3.
+/// The first version that does not serve clients below feature level 3.
 const V0_4_0: Version = Version::new(0, 4, 0);
 /// The first version that cannot share a cluster with versions before 0.4.0, at any feature level.
 const V0_5_0: Version = Version::new(0, 5, 0);
@@ -18,14 +18,14 @@ const V0_5_0: Version = Version::new(0, 5, 0);
 pub enum SkippedUpgrade {
     /// The upgrade to 0.3.0, or its finalization.
     To030,
-    /// The upgrade to 0.4.0, which need not be finalized.
+    /// The upgrade to 0.4.0, which does not have to be finalized.
     To040,
-    /// Both of them.
+    /// Both upgrades.
     Both,
 }
 
 impl SkippedUpgrade {
-    /// Where the rolling upgrade begins.
+    /// Returns the version that the rolling upgrade must start from.
     fn start(self) -> &'static str {
         match self {
             Self::To030 => "a finalized 0.3.0",
@@ -33,7 +33,7 @@ impl SkippedUpgrade {
         }
     }
 
-    /// How to get there.
+    /// Returns instructions for reaching that version.
     fn advice(self) -> &'static str {
         match self {
             Self::To030 => {
@@ -52,72 +52,74 @@ impl SkippedUpgrade {
     }
 }
 
-/// A rejected change of the spec.
+/// A rejected change to the spec.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
-    /// The spec is invalid, for this reason.
+    /// The spec is invalid for the given reason.
     InvalidSpec(String),
-    /// The API server refuses an object, with this message.
+    /// The API server rejects an object with the given message.
     ByKubernetes(String),
     /// The data does not fit on the remaining nodes, or with the new replication factor.
     Capacity {
-        /// `spec.replicas`.
+        /// The value of `spec.replicas`.
         replicas: u32,
-        /// `spec.replicationFactor`.
+        /// The value of `spec.replicationFactor`.
         replication_factor: u32,
         /// The node without enough space.
         shortage: DiskShortage,
     },
-    /// The data does not fit on the nodes that would hold so few Raft groups.
+    /// With so few Raft groups, the data does not fit on the nodes that would hold it.
     RaftGroupsCapacity {
-        /// `spec.raftGroups`.
+        /// The value of `spec.raftGroups`.
         raft_groups: u32,
         /// The node without enough space.
         shortage: DiskShortage,
     },
-    /// The nodes rejected the change, with this message.
+    /// The nodes rejected the change with the given message.
     ByNodes(String),
-    /// The volumes cannot grow.
+    /// The volumes cannot be expanded.
     StorageResize {
         /// The current size.
         current: String,
-        /// `spec.storage.size`.
+        /// The value of `spec.storage.size`.
         requested: String,
-        /// Why they cannot.
+        /// Why the volumes cannot be expanded.
         cause: String,
     },
-    /// A cluster that is not formed would need other volumes, and its own may have data.
+    /// A cluster that is not formed yet would need different volumes, but its current volumes may
+    /// hold data.
     VolumesExist,
-    /// The image has a version that cannot read the data.
+    /// The image's version cannot read the data.
     VersionTooOld {
-        /// The image.
+        /// The rejected image.
         image: String,
-        /// The oldest version that can.
+        /// The oldest version that can read the data.
         oldest: String,
     },
-    /// The image has a version that can read the data, but is too old for a rolling downgrade.
+    /// The image's version can read the data, but is too old for a rolling downgrade.
     SkippedDowngrade {
-        /// The image.
+        /// The rejected image.
         image: String,
     },
-    /// The image has a version that is too new for a rolling upgrade.
+    /// The image's version is too new for a rolling upgrade.
     VersionTooNew {
-        /// The image.
+        /// The rejected image.
         image: String,
-        /// Whether a StatefulSet says which image the nodes keep. The status does not.
+        /// Whether a StatefulSet exists to say which image the nodes should keep. The status does
+        /// not record the image.
         has_statefulset: bool,
-        /// What has to come first.
+        /// The upgrade steps that must come first.
         skipped: SkippedUpgrade,
     },
 }
 
 impl Rejection {
-    /// Whether it keeps the whole spec from being applied.
+    /// Returns whether this rejection keeps the whole spec from being applied.
     pub fn is_of_whole_spec(&self) -> bool {
         matches!(self, Self::InvalidSpec(_) | Self::ByKubernetes(_))
     }
 
-    /// The reason in the condition.
+    /// Returns the reason for the condition.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Capacity { .. } | Self::RaftGroupsCapacity { .. } => {
@@ -133,7 +135,7 @@ impl Rejection {
         }
     }
 
-    /// The message in the condition, which says what to do.
+    /// Returns the message for the condition, which tells the user what to do.
     pub fn message(&self) -> String {
         match self {
             Self::Capacity { replicas, replication_factor, shortage } => format!(
@@ -180,8 +182,8 @@ impl Rejection {
     }
 }
 
-/// Rejects an image whose tag names a version before `oldest`. The `current` image is not rejected:
-/// nodes run it, whatever its tag says.
+/// Rejects an image whose tag names a version older than `oldest`. The `current` image is never
+/// rejected, because the nodes already run it regardless of its tag.
 pub(super) fn of_image(
     image: &str,
     current: Option<&str>,
@@ -196,19 +198,20 @@ pub(super) fn of_image(
 /// The versions of a formed cluster, as far as they are known.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterVersions {
-    /// The version of the pod template, or of the status if there is no StatefulSet.
+    /// The version in the pod template, or in the status if there is no StatefulSet.
     pub(super) current: Option<Version>,
-    /// The oldest version that a node runs. During a rollout it may differ from `current`.
+    /// The oldest version that any node runs. During a rollout it may differ from `current`.
     pub(super) oldest_running: Option<Version>,
     pub(super) feature_level: Option<u32>,
 }
 
 impl ClusterVersions {
-    /// What a rollout of `image` would skip. If the feature level is unknown, the versions decide.
+    /// Returns the upgrade steps that a rollout of `image` would skip. If the feature level is
+    /// unknown, the decision is based on the versions.
     pub(super) fn skipped_upgrade(self, image: &str) -> Option<SkippedUpgrade> {
         let target = Version::of_image(image)?;
-        // A version that the cluster has reached is not rejected: its nodes may all have started
-        // with that version together.
+        // Never reject a version that the cluster has already reached, because its nodes may all
+        // have started with that version together.
         let reaches = |version| target >= version && self.current < Some(version);
         let is_before = |known: Option<Version>, limit| known.is_some_and(|known| known < limit);
 
@@ -224,8 +227,9 @@ impl ClusterVersions {
         }
     }
 
-    /// Whether a rollout of `image` would go back past 0.4.0 in one step. While a node still runs
-    /// such a version, the rollout is the way out of an upgrade that has skipped 0.4.0.
+    /// Returns whether a rollout of `image` would downgrade past 0.4.0 in one step. That is allowed
+    /// while a node still runs a version before 0.4.0, because it is the way to back out of an
+    /// upgrade that skipped 0.4.0.
     pub(super) fn skips_downgrade(self, image: &str) -> bool {
         Version::of_image(image).is_some_and(|target| target < V0_4_0)
             && self.current >= Some(V0_5_0)

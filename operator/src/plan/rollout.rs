@@ -1,19 +1,19 @@
-//! Plans the rollout of a changed pod template. The template of the StatefulSet changes at once.
-//! Pods of an older revision are then restarted one at a time, the highest ordinal first, each only
-//! if every gate holds.
+//! Plans the rollout of a changed pod template. The StatefulSet's template changes immediately.
+//! Pods with an older revision are then restarted one at a time, starting with the highest ordinal.
+//! Each restart happens only if every gate holds.
 //!
 //! ```text
 //! HandingOver (recorded) -> leaderships moved, pod deleted -> Restarting -> all gates hold -> next pod
 //! ```
 //!
-//! A restarted pod that does not become ready blocks the rollout. After the spec is changed or
-//! reverted, this pod is outdated itself: it is restarted at once, without the gates, because it
-//! serves no clients.
+//! A restarted pod that does not become ready blocks the rollout. Once the spec is changed or
+//! reverted, that pod becomes outdated too. It is then restarted immediately, bypassing the gates,
+//! because it serves no clients.
 //!
-//! No pod is deleted unless a dry run shows that Kubernetes would create the new one.
+//! No pod is deleted unless a dry run shows that Kubernetes would create its replacement.
 //!
-//! Sources: the gates are those of cloud-on-k8s (`upgrade_predicates.go`). Moving leaders first,
-//! and waiting while other nodes are down, is from tidb-operator (`tikv_upgrader.go`).
+//! Sources: the gates are taken from cloud-on-k8s (`upgrade_predicates.go`). Moving leaders first
+//! and waiting while other nodes are down are taken from tidb-operator (`tikv_upgrader.go`).
 
 use flin_crds::{RolloutPhase, RolloutStatus, RolloutStep, gate};
 use flin_proto::admin::member::State;
@@ -24,36 +24,37 @@ use crate::nodes::Report;
 use crate::observe::Pod;
 use crate::units::{as_i32, join_names};
 
-/// After this time a restarted pod whose container does not run blocks the rollout.
+/// How long a restarted pod's container may fail to run before the pod blocks the rollout.
 const STUCK_SECONDS_MAX: i64 = 20;
-/// After this time a restarted pod that is not ready blocks the rollout. It is the time that the
-/// startup probe allows.
+/// How long a restarted pod may stay unready before it blocks the rollout. This matches the time
+/// that the startup probe allows.
 const STARTING_SECONDS_MAX: i64 = 600;
-/// The same if its node is up and catches up, for which leaders before 0.4.0 and those that send
-/// only their log report no transfer. A transfer that advances has no limit.
+/// How long a restarted pod may stay unready if its node is up and catching up. Leaders before
+/// 0.4.0, and leaders that send only their log, do not report catching up as a transfer. A transfer
+/// that is making progress has no time limit.
 const CATCHING_UP_SECONDS_MAX: i64 = 3_600;
-/// After this time an outdated pod that is not ready may be restarted without the gates.
+/// How long an outdated pod must be unready before it may be restarted without the gates.
 const BROKEN_SECONDS_MIN: i64 = 60;
 
-/// The input of the plan.
+/// The input for planning a rollout.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
     /// The desired revision.
     pub revision: &'a str,
     /// The desired number of pods.
     pub replicas: u32,
-    /// The pods.
+    /// The StatefulSet's pods.
     pub pods: &'a [Pod],
-    /// The report of the nodes; `None` if none responded, or the cluster is not formed.
+    /// The nodes' report, or `None` if no node responded or the cluster is not formed.
     pub report: Option<&'a Report>,
-    /// Whether the nodes are not formed and know different feature levels, which keeps them from
-    /// forming.
+    /// Whether the cluster is not formed yet and its nodes support different feature levels, which
+    /// keeps it from forming.
     pub is_forming_with_mixed_versions: bool,
     /// Whether the number of nodes or replicas is being changed.
     pub scale_under_way: bool,
     /// The status after the last pass.
     pub prior: &'a RolloutStatus,
-    /// The time.
+    /// The current time.
     pub now: Timestamp,
 }
 
@@ -67,7 +68,7 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Gives the plan up, because its pod template may not have been written. `prior` is the status
+    /// Abandons the plan because its pod template may not have been written. `prior` is the status
     /// after the last pass.
     pub fn abandon(&mut self, prior: &RolloutStatus, pods: &[Pod]) {
         let RolloutStatus { updated, total, .. } = self.status;
@@ -75,12 +76,12 @@ impl Rollout {
         self.action = cancel_restart(prior, pods);
     }
 
-    /// Whether pods are left to restart.
+    /// Returns whether any pods remain to be restarted.
     pub fn is_under_way(&self) -> bool {
         self.status.phase != RolloutPhase::Idle
     }
 
-    /// Whether a pod is being restarted. Its node must not be replaced while it is down.
+    /// Returns whether a pod is being restarted. Its node must not be replaced while it is down.
     pub fn is_restarting_a_pod(&self) -> bool {
         self.status.phase == RolloutPhase::Rolling && self.status.current.is_some()
     }
@@ -89,22 +90,22 @@ impl Rollout {
 /// An action on a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodAction {
-    /// Move the leaderships of its node, then delete it.
+    /// Transfers the node's leaderships, then deletes the pod.
     Restart(PodRef),
-    /// Delete it at once, because it serves no clients.
+    /// Deletes the pod immediately, because it serves no clients.
     Delete(PodRef),
-    /// Let its node lead again, because it is not restarted.
+    /// Lets the node lead again, because its restart was cancelled.
     CancelRestart(PodRef),
 }
 
-/// Identifies a pod, and not a later one with the same name.
+/// A reference to one specific pod, which never matches a later pod with the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodRef {
-    /// Its name.
+    /// The pod's name.
     pub pod: String,
-    /// Its uid.
+    /// The pod's UID.
     pub uid: String,
-    /// Its IP address.
+    /// The pod's IP address.
     pub ip: Option<String>,
 }
 
@@ -114,7 +115,7 @@ impl From<&Pod> for PodRef {
     }
 }
 
-/// Why scaling must wait for the rollout; `None` if it need not.
+/// Returns why scaling must wait for the rollout, or `None` if it does not have to.
 pub fn obstacle(input: &Input<'_>) -> Option<String> {
     let outdated = input.pods.iter().filter(|pod| input.is_outdated(pod)).count();
     let total = input.replicas;
@@ -140,7 +141,7 @@ pub fn plan(input: &Input<'_>) -> Rollout {
     }
 }
 
-/// Plans a rollout that restarts no pod for this reason.
+/// Plans a rollout that restarts no pod, for the given reason.
 pub(super) fn hold(input: &Input<'_>, reason: &str) -> Rollout {
     let mut status = input.idle_status();
     if input.outdated().next().is_some() {
@@ -149,14 +150,15 @@ pub(super) fn hold(input: &Input<'_>, reason: &str) -> Rollout {
     Rollout { status, action: cancel_restart(input.prior, input.pods) }
 }
 
-/// Lets the node lead again that was chosen for a restart, if its pod is not deleted yet.
+/// Returns the action that lets the node selected for a restart lead again, if its pod has not been
+/// deleted yet.
 fn cancel_restart(prior: &RolloutStatus, pods: &[Pod]) -> Option<PodAction> {
     let current = pods.iter().find(|pod| prior.current.as_ref() == Some(&pod.name));
     let handing_over = current.filter(|_| prior.step == Some(RolloutStep::HandingOver));
     handing_over.map(|pod| PodAction::CancelRestart(pod.into()))
 }
 
-/// Plans a rollout that restarts no pod, because Kubernetes would not create it again.
+/// Plans a rollout that restarts no pod because Kubernetes would not recreate it.
 pub(super) fn block(input: &Input<'_>, refusal: &str) -> Rollout {
     let mut rollout = hold(input, refusal);
     if rollout.is_under_way() {
@@ -179,24 +181,32 @@ impl Input<'_> {
         since.map_or(0, |since| self.now.as_second() - since.as_second())
     }
 
-    /// An outdated pod that serves no clients, so that its restart cannot make anything worse.
+    /// Returns an outdated pod that serves no clients, so restarting it cannot make anything worse.
     fn broken(&self) -> Option<&Pod> {
         self.outdated().filter(|pod| !pod.ready).find(|pod| {
             if pod.node_problem().is_some() || self.is_forming_with_mixed_versions {
                 return true;
             }
+
             let Some(report) = self.report else {
                 return pod.sidecar_problem.is_some() && self.pods.iter().all(|pod| !pod.ready);
             };
+
             let is_alive = report.is_alive(&pod.name);
             if pod.sidecar_problem.is_some() {
-                // Its node may be needed for a majority.
+                // The pod's node may still be needed for a majority.
                 return !is_alive || (can_spare_a_node(report) && !self.is_any_pod_restarting());
             }
-            // A restart would discard a snapshot that may have taken half an hour.
-            if report.transfers_to(&pod.name).any(|it| !it.is_stalled && !it.is_slow) {
+
+            // Leave a healthy transfer alone. A restart would discard a snapshot that may have
+            // taken half an hour to receive.
+            if report
+                .transfers_to(&pod.name)
+                .any(|transfer| !transfer.is_stalled && !transfer.is_slow)
+            {
                 return false;
             }
+
             let others_are_healthy = report.leaderless == 0
                 && self.pods.iter().all(|other| other.ready || other.name == pod.name)
                 && report.members.iter().all(|member| member.alive || member.name == pod.name);
@@ -209,7 +219,7 @@ impl Input<'_> {
         self.pods.iter().filter(is_steady).count() < self.replicas as usize
     }
 
-    /// A pod of the desired revision that does not become ready during a rollout.
+    /// Returns a pod with the desired revision that is failing to become ready during a rollout.
     fn stuck(&self) -> Option<&Pod> {
         let is_rolling = self.prior.phase != RolloutPhase::Idle || self.outdated().next().is_some();
         self.pods
@@ -224,17 +234,17 @@ impl Input<'_> {
             })
     }
 
-    /// Whether this pod blocked the rollout in the last pass.
+    /// Returns whether this pod blocked the rollout in the last pass.
     fn was_stuck(&self, pod: &Pod) -> bool {
         self.prior.phase == RolloutPhase::Blocked && self.prior.current.as_ref() == Some(&pod.name)
     }
 
-    /// Whether the node of a pod that is not ready runs, and only needs time to get its data.
+    /// Returns whether an unready pod's node is running and only needs time to receive its data.
     fn is_catching_up(&self, pod: &Pod) -> bool {
         let Some(report) = self.report.filter(|_| pod.problem().is_none()) else { return false };
         let transfers: Vec<_> = report.transfers_to(&pod.name).collect();
         let is_late = self.unready_seconds(pod) >= CATCHING_UP_SECONDS_MAX;
-        // A node that crashes is up for moments, which must not end the block.
+        // A crash-looping node is up for brief moments, which must not unblock the rollout.
         let has_time = !is_late && self.prior.phase != RolloutPhase::Blocked;
         report.is_alive(&pod.name)
             && transfers.iter().all(|transfer| !transfer.is_stalled)
@@ -250,7 +260,8 @@ impl Input<'_> {
     }
 
     fn blocked(&self, pod: &Pod) -> Rollout {
-        // Kubernetes reports no reason between two attempts: keep the message with the last one.
+        // Kubernetes reports no reason between two restart attempts, so keep the message with the
+        // last reason.
         let prior_message =
             self.prior.message.clone().filter(|_| self.was_stuck(pod) && pod.problem().is_none());
         let remedy = "the other nodes are not restarted. Change the spec again, or revert it";
@@ -261,7 +272,7 @@ impl Input<'_> {
         Rollout { status, action: None }
     }
 
-    /// Continues with the pod that is being restarted.
+    /// Continues the restart of the named pod.
     fn continue_with(&self, name: &str) -> Rollout {
         let Some(pod) = self.pods.iter().find(|pod| pod.name == name) else {
             // The pod may have been removed by a scale-down.
@@ -273,6 +284,7 @@ impl Input<'_> {
                 _ => self.next(None),
             };
         };
+
         if pod.ordinal >= self.replicas {
             return self.next(None);
         }
@@ -282,6 +294,7 @@ impl Input<'_> {
         if !pod.ready {
             return self.waiting(name, format!("waiting for {name} to be ready again"));
         }
+
         let was_handing_over = self.prior.step == Some(RolloutStep::HandingOver);
         match (self.is_outdated(pod), was_handing_over, self.unmet_gate()) {
             (true, true, None) => {
@@ -289,7 +302,7 @@ impl Input<'_> {
                 let status = self.status(&pod.name, RolloutStep::HandingOver, message);
                 Rollout { status, action: Some(PodAction::Restart(pod.into())) }
             }
-            // The spec was reverted before the restart, or a gate does not hold any more.
+            // The spec was reverted before the restart, or a gate has stopped holding.
             (_, true, _) => Rollout {
                 action: Some(PodAction::CancelRestart(pod.into())),
                 ..self.next(Some(name))
@@ -299,8 +312,9 @@ impl Input<'_> {
         }
     }
 
-    /// Selects the next pod if all gates hold. This pass only records it; the next one restarts it.
-    /// `cancelled` is a pod whose restart was just cancelled, and is not selected.
+    /// Selects the next pod if all gates hold. This pass only records the selection, and the next
+    /// pass restarts the pod. `cancelled` names a pod whose restart was just cancelled, which is
+    /// not selected.
     fn next(&self, cancelled: Option<&str>) -> Rollout {
         let Some(pod) = self.outdated().next() else {
             return Rollout { status: self.idle_status(), action: None };
@@ -339,12 +353,13 @@ impl Input<'_> {
         RolloutStatus { phase: RolloutPhase::Idle, updated, total, ..RolloutStatus::default() }
     }
 
-    /// The first gate that does not hold: its name and the reason.
+    /// Returns the name of the first gate that does not hold, together with the reason.
     fn unmet_gate(&self) -> Option<String> {
         let unmet = |gate: &str, reason: &str| Some(format!("{gate}: {reason}"));
         if self.scale_under_way {
             return unmet(gate::NO_SCALE_UNDER_WAY, "waiting for the change of nodes or replicas");
         }
+
         let pods = self.pods.iter().filter(|pod| pod.ordinal < self.replicas);
         let unready: Vec<_> =
             pods.clone().filter(|pod| !pod.ready).map(|pod| pod.name.as_str()).collect();
@@ -356,11 +371,15 @@ impl Input<'_> {
             let message = format!("{count} of {} pods exist", self.replicas);
             return unmet(gate::ALL_PODS_READY, &message);
         }
+
         let Some(report) = self.report else {
             return unmet(gate::NODES_ANSWER, "no node answers the operator");
         };
-        let not_serving =
-            report.members.iter().filter(|it| !it.alive || it.state() != State::Serving);
+
+        let not_serving = report
+            .members
+            .iter()
+            .filter(|member| !member.alive || member.state() != State::Serving);
         let not_serving: Vec<_> = not_serving.map(|member| member.name.as_str()).collect();
         if !not_serving.is_empty() {
             let message =
@@ -371,6 +390,7 @@ impl Input<'_> {
             let message = format!("{} of {count} nodes are members", report.members.len());
             return unmet(gate::ALL_MEMBERS_SERVE, &message);
         }
+
         let Report { leaderless, under_replicated, partitions, meta_led, .. } = *report;
         if !meta_led {
             return unmet(gate::ALL_PARTITIONS_LED, "the meta group has no leader");
@@ -383,6 +403,7 @@ impl Input<'_> {
             let message = format!("{under_replicated} of {partitions} partitions miss a replica");
             return unmet(gate::FULL_STRENGTH, &message);
         }
+
         if report.rebalance.moving > 0 {
             return unmet(gate::NOTHING_MOVES, "replicas are being moved");
         }

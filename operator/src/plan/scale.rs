@@ -1,18 +1,18 @@
-//! Plans changes of the number of nodes and replicas.
+//! Plans changes to the number of nodes and the replication factor.
 //!
 //! ```text
 //! up    the StatefulSet grows -> Joining -> Rebalancing -> Idle
 //! down  Draining -> Removing -> Shrinking (-> Rebalancing) -> Idle
 //! ```
 //!
-//! Each pass plans anew from the spec and the observed state: the nodes with the highest ordinals,
-//! beyond `spec.replicas`, are drained. So a spec that is changed or reverted during a change needs
-//! no special case. A change starts only if no other one is in progress and, unless it adds nodes,
-//! no remaining node is missing; once started, it continues. The StatefulSet always has a pod for
-//! every member.
+//! Each pass plans from scratch, based on the spec and the observed state, and drains the nodes
+//! whose ordinals are beyond `spec.replicas`. Changing or reverting the spec in the middle of a
+//! change therefore needs no special handling. A change starts only if no other change is in
+//! progress and, unless it adds nodes, none of the remaining nodes is missing. Once started, a
+//! change continues. The StatefulSet always has a pod for every member.
 //!
-//! Sources: the checks before a drain, and the removal of nodes only after it, are from
-//! tidb-operator (`tikv_scaler.go`); the recorded phases are from Strimzi
+//! Sources: the checks before a drain, and removing nodes only after the drain, are taken from
+//! tidb-operator (`tikv_scaler.go`). The recorded phases are taken from Strimzi
 //! (`KafkaAutoRebalancingReconciler`).
 
 mod joining_nodes;
@@ -32,22 +32,22 @@ use crate::units::{self, as_i32, as_i64, join_names};
 use joining_nodes::JoiningNodes;
 use preconditions::UnmetPrecondition;
 
-/// The input of the plan.
+/// The input for planning a scale change.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// The name of the cluster, which is the prefix of the names of its pods.
+    /// The cluster's name, which is the prefix of its pod names.
     pub cluster: &'a str,
-    /// `spec.replicas`: the desired number of nodes.
+    /// The desired number of nodes, from `spec.replicas`.
     pub spec_replicas: u32,
-    /// `spec.replicationFactor`: the desired number of replicas of each partition.
+    /// The desired number of replicas of each partition, from `spec.replicationFactor`.
     pub replication_factor: u32,
     /// The number of nodes after the last pass.
     pub recorded_replicas: u32,
-    /// The number of nodes of the StatefulSet; `None` if it does not exist.
+    /// The number of pods that the StatefulSet asks for, or `None` if it does not exist.
     pub statefulset_replicas: Option<u32>,
-    /// The pods.
+    /// The StatefulSet's pods.
     pub pods: &'a [Pod],
-    /// The report of the nodes; `None` if none responded, or the cluster is not formed.
+    /// The nodes' report, or `None` if no node responded or the cluster is not formed.
     pub report: Option<&'a Report>,
     /// Why a change must wait for a rollout.
     pub rollout: Option<&'a str>,
@@ -60,25 +60,27 @@ pub struct Input<'a> {
 pub struct Scale {
     /// The number of nodes for the StatefulSet.
     pub replicas: u32,
-    /// The commands for the nodes, in this order.
+    /// The commands to send to the nodes, in order.
     pub commands: Vec<AdminCommand>,
     /// The status to record.
     pub status: ScaleStatus,
-    /// The nodes that should be healthy: all except those that start for the first time or leave.
+    /// The nodes that should be healthy, which excludes nodes that are starting for the first time
+    /// or leaving.
     pub expected_nodes: Vec<String>,
     /// Why the change is rejected.
     pub rejection: Option<Rejection>,
-    /// Set if replicas of a partition share a zone on the remaining nodes.
+    /// Details of the zone overlap, if replicas of a partition would share a zone on the remaining
+    /// nodes.
     pub shared_zones: Option<SharedZones>,
 }
 
 impl Scale {
-    /// Whether a change is in progress.
+    /// Returns whether a change is in progress.
     pub fn is_under_way(&self) -> bool {
         self.status.phase != ScalePhase::Idle
     }
 
-    /// Why a requested change has not started.
+    /// Returns why a requested change has not started yet.
     pub fn waiting_reason(&self) -> Option<&str> {
         self.status.message.as_deref().filter(|_| !self.is_under_way() && self.rejection.is_none())
     }
@@ -92,24 +94,26 @@ pub fn plan(input: &Input<'_>) -> Scale {
     }
 }
 
-/// Plans no change for this reason; one that is in progress continues later.
+/// Plans no change, for the given reason. A change that is in progress resumes later.
 pub(super) fn hold(input: &Input<'_>, reason: &str) -> Scale {
     let mut scale = without_report(input);
     scale.status.message = scale.status.message.map(|_| reason.to_owned());
     scale
 }
 
-/// Without a report the members are unknown: the number of nodes stays, and a StatefulSet that was
-/// deleted or scaled by hand is restored.
+/// Plans a pass without a report. The members are unknown, so the number of nodes stays the same,
+/// except that a StatefulSet that was deleted or scaled manually is restored.
 fn without_report(input: &Input<'_>) -> Scale {
     let Input { spec_replicas, recorded_replicas, prior, .. } = *input;
     let statefulset_replicas = input.statefulset_replicas.unwrap_or(recorded_replicas);
+
     // During a scale-down the StatefulSet may already be smaller than the recorded number.
     let replicas = if is_scaling_down(prior) {
         statefulset_replicas.max(spec_replicas)
     } else {
         statefulset_replicas.max(recorded_replicas)
     };
+
     let message = if is_under_way(prior) {
         Some("waiting for a node that answers the operator".to_owned())
     } else if replicas != spec_replicas {
@@ -120,6 +124,7 @@ fn without_report(input: &Input<'_>) -> Scale {
     } else {
         None
     };
+
     let status = ScaleStatus { message, ..prior.clone() };
     let is_expected = |name: &String| !prior.joining.contains(name);
     let expected_nodes =
@@ -151,7 +156,7 @@ impl<'a> Planner<'a> {
         let current = self.current();
         let mut commands = Vec::new();
         let mut obstacle = None;
-        // The first obstacle is reported.
+        // Records the first unmet precondition, which is the one that gets reported.
         let mut meets_or_notes = |check: Result<(), UnmetPrecondition>| {
             let is_met = check.is_ok();
             obstacle = obstacle.take().or(check.err());
@@ -161,8 +166,8 @@ impl<'a> Planner<'a> {
         let factor = self.input.replication_factor;
         let changes_factor = self.report.replication_factor != factor
             && meets_or_notes(self.check_can_change_replication_factor());
-        // The change is recorded before the command, because afterwards the report does not show
-        // that it is in progress.
+        // Send the command only after the status records the change, because afterwards the report
+        // does not show that the change is in progress.
         if changes_factor && is_under_way(prior) {
             commands.push(AdminCommand::SetReplicationFactor(factor));
         }
@@ -190,15 +195,17 @@ impl<'a> Planner<'a> {
         let expected_nodes: Vec<_> = pod_names(self.input.cluster, replicas.min(spec_replicas))
             .filter(|name| !joining_nodes.contains(name))
             .collect();
+
         let before = match phase {
-            // The operator may have exited before it recorded a scale-up. That started with the
-            // nodes that are not joining.
+            // The operator may have exited before it recorded the scale-up. The scale-up started
+            // from the nodes that are not joining.
             ScalePhase::Joining => u32::try_from(expected_nodes.len()).unwrap_or(u32::MAX),
             _ => current,
         };
         let joining = joining_nodes.names().to_vec();
         let mut status = ScaleStatus { phase, joining, ..ScaleStatus::default() };
         self.describe(&mut status, before, &joining_nodes);
+
         let shared_zones = self.shared_zones();
         let mut scale =
             Scale { replicas, commands, status, expected_nodes, rejection: None, shared_zones };
@@ -213,14 +220,14 @@ impl<'a> Planner<'a> {
         scale
     }
 
-    /// The current number of nodes: the recorded one, or that of the StatefulSet if a scale-up was
-    /// not recorded. A StatefulSet that was scaled down by hand does not count.
+    /// Returns the current number of nodes. This is the recorded number, or the StatefulSet's size
+    /// if a scale-up was not recorded. A manual scale-down of the StatefulSet is ignored.
     fn current(&self) -> u32 {
         self.input.statefulset_replicas.unwrap_or_default().max(self.input.recorded_replicas)
     }
 
-    /// The lowest number of nodes with a pod for every member. A member beyond `current` whose
-    /// pod is gone does not get one: it is drained and removed without it.
+    /// Returns the smallest number of nodes that gives every member a pod. A member beyond
+    /// `current` whose pod is gone does not get a new pod. It is drained and removed without one.
     fn least_replicas(&self, current: u32) -> u32 {
         let highest = self.report.members.iter().filter_map(|member| self.ordinal(member)).max();
         let with_pods = self.input.pods.iter().map(|pod| pod.ordinal + 1).fold(current, u32::max);
@@ -231,14 +238,14 @@ impl<'a> Planner<'a> {
         names::pod_ordinal(self.input.cluster, &member.name)
     }
 
-    /// Members beyond `spec.replicas`, which are drained and removed.
+    /// Returns the members beyond `spec.replicas`, which are to be drained and removed.
     fn leaving_members(&self) -> impl Iterator<Item = &'a Member> {
         self.report.members.iter().filter(|member| {
             self.ordinal(member).is_some_and(|ordinal| ordinal >= self.input.spec_replicas)
         })
     }
 
-    /// Members that stay in the cluster.
+    /// Returns the members that stay in the cluster.
     fn remaining_members(&self) -> impl Iterator<Item = &'a Member> {
         self.report.members.iter().filter(|member| {
             member.state() != State::Replaced
@@ -247,7 +254,8 @@ impl<'a> Planner<'a> {
     }
 
     fn draining(&self) -> BTreeSet<u64> {
-        let draining = self.report.members.iter().filter(|it| it.state() == State::Draining);
+        let draining =
+            self.report.members.iter().filter(|member| member.state() == State::Draining);
         draining.map(|member| member.node_id).collect()
     }
 
@@ -258,8 +266,8 @@ impl<'a> Planner<'a> {
             .collect()
     }
 
-    /// Remaining nodes that a user drains, which the operator does not change. Nodes that the
-    /// operator drains are known from the status, which is written first.
+    /// Returns the remaining nodes that a user is draining, which the operator leaves alone. The
+    /// operator recognizes its own drains from the status, which it writes before starting them.
     fn drained_by_user(&self) -> BTreeSet<u64> {
         let target = self.input.prior.to.filter(|_| is_under_way(self.input.prior));
         let drained_from = target.map_or(u32::MAX, |to| u32::try_from(to).unwrap_or_default());
@@ -270,9 +278,9 @@ impl<'a> Planner<'a> {
             .collect()
     }
 
-    /// The command that sets which nodes are drained, if that changes. More nodes are drained only
-    /// if `may_leave`, and if the status records it. A drain that is not needed any more is
-    /// cancelled at once.
+    /// Returns the command that changes which nodes are drained, if a change is needed. Additional
+    /// nodes are drained only if `may_leave` is set and the status records the scale-down. A drain
+    /// that has become unnecessary is cancelled immediately.
     fn drain_command(&self, may_leave: bool) -> Option<AdminCommand> {
         let current = self.draining();
         let mut desired = self.drained_by_user();
@@ -282,13 +290,15 @@ impl<'a> Planner<'a> {
         } else {
             desired.extend(self.to_drain().intersection(&current));
         }
+
         if desired == current {
             return None;
         }
         if self.report.feature_level < UPDATES_FEATURE_LEVEL {
             return Some(AdminCommand::SetDraining(desired));
         }
-        // The whole list would undo a drain that a user has begun since the report.
+        // Send only the differences, because the full list would cancel a drain that a user has
+        // started since the report.
         Some(AdminCommand::UpdateDraining { drain: &desired - &current, undo: &current - &desired })
     }
 
@@ -302,6 +312,7 @@ impl<'a> Planner<'a> {
         let was_joining = self.input.prior.phase == ScalePhase::Joining;
         let must_drain = !self.to_drain().is_subset(&self.draining());
         let progress = &self.report.rebalance;
+
         if may_leave && (must_drain || self.leaving_members().any(|member| member.holds > 0)) {
             ScalePhase::Draining
         } else if may_leave {
@@ -310,7 +321,9 @@ impl<'a> Planner<'a> {
             ScalePhase::Shrinking
         } else if joining_nodes.are_joining()
             || (was_joining
-                && self.remaining_members().any(|it| !it.alive && joining_nodes.contains(&it.name)))
+                && self
+                    .remaining_members()
+                    .any(|member| !member.alive && joining_nodes.contains(&member.name)))
         {
             ScalePhase::Joining
         } else if has_started
@@ -326,7 +339,7 @@ impl<'a> Planner<'a> {
     }
 
     fn shared_zones(&self) -> Option<SharedZones> {
-        // In an uneven layout some nodes may hold nothing, and their zones do not matter.
+        // In an uneven layout some nodes may hold no replicas, so their zones do not matter.
         let all_hold = self.report.raft_groups.uneven.is_none();
         let holders: Vec<_> =
             self.remaining_members().filter(|member| all_hold || member.replicas > 0).collect();
@@ -334,18 +347,20 @@ impl<'a> Planner<'a> {
         zones::shared(&holders, self.report.partitions, self.input.replication_factor, zones_first)
     }
 
-    /// Adds the progress to the status. `before` is the number of nodes before the change, if it
-    /// starts now.
+    /// Adds the progress to the status. `before` is the number of nodes before the change, which is
+    /// used if the change starts in this pass.
     fn describe(&self, status: &mut ScaleStatus, before: u32, joining_nodes: &JoiningNodes) {
         let Input { spec_replicas, prior, pods, .. } = *self.input;
         let progress = &self.report.rebalance;
         if status.phase == ScalePhase::Idle {
             return;
         }
+
         status.from = prior.from.filter(|_| is_under_way(prior)).or(Some(as_i32(before)));
         status.to = Some(as_i32(spec_replicas));
         let (replicas_left, bytes_left) = match status.phase {
-            // What the leaving nodes have is known before the balancer has planned the moves.
+            // Count what the leaving nodes hold, which is known before the balancer has planned any
+            // moves.
             ScalePhase::Draining => (
                 self.leaving_members().map(|member| u64::from(member.holds)).sum(),
                 self.leaving_members().map(|member| self.bytes_to_copy(member)).sum(),
@@ -354,6 +369,7 @@ impl<'a> Planner<'a> {
         };
         status.replicas_left = Some(as_i64(replicas_left));
         status.bytes_left = Some(as_i64(bytes_left));
+
         let amount = units::replicas(replicas_left, bytes_left);
         let leaving: Vec<_> = self.leaving_members().map(|member| member.name.as_str()).collect();
         let message = match status.phase {
@@ -373,10 +389,12 @@ impl<'a> Planner<'a> {
             if moves { self.report.describe_work(Some(message)) } else { Some(message) };
     }
 
-    /// The data of a leaving node that has not arrived at another one yet.
+    /// Returns how many of a leaving node's bytes have not reached another node yet.
     fn bytes_to_copy(&self, member: &Member) -> u64 {
         let transfers = self.report.rebalance.transfers.iter();
-        let copied = transfers.filter(|it| it.replaces == member.node_id).map(|it| it.bytes_done);
+        let copied = transfers
+            .filter(|transfer| transfer.replaces == member.node_id)
+            .map(|transfer| transfer.bytes_done);
         member.data_bytes.saturating_sub(copied.sum())
     }
 }

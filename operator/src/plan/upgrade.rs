@@ -1,5 +1,6 @@
-//! Plans when an upgrade is finalized. Until then the nodes write only what the previous version
-//! can read, and its image may be set again. Afterwards the previous version refuses to start.
+//! Plans when to finalize an upgrade. Until then, the nodes write only what the previous version
+//! can read, so the previous image can be set again. After finalization, the previous version
+//! refuses to start.
 //!
 //! ```text
 //! versions differ -> all nodes run one version (its time is recorded) -> finalized
@@ -20,18 +21,18 @@ use crate::version::Version;
 /// The feature level of the first release, whose nodes do not report it.
 const FEATURE_LEVEL_MIN: i32 = 1;
 
-/// The input of the plan.
+/// The input for planning an upgrade.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// `spec.upgrade`.
+    /// The settings from `spec.upgrade`.
     pub settings: &'a flin_crds::Upgrade,
-    /// The report of the nodes; `None` if none responded, or the cluster is not formed.
+    /// The nodes' report, or `None` if no node responded or the cluster is not formed.
     pub report: Option<&'a Report>,
     /// Whether all nodes are healthy and no change is in progress.
     pub is_settled: bool,
     /// The status after the last pass.
     pub prior: &'a UpgradeStatus,
-    /// The time.
+    /// The current time.
     pub now: Timestamp,
 }
 
@@ -40,12 +41,12 @@ pub struct Input<'a> {
 pub struct Upgrade {
     /// The status to record.
     pub status: UpgradeStatus,
-    /// Whether to finalize it now.
+    /// Whether to finalize the upgrade in this pass.
     pub finalize: bool,
 }
 
 impl Upgrade {
-    /// Notes why the nodes refused to finalize the upgrade.
+    /// Records why the upgrade cannot be finalized.
     pub fn refuse(&mut self, reason: &str) {
         self.status.message = Some(format!("the upgrade cannot be finalized: {reason}"));
     }
@@ -59,9 +60,10 @@ pub fn plan(input: &Input<'_>) -> Upgrade {
         report.members.iter().filter(|member| member.state() != State::Replaced).collect();
     let nodes_by_version = count_by_version(&members);
     if nodes_by_version.is_empty() && report.feature_level > 0 {
-        // The node has just started, and knows of no other one yet.
+        // The reporting node has just started and does not know about any other node yet.
         return unchanged;
     }
+
     let status = level_of(report, input.prior);
     match nodes_by_version.keys().collect::<Vec<_>>().as_slice() {
         [] => Upgrade { status, finalize: false },
@@ -70,7 +72,8 @@ pub fn plan(input: &Input<'_>) -> Upgrade {
     }
 }
 
-/// The number of nodes of each version, the oldest first. Nodes of an unknown version do not count.
+/// Counts the nodes that run each version, oldest version first. Nodes whose version is unknown are
+/// not counted.
 fn count_by_version<'a>(members: &[&'a Member]) -> BTreeMap<(Option<Version>, &'a str), usize> {
     let mut counts = BTreeMap::new();
     for version in members.iter().map(|member| member.version.as_str()) {
@@ -81,8 +84,8 @@ fn count_by_version<'a>(members: &[&'a Member]) -> BTreeMap<(Option<Version>, &'
     counts
 }
 
-/// The feature level and the oldest version. The level never falls, but a node may report a change
-/// of it with a delay.
+/// Returns a status with the feature level and the oldest compatible version. The level never
+/// decreases, because a node may be late in reporting an increase.
 fn level_of(report: &Report, prior: &UpgradeStatus) -> UpgradeStatus {
     let reported = as_i32(report.feature_level);
     let oldest_version = Some(report.oldest_version.clone()).filter(|version| !version.is_empty());
@@ -108,7 +111,7 @@ fn with_versions(
 }
 
 impl Input<'_> {
-    /// Plans for nodes that all run `version`, as far as their versions are known.
+    /// Plans the upgrade when all nodes whose version is known run `version`.
     fn with_one_version(
         &self,
         status: UpgradeStatus,
@@ -120,6 +123,7 @@ impl Input<'_> {
         if known.min().is_none_or(|level| level <= status.feature_level) {
             return Upgrade { status, finalize: false };
         }
+
         let is_ready = self.is_settled && members.iter().all(|member| !member.version.is_empty());
         let is_recorded = self.prior.pending_version.as_deref() == Some(version);
         let recorded = self.prior.upgraded_at.clone().filter(|_| is_recorded);
@@ -127,6 +131,7 @@ impl Input<'_> {
         let finalize_at = upgraded_at.as_ref().and_then(|since| self.finalize_at(since));
         let is_due = self.settings.finalize_version.as_deref() == Some(version)
             || finalize_at.as_ref().is_some_and(|at| at.0 <= self.now);
+
         let message = match &finalize_at {
             _ if is_due && is_ready => format!("the upgrade to {version} is being finalized"),
             _ if is_due || upgraded_at.is_none() => format!(
@@ -143,6 +148,7 @@ impl Input<'_> {
                  upgrade with spec.upgrade.finalizeVersion"
             ),
         };
+
         let status = UpgradeStatus {
             pending_version: Some(version.to_owned()),
             upgraded_at,
@@ -153,7 +159,8 @@ impl Input<'_> {
         Upgrade { status, finalize: is_due && is_ready }
     }
 
-    /// When an upgrade is finalized that went well `since` then; `None` for never.
+    /// Returns when to finalize an upgrade that has been healthy from the time `since`, or `None`
+    /// if it is never finalized automatically.
     fn finalize_at(&self, since: &Time) -> Option<Time> {
         let seconds = i64::from(self.settings.finalize_after_seconds);
         let at = since.0.checked_add(SignedDuration::from_secs(seconds)).ok();

@@ -1,8 +1,8 @@
-//! Plans the size and the lifetime of the volume claims.
+//! Plans the size and lifetime of the volume claims.
 //!
-//! The claim template of a StatefulSet cannot be changed. So existing claims are patched, and those
-//! of new nodes are created before the StatefulSet grows. The StatefulSet never deletes a claim: it
-//! would also do so when somebody deletes it or scales it by hand.
+//! A StatefulSet's claim template cannot be changed, so existing claims are patched and the claims
+//! for new nodes are created before the StatefulSet grows. The StatefulSet is never allowed to
+//! delete claims, because it would also delete them when a user deletes or scales it manually.
 
 use flin_crds::{RetainPolicy, names};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -20,21 +20,21 @@ use crate::validate::ValidatedCluster;
 pub struct Volumes {
     /// The size that all volumes have reached.
     pub size: String,
-    /// The ordinals of the claims to create with the size of the spec.
+    /// The ordinals of the claims to create with the size from the spec.
     pub create: Vec<u32>,
-    /// The claims that have to request the size of the spec.
+    /// The claims whose request must be changed to the size from the spec.
     pub resize: Vec<ObjectMeta>,
-    /// Claims with the owners and labels that they should have.
+    /// The claims whose metadata must change, with the owners and labels that they should have.
     pub update_metadata: Vec<ObjectMeta>,
-    /// The claims of removed nodes to delete.
+    /// The claims to delete because their nodes were removed.
     pub delete: Vec<ObjectMeta>,
-    /// Which volumes still grow.
+    /// A description of the volumes that are still expanding.
     pub progress: Option<String>,
-    /// Why they cannot.
+    /// Why the volumes cannot be expanded.
     pub rejection: Option<Rejection>,
 }
 
-/// Plans the claims of the cluster with this id, whose StatefulSet gets `replicas` pods.
+/// Plans the claims for the cluster with this id, whose StatefulSet will have `replicas` pods.
 pub(super) fn plan(input: PlanInput<'_>, cluster_id: &str, replicas: u32) -> Volumes {
     let PlanInput { cluster, observed, .. } = input;
     let mut volumes = plan_size(cluster, observed, replicas);
@@ -58,9 +58,11 @@ fn plan_size(cluster: &ValidatedCluster, observed: &Observed, replicas: u32) -> 
     let template = set.and_then(VolumeTemplate::of).map_or(desired, |template| template.bytes());
     let used =
         observed.claims.iter().filter(|claim| claim.ordinal < replicas && !claim.terminating);
+
     // A volume may be larger than its claim requests.
     let reached = |claim: &VolumeClaim| Some(claim.capacity_bytes?.min(claim.requested_bytes));
     let size = quantity(used.clone().filter_map(reached).min().unwrap_or(template));
+
     let small: Vec<_> = used.filter(|claim| claim.is_smaller_than(desired)).collect();
     if let Some(class) = observed.fixed_size_class.as_ref().filter(|_| !small.is_empty()) {
         let rejection = Some(Rejection::StorageResize {
@@ -70,6 +72,7 @@ fn plan_size(cluster: &ValidatedCluster, observed: &Observed, replicas: u32) -> 
         });
         return Volumes { size, rejection, ..Volumes::default() };
     }
+
     let added = observed.statefulset_replicas().unwrap_or(replicas)..replicas;
     let exists = |ordinal| observed.claims.iter().any(|claim| claim.ordinal == ordinal);
     let resize = small.iter().filter(|claim| claim.requested_bytes != desired);
@@ -90,7 +93,7 @@ fn progress(small: &[&VolumeClaim], size: &str) -> String {
     format!("waiting for {} to grow to {size}{}", join_names(&claims), detail.unwrap_or_default())
 }
 
-/// Whether the recorded scale-down has removed the node with this ordinal from the cluster.
+/// Returns whether the recorded scale-down has removed the node with this ordinal from the cluster.
 fn is_scaled_away(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32) -> bool {
     let Some(from) = cluster.recorded.scale.from else { return false };
     let before = cluster.recorded.replicas.max(from.unsigned_abs());
@@ -101,8 +104,8 @@ fn is_scaled_away(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32)
         })
 }
 
-/// The metadata of a claim if its owners or labels have to change. The garbage collector deletes
-/// the claim with its owner, which was the StatefulSet under version 0.1.0.
+/// Returns a claim's new metadata if its owners or labels must change. The garbage collector
+/// deletes a claim along with its owner, and version 0.1.0 made the StatefulSet the owner.
 fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Option<ObjectMeta> {
     let current = claim.owner_references.clone().unwrap_or_default();
     let mut desired = current.clone();

@@ -1,17 +1,17 @@
-//! Checks whether each partition can have its replicas in different zones. If not, the condition
-//! Rebalancing says so, and nothing is rejected (ADR 0013): Kubernetes decides where pods run, and
-//! spreads them over zones only if it can.
+//! Checks whether every partition can have its replicas in different zones. If not, the Rebalancing
+//! condition reports it, but nothing is rejected (see docs/internals/placement.md), because
+//! Kubernetes decides where pods run and spreads them across zones only when it can.
 //!
-//! It is about the nodes that the spec asks for, before anything has moved. `flin cluster status`
-//! shows where the replicas are now.
+//! The check covers the nodes that the spec asks for, before any replica has moved.
+//! `flin cluster status` shows where the replicas currently are.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use flin_proto::admin::Member;
 
-/// The nodes are in too few zones, or too unevenly, so that some partitions have several replicas
-/// in one zone.
+/// A description of nodes that are in too few zones, or are spread too unevenly, so that some
+/// partitions have several replicas in one zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedZones {
     /// The number of nodes.
@@ -37,12 +37,12 @@ impl fmt::Display for SharedZones {
     }
 }
 
-/// Checks the zones of `remaining_members`; `None` if the replicas of every partition can be in
-/// different zones, or if a node does not know its zone.
+/// Checks the zones of `remaining_members`. Returns `None` if every partition can have its replicas
+/// in different zones, or if a node does not know its zone.
 ///
-/// Without `zones_first` the balancer gives each node the same number of replicas before it
-/// considers zones. So a zone whose nodes have more replicas than there are partitions has two
-/// replicas of some partition.
+/// Without `zones_first`, the balancer gives each node the same number of replicas before it
+/// considers zones. A zone whose nodes hold more replicas than there are partitions must then hold
+/// two replicas of some partition.
 pub(super) fn shared(
     remaining_members: &[&Member],
     partitions: u32,
@@ -57,6 +57,7 @@ pub(super) fn shared(
     if replication_factor < 2 || count.contains_key("") {
         return None;
     }
+
     let nodes = remaining_members.len();
     let zones = count.len();
     let least_held = u64::from(partitions) * u64::from(replication_factor) / nodes as u64;
@@ -69,7 +70,7 @@ pub(super) fn shared(
 mod tests {
     use super::*;
 
-    /// The message for one node in each of these zones.
+    /// Returns the message for a cluster that has one node for each entry in `zones`.
     fn of(zones: &[&str], replication_factor: u32) -> Option<String> {
         let member = |zone: &&str| Member { zone: (*zone).to_owned(), ..Member::default() };
         let members: Vec<_> = zones.iter().map(member).collect();

@@ -1,5 +1,5 @@
-//! What a patch of the pod template must not change. The guards are against mistakes that would
-//! cost a node its data or its identity; they do not replace Pod Security admission.
+//! Defines what a pod template patch must not change. These guards prevent mistakes that would cost
+//! a node its data or its identity. They are not a replacement for Pod Security admission.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::merge::DIRECTIVE;
 
-/// Fields of the pod that cannot be set, each with the reason.
+/// The pod fields that cannot be set, each with the reason.
 const POD_FIELDS: [(&str, &str); 5] = [
     ("hostname", "nodes find each other by the names of their pods"),
     ("subdomain", "nodes find each other by the names of their pods"),
@@ -16,7 +16,7 @@ const POD_FIELDS: [(&str, &str); 5] = [
     ("enableServiceLinks", "the node would take the variables for settings"),
     ("ephemeralContainers", "use kubectl debug"),
 ];
-/// Fields of the node's container that cannot be set, each with the reason.
+/// The fields of the node container that cannot be set, each with the reason.
 const NODE_FIELDS: [(&str, &str); 6] = [
     ("image", "use spec.image"),
     ("resources", "use spec.resources"),
@@ -25,23 +25,24 @@ const NODE_FIELDS: [(&str, &str); 6] = [
     ("ports", "Services and other nodes rely on them"),
     ("readinessProbe", "rollouts and the PodDisruptionBudget rely on it"),
 ];
-/// The ends of the names of variables with the node's identity, files and addresses, and with
-/// settings that must be equal on all nodes at all times.
+/// The name suffixes of protected environment variables. These variables hold the node's identity,
+/// files and addresses, or settings that must always be the same on all nodes.
 const VARIABLE_ENDINGS: [&str; 7] =
     ["_NAME", "_DIR", "_FILE", "_ADDRESS", "_AUTH", "_TICKS", "_TICK_MS"];
 const VOLUME_DATA: &str = "data";
 const VOLUMES: [&str; 5] = [VOLUME_DATA, "bootstrap", "config", "secrets", "tls"];
 const DIRECTORIES: [&str; 2] = ["/var/lib/flin", "/etc/flin"];
-/// The fields in which the patch may remove what the operator sets.
+/// The fields in which a patch may remove values that the operator sets.
 const REMOVABLE: [&str; 4] =
     ["securityContext", "affinity", "topologySpreadConstraints", "livenessProbe"];
-/// The time that a node needs to hand its leaderships over and stop.
+/// The time that a node needs to transfer its leaderships and shut down.
 const TERMINATION_GRACE_SECONDS_MIN: i64 = 30;
 
-/// Checks `spec` of a patch. The error starts with the path of the field.
+/// A function that checks the `spec` of a patch. Its error starts with the path of the offending
+/// field.
 pub(crate) type PodCheck = fn(&Value) -> Result<(), String>;
 
-/// Checks a patch. The error starts with the path of the field.
+/// Checks a patch. The error starts with the path of the offending field.
 pub(super) fn check(patch: &Value, check_pod: PodCheck) -> Result<(), String> {
     if let Some(path) = removal(patch) {
         return Err(format!("{path} removes fields: only {} allow that", REMOVABLE.join(", ")));
@@ -50,7 +51,7 @@ pub(super) fn check(patch: &Value, check_pod: PodCheck) -> Result<(), String> {
     check_pod(&patch["spec"]).map_err(|problem| format!("spec.{problem}"))
 }
 
-/// The path of a `null` or a directive outside of [`REMOVABLE`].
+/// Returns the path of the first `null` or directive that is outside the [`REMOVABLE`] fields.
 fn removal(patch: &Value) -> Option<String> {
     let mut guarded = fields(patch).filter(|(key, _)| !REMOVABLE.contains(&key.as_str()));
     let in_field = guarded.find_map(|(key, value)| match value.is_null() || key == DIRECTIVE {
@@ -84,6 +85,7 @@ pub(super) fn check_node_pod(pod: &Value) -> Result<(), String> {
              node hands its leaderships over"
         ));
     }
+
     check_volumes(pod, &VOLUMES)?;
     for list in ["containers", "initContainers"] {
         for container in elements(&pod[list]) {
@@ -107,7 +109,7 @@ fn check_node(container: &Value) -> Result<(), String> {
     check_mounts(container, &DIRECTORIES)
 }
 
-/// Refuses volumes with the names of the operator's own.
+/// Rejects volumes that have the same name as one of the operator's `own` volumes.
 pub(crate) fn check_volumes(pod: &Value, own: &[&str]) -> Result<(), String> {
     match elements(&pod["volumes"]).map(name).find(|name| own.contains(name)) {
         Some(name) => Err(format!("volumes[{name}] belongs to the operator: use another name")),
@@ -115,7 +117,7 @@ pub(crate) fn check_volumes(pod: &Value, own: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Refuses mounts above or below `directories`.
+/// Rejects mounts at, above or below any of `directories`.
 pub(crate) fn check_mounts(container: &Value, directories: &[&str]) -> Result<(), String> {
     for mount in elements(&container["volumeMounts"]) {
         let written = mount["mountPath"].as_str().unwrap_or_default();

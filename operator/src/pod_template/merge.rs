@@ -1,9 +1,10 @@
-//! The strategic merge of Kubernetes, for pod templates. Maps are merged, some lists are merged by
-//! a key of their elements, and everything else is replaced.
+//! Implements the Kubernetes strategic merge for pod templates. Maps are merged, certain lists are
+//! merged by a key in their elements, and everything else is replaced.
 
 use serde_json::{Map, Value};
 
-/// In a map, with the value `replace`: the map is replaced instead of merged.
+/// The directive key. A map that sets it to `replace` replaces the target instead of being merged
+/// into it.
 pub(super) const DIRECTIVE: &str = "$patch";
 
 /// Merges `patch` into `target`, which is the value of `field`. `null` removes a field.
@@ -36,6 +37,7 @@ fn merge_list(target: Value, patch: &[Value], field: &str) -> Vec<Value> {
         Value::Array(elements) if key.is_some() => elements,
         _ => Vec::new(),
     };
+
     for element in patch {
         let same = key.and_then(|key| merged.iter().position(|other| other[key] == element[key]));
         let index = same.unwrap_or_else(|| {
@@ -43,7 +45,7 @@ fn merge_list(target: Value, patch: &[Value], field: &str) -> Vec<Value> {
             merged.len() - 1
         });
         if field == "env" {
-            // A variable cannot have both `value` and `valueFrom`.
+            // Replace the whole variable, because it cannot have both `value` and `valueFrom`.
             merged[index] = Value::Null;
         }
         merge(&mut merged[index], element, "");
@@ -51,7 +53,8 @@ fn merge_list(target: Value, patch: &[Value], field: &str) -> Vec<Value> {
     merged
 }
 
-/// The key of the lists that the operator's template has elements in.
+/// Returns the merge key for a list field. Only lists that have elements in the operator's template
+/// need one.
 fn merge_key(field: &str) -> Option<&'static str> {
     match field {
         "containers" | "env" | "volumes" | "imagePullSecrets" => Some("name"),

@@ -1,4 +1,4 @@
-//! `spec.podTemplate`: the user's patch of the pod template.
+//! Handles `spec.podTemplate`, the user's patch for the pod template.
 
 pub(crate) mod guards;
 mod merge;
@@ -8,26 +8,29 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde::Serialize;
 use serde_json::Value;
 
-/// A patch that fits the schema of a pod template and leaves alone what the pod relies on.
+/// A patch that matches the pod template schema and does not touch anything that the pod relies on.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PodPatch(Value);
 
 impl PodPatch {
-    /// Checks a patch of the pod of a node. Returns `None` for an empty one.
+    /// Parses and validates a patch for a node's pod. Returns `None` if the patch is empty.
     ///
     /// # Errors
-    /// A sentence that names the first field that is unknown, malformed or protected.
+    /// Returns a message that names the first field that is unknown, malformed or protected.
     pub fn parse(template: &PodTemplate) -> Result<Option<Self>, String> {
         Self::parse_with(template, guards::check_node_pod)
     }
 
-    /// As [`PodPatch::parse`], for a pod whose `spec` is guarded by `check_pod`.
+    /// Works like [`PodPatch::parse`], but uses `check_pod` to guard the pod's `spec`.
     pub(crate) fn parse_with(
         template: &PodTemplate,
         check_pod: guards::PodCheck,
     ) -> Result<Option<Self>, String> {
         let mut patch = template.0.clone();
         normalize_quantities(&mut patch);
+
+        // Merging into nothing strips the directives and nulls. A round trip through the typed
+        // template then drops any unknown fields, which reveals them.
         let mut fields = Value::Null;
         merge::merge(&mut fields, &patch, "");
         let known = serde_json::from_value::<PodTemplateSpec>(fields.clone())
@@ -36,6 +39,7 @@ impl PodPatch {
         if let Some(path) = unknown_field(&fields, &known) {
             return Err(format!("podTemplate{path} is not a field of a pod template"));
         }
+
         guards::check(&patch, check_pod).map_err(|problem| format!("podTemplate.{problem}"))?;
         let is_empty = patch.as_object().is_some_and(serde_json::Map::is_empty);
         Ok((!is_empty).then_some(Self(patch)))
@@ -44,7 +48,7 @@ impl PodPatch {
     /// Returns the patched template.
     ///
     /// # Errors
-    /// If the result is not a pod template, which [`PodPatch::parse`] rules out.
+    /// Fails if the result is not a pod template, which [`PodPatch::parse`] rules out.
     pub fn apply(&self, template: &PodTemplateSpec) -> serde_json::Result<PodTemplateSpec> {
         let mut json = serde_json::to_value(template)?;
         merge::merge(&mut json, &self.0, "");
@@ -52,7 +56,7 @@ impl PodPatch {
     }
 }
 
-/// The path of a field of `written` that `known` lacks.
+/// Returns the path of a field that is in `written` but not in `known`.
 fn unknown_field(written: &Value, known: &Value) -> Option<String> {
     match written {
         _ if known.is_null() => Some(String::new()),
@@ -66,7 +70,8 @@ fn unknown_field(written: &Value, known: &Value) -> Option<String> {
     }
 }
 
-/// Writes equal requests and limits alike, so that another unit restarts no node.
+/// Rewrites requests and limits in a canonical form, so that changing only the unit does not
+/// restart any node.
 fn normalize_quantities(json: &mut Value) {
     match json {
         Value::Array(elements) => elements.iter_mut().for_each(normalize_quantities),

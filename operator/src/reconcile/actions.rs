@@ -1,5 +1,5 @@
-//! Carries out the parts of a plan that are not objects: commands to the nodes, and actions on a
-//! pod.
+//! Carries out the parts of a plan that are not objects, namely commands to the nodes and actions
+//! on a pod.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -23,18 +23,18 @@ use crate::plan::{DesiredState, PodAction, PodRef, Rejection};
 use crate::pod_config::revision;
 use crate::validate::{RecordedProgress, ValidatedCluster};
 
-/// How long a node may take to hand its leaderships over. After that its pod is deleted all the
-/// same, and the remaining partitions elect new leaders, as after a crash.
+/// How long a node may take to transfer its leaderships. After that, its pod is deleted anyway, and
+/// the remaining partitions elect new leaders as they would after a crash.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The interval at which its remaining leaderships are queried.
+/// How often to poll the node for its remaining leaderships.
 const HAND_OVER_POLL: Duration = Duration::from_millis(250);
-/// How long a Service may send clients to a node that has handed over: two readiness probes have to
-/// fail, and kube-proxy changes its rules once a second.
+/// How long a Service may keep sending clients to a node that has stepped down. Two readiness
+/// probes must fail first, and kube-proxy updates its rules once per second.
 const ENDPOINT_REMOVAL_TIME: Duration = Duration::from_secs(6);
 
-/// Sends the planned commands to the nodes. Returns whether all of them took effect: `observed` is
-/// updated then, and the caller plans again. Commands that the nodes reject are noted in the plan;
-/// those that fail are sent again in the next pass.
+/// Sends the planned commands to the nodes. Returns whether there were commands and all of them
+/// took effect, in which case `observed` has been updated and the caller must plan again. Commands
+/// that the nodes reject are recorded in the plan. Commands that fail are retried in the next pass.
 pub(super) async fn send_commands(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -43,6 +43,7 @@ pub(super) async fn send_commands(
 ) -> bool {
     let endpoint = observed.endpoint(&state.bootstrap.cluster_id);
     let (Some(endpoint), Some(report)) = (endpoint, &mut observed.report) else { return false };
+
     let mut failed = state.commands.is_empty();
     for command in &state.commands {
         let Err(error) = execute(context, &endpoint, command).await else {
@@ -50,17 +51,20 @@ pub(super) async fn send_commands(
             apply_to_report(command, report);
             continue;
         };
+
         failed = true;
         if *command == AdminCommand::FinalizeUpgrade {
-            // No change of the spec is rejected, and the next pass tries again.
+            // This is not a rejected spec change, and the next pass tries again.
             if let Some(reason) = error.rejection() {
                 state.upgrade.refuse(reason);
             }
             continue;
         }
+
         state.rejections.extend(error.rejection().map(str::to_owned).map(Rejection::ByNodes));
         if !matches!(command, AdminCommand::SetRebalance(_) | AdminCommand::SetRaftGroups(_)) {
-            // Record the earlier target: which nodes the operator drains is known from the status.
+            // Keep the previous target, because the status is the record of which nodes the
+            // operator is draining.
             let status = &mut state.scale.status;
             status.to = cluster.recorded.scale.to.or(status.to);
             break;
@@ -99,8 +103,8 @@ fn reach_after_command(context: &Context, command: &AdminCommand) {
     context.failpoints.reach(failpoint);
 }
 
-/// Updates a report with the effect of a command, so that the pass can plan again without a new
-/// one.
+/// Updates a report to reflect a command, so that the pass can plan again without fetching a new
+/// report.
 fn apply_to_report(command: &AdminCommand, report: &mut Report) {
     match command {
         AdminCommand::SetReplicationFactor(factor) => {
@@ -110,7 +114,7 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
         AdminCommand::SetRaftGroups(fixed) => {
             let groups = &mut report.raft_groups;
             (groups.fixed, groups.uneven) = (*fixed, None);
-            // Without a fixed number, only the next report says what is wanted.
+            // Without a fixed number, the target is unknown until the next report.
             groups.wanted = fixed.unwrap_or(groups.wanted);
             report.rebalance.handovers_left = groups.count.abs_diff(groups.wanted);
             report.rebalance.balanced = false;
@@ -123,8 +127,8 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
         AdminCommand::RemoveMember(node) => report.members.retain(|member| member.node_id != *node),
         AdminCommand::SetDemoted(_) => {}
         AdminCommand::FinalizeUpgrade => {
-            // All nodes run one version. An older one may know the level, too; the next report says
-            // which is the oldest.
+            // All nodes run the same version, so assume that it is the oldest compatible one. An
+            // older version may support this level too, which the next report will show.
             let mut members = report.members.iter();
             if let Some(member) = members.find(|member| member.state() != State::Replaced) {
                 report.feature_level = member.feature_level;
@@ -146,7 +150,7 @@ fn change_drains(report: &mut Report, drain: &BTreeSet<u64>, is_undone: impl Fn(
 }
 
 impl Pass<'_> {
-    /// Reaches the failpoints after a change of the StatefulSet.
+    /// Triggers the failpoints that follow a change to the StatefulSet.
     pub(super) fn reach_after_apply(&self, objects: &DesiredObjects) {
         let reach = |failpoint| self.context.failpoints.reach(failpoint);
         let Some(desired) = &objects.statefulset else { return };
@@ -161,11 +165,12 @@ impl Pass<'_> {
         }
     }
 
-    /// Carries out the action on a pod that the rollout plans, and updates the planned status with
-    /// the result.
+    /// Carries out the rollout's planned pod action, and updates the planned status with the
+    /// result.
     pub(super) async fn act_on_pod(&self, state: &mut DesiredState) -> Result<()> {
         let Some(action) = &state.rollout.action else { return Ok(()) };
         let status = &mut state.rollout.status;
+
         match action {
             PodAction::Restart(target) => {
                 self.hand_over(target).await;
@@ -182,6 +187,8 @@ impl Pass<'_> {
                 if self.allow_leading(target).await {
                     self.context.failpoints.reach(Failpoint::AfterRelease);
                 } else {
+                    // The node was not released, so keep the recorded state and retry in the next
+                    // pass.
                     let recorded = &self.cluster.recorded.rollout;
                     status.phase = recorded.phase;
                     status.current.clone_from(&recorded.current);
@@ -192,7 +199,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Takes a node out of service for its maintenance, or back into it.
+    /// Takes a node out of service for maintenance, or returns it to service.
     pub(super) async fn maintain(&self, state: &mut DesiredState) {
         let plan = &mut state.maintenance;
         if let Some(target) = &plan.step_down {
@@ -205,14 +212,15 @@ impl Pass<'_> {
         }
     }
 
-    /// Tells a node to hand its leaderships over, and waits until it has none or the timeout is
-    /// reached.
+    /// Tells a node to transfer its leaderships, and waits until it has none left or the timeout
+    /// expires.
     async fn hand_over(&self, target: &PodRef) {
         let credentials = self.observed.passwords.credentials();
         let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
         let pod = &target.pod;
         let to = address(ip);
         let until = Instant::now() + HAND_OVER_TIMEOUT;
+
         loop {
             let left = match self.context.nodes.step_down(&to, credentials, false).await {
                 Ok(0) => {
@@ -226,6 +234,7 @@ impl Pass<'_> {
                 }
                 Err(error) => error_chain(&error),
             };
+
             if Instant::now() >= until {
                 warn!(%pod, %left, "the node still has leaderships");
                 return;
@@ -234,7 +243,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Tells a node that it may lead again. Returns whether that succeeded.
+    /// Tells a node that it may lead again. Returns whether the call succeeded.
     async fn allow_leading(&self, target: &PodRef) -> bool {
         let credentials = self.observed.passwords.credentials();
         let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return false };
@@ -250,8 +259,8 @@ impl Pass<'_> {
             .is_ok()
     }
 
-    /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more
-    /// is no error.
+    /// Deletes this specific pod, never a later pod with the same name. It is not an error if the
+    /// pod is already gone.
     async fn delete_pod(&self, target: &PodRef) -> Result<()> {
         let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let same = Preconditions { uid: Some(target.uid.clone()), resource_version: None };
@@ -270,7 +279,8 @@ impl Pass<'_> {
     }
 }
 
-/// The failpoint after a status update that records the start of a step, before the nodes are told.
+/// Returns the failpoint for a status update that records the start of a step, before the nodes are
+/// told about it.
 pub(super) fn recorded_step(
     before: &RecordedProgress,
     status: &FlinClusterStatus,
@@ -295,8 +305,8 @@ pub(super) fn recorded_step(
     }
 }
 
-/// Whether a node runs version 0.1.0, which closes its ports before the Service knows that its pod
-/// is deleted. A report of that version has no versions of members.
+/// Returns whether a node runs version 0.1.0, which closes its ports before the Service learns that
+/// its pod was deleted. Reports from that version do not include the members' versions.
 fn stops_too_soon(report: &Report, pod: &str) -> bool {
     let member = report.members.iter().find(|member| member.name == pod);
     let version = member.map(|member| &member.version).filter(|version| !version.is_empty());
@@ -323,6 +333,7 @@ mod tests {
             rollout: rollout(step),
             ..RecordedProgress::default()
         };
+
         let idle = (ScalePhase::Idle, None);
         for (now, failpoint) in [
             ((ScalePhase::Draining, None), Failpoint::AfterDrainRecord),
@@ -338,6 +349,7 @@ mod tests {
                 "recorded before"
             );
         }
+
         let rebalancing = status(ScalePhase::Rebalancing, None);
         assert_eq!(recorded_step(&recorded(ScalePhase::Joining, None), &rebalancing), None);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! The annotations that the operator writes apart from the desired objects.
+//! Writes the annotations that are not part of the desired objects.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::observe::Obstacle;
 use crate::plan::DesiredState;
 
 impl Pass<'_> {
-    /// Writes the id and the namespace of a formed cluster to its FlinCluster. Backup tools restore
-    /// a resource with its annotations and without its status.
+    /// Annotates a FlinCluster with its id and namespace once it is formed. Backup tools restore a
+    /// resource's annotations but not its status.
     pub(super) async fn record_identity(&self, bootstrap: &Bootstrap) -> Result<()> {
         let identity = BTreeMap::from([
             (names::ANNOTATION_CLUSTER_ID, bootstrap.cluster_id.clone()),
@@ -33,8 +33,8 @@ impl Pass<'_> {
         self.applier().patch_observed::<FlinCluster>(&self.object.metadata, patch).await
     }
 
-    /// Annotates pods with what they should advertise. The kubelet then updates their file at once,
-    /// and not up to a minute later.
+    /// Annotates pods with the values that they should advertise. This makes the kubelet update
+    /// their file immediately rather than up to a minute later.
     pub(super) async fn notify_pods(&self, state: &DesiredState) -> Result<()> {
         for pod in self.observed.pods.iter().filter(|pod| !pod.terminating) {
             let desired =
@@ -54,13 +54,14 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Annotates the StatefulSet when Kubernetes accepts its pods again. Its controller then tries
-    /// at once, and not after a back-off of up to a quarter of an hour.
+    /// Annotates the StatefulSet once Kubernetes accepts its pods again. This makes its controller
+    /// retry immediately rather than after a backoff of up to 15 minutes.
     pub(super) async fn wake_statefulset(&self) -> Result<()> {
         let is_refused = self.observed.obstacle.as_ref().is_some_and(Obstacle::is_refusal);
         let is_accepted_again = self.cluster.recorded.was_pod_refused && !is_refused;
         let set = self.observed.statefulset.as_ref().filter(|_| is_accepted_again);
         let Some(set) = set else { return Ok(()) };
+
         let now = Timestamp::now().to_string();
         let patch = json!({"metadata": {"annotations": {"flin.io/retried-at": now}}});
         self.applier().patch_observed::<StatefulSet>(&set.metadata, patch).await

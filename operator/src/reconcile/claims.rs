@@ -1,4 +1,4 @@
-//! Carries out the plans for volume claims.
+//! Carries out the plans for the volume claims.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -10,8 +10,8 @@ use crate::desired::volume_claim;
 use crate::plan::{Abandoned, DesiredState, Rejection};
 
 impl Pass<'_> {
-    /// Sets the owners and labels of claims. Neither a pause nor a refused object delays that: the
-    /// next step of a user who sets `storage.retain` may be the deletion.
+    /// Sets the owners and labels of the claims. Neither a pause nor a rejected object delays this,
+    /// because a user who sets `storage.retain` may delete the cluster next.
     pub(super) async fn update_claim_metadata(&self, state: &DesiredState) -> Result<()> {
         for claim in &state.volumes.update_metadata {
             let patch = json!({"metadata": {
@@ -23,8 +23,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Creates the claims of new nodes, before the StatefulSet does so with the size of its
-    /// template.
+    /// Creates the claims for new nodes, before the StatefulSet can create them with the size from
+    /// its template.
     pub(super) async fn create_claims(&self, state: &DesiredState) -> Result<()> {
         for ordinal in &state.volumes.create {
             let claim = volume_claim(self.cluster, &state.bootstrap, *ordinal);
@@ -33,13 +33,15 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Resizes and deletes claims. If the API server refuses a size, that is noted in the plan.
+    /// Resizes and deletes claims. If the API server rejects a new size, the rejection is recorded
+    /// in the plan.
     pub(super) async fn update_claims(&self, state: &mut DesiredState) -> Result<()> {
         let applier = self.applier();
         let volumes = &mut state.volumes;
         for claim in &volumes.delete {
             applier.delete_observed::<PersistentVolumeClaim>(claim).await?;
         }
+
         for claim in &volumes.resize {
             let requested = self.cluster.volume.size.clone();
             let patch = json!({"spec": {"resources": {"requests": {"storage": requested}}}});
@@ -56,7 +58,7 @@ impl Pass<'_> {
     }
 }
 
-/// Deletes what is left of an abandoned bootstrap. Kubernetes keeps each claim until its pod is
+/// Deletes the leftovers of an abandoned bootstrap. Kubernetes keeps each claim until its pod is
 /// gone.
 pub(super) async fn discard(applier: Applier<'_>, abandoned: &Abandoned) -> Result<()> {
     if let Some(set) = &abandoned.statefulset {

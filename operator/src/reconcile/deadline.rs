@@ -1,7 +1,7 @@
-//! The deadline, metrics and retries of reconcile passes, for all kinds of resources.
+//! Deadlines, metrics and retries for reconcile passes over any kind of resource.
 //!
-//! Retries back off exponentially. Each object has its own delay, so that one that always fails
-//! does not delay the others.
+//! Retries back off exponentially. Each object has its own delay, so an object that keeps failing
+//! does not delay the rest.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,16 +16,16 @@ use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 use crate::requests::kind_of;
 
-/// The deadline of a pass. It includes the retries of the Kubernetes client.
+/// The deadline for a pass, including any retries by the Kubernetes client.
 pub(super) const PASS_TIMEOUT: Duration = Duration::from_secs(30);
 
 const DELAY_MIN: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// Runs a pass over an object with the deadline.
+/// Runs a pass over an object, subject to the deadline.
 ///
 /// # Errors
-/// Those of the pass, and [`Error::TimedOut`].
+/// Returns the error from the pass, or [`Error::TimedOut`].
 pub(crate) async fn run_with_deadline<K: Resource>(
     object: &K,
     metrics: &Metrics,
@@ -41,7 +41,7 @@ pub(crate) async fn run_with_deadline<K: Resource>(
     result
 }
 
-/// Schedules the next attempt after a failed pass, with exponential back-off.
+/// Schedules the next attempt after a failed pass, with exponential backoff.
 pub(crate) fn requeue_after_error<K>(object: &K, error: &Error, failures: &Failures) -> Action
 where
     K: Resource<DynamicType = ()>,
@@ -61,7 +61,8 @@ fn key<K: Resource>(object: &K) -> (String, String) {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
-/// The consecutive failures of each object, by namespace and name. Clones share them.
+/// The number of consecutive failures for each object, keyed by namespace and name. Clones share
+/// the same counts.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     counts: Arc<Mutex<HashMap<(String, String), u32>>>,
@@ -77,7 +78,7 @@ impl Failures {
         delay
     }
 
-    /// Forgets the failures of an object.
+    /// Resets an object's failure count.
     pub fn forget(&self, object: &(String, String)) {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner).remove(object);
     }

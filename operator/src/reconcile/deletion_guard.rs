@@ -1,9 +1,9 @@
-//! Keeps a pass from writing once its resource is being deleted.
+//! Stops a pass from writing once its resource is being deleted.
 //!
-//! With `--cascade=orphan` the garbage collector removes the owner references from the objects of a
-//! resource. A pass that began earlier would put them back, and Kubernetes would then delete what
-//! the user wanted to keep, volumes included. The controllers of Kubernetes read the owner again
-//! before they adopt an object, for the same reason.
+//! With `--cascade=orphan`, the garbage collector removes the owner references from a resource's
+//! objects. A pass that started earlier would put them back, and Kubernetes would then delete the
+//! objects that the user wanted to keep, including the volumes. The built-in Kubernetes controllers
+//! reread the owner before adopting an object for the same reason.
 
 use http::{Method, Request};
 use kube::client::Body;
@@ -11,8 +11,8 @@ use kube::{Api, Client, ResourceExt};
 
 use crate::requests::{Namespaced, kind_of};
 
-/// A client for a pass over `resource`. It reads that again before each write to another kind of
-/// object, and fails the write unless the same resource is still there.
+/// Returns a client for a pass over `resource`. The client rereads `resource` before each write to
+/// another kind of object, and fails the write if the resource has been deleted or replaced.
 pub(crate) fn guarded_client<K: Namespaced + 'static>(client: &Client, resource: &K) -> Client {
     let namespace = resource.namespace().unwrap_or_default();
     let name = resource.name_any();
@@ -31,7 +31,9 @@ pub(crate) fn guarded_client<K: Namespaced + 'static>(client: &Client, resource:
         async move {
             if is_guarded {
                 let found = resources.get_metadata_opt(&name).await?.map(|found| found.metadata);
-                if found.is_none_or(|it| it.uid != uid || it.deletion_timestamp.is_some()) {
+                if found.is_none_or(|current| {
+                    current.uid != uid || current.deletion_timestamp.is_some()
+                }) {
                     let words = format!("{} {name} was deleted during the pass", kind_of::<K>());
                     return Err(kube::Error::Service(words.into()));
                 }

@@ -1,5 +1,5 @@
-//! Carries out `spec.demoted`. The nodes do not report it, so the status records what they were
-//! told.
+//! Carries out `spec.demoted`. The nodes do not report whether they are demoted, so the status
+//! records what they were told.
 
 use flin_crds::{Demotion, StandbyPhase};
 
@@ -10,24 +10,30 @@ use crate::nodes::AdminCommand;
 use crate::plan::{DesiredState, Mode, Rejection};
 
 impl Pass<'_> {
-    /// Demotes the cluster or undoes that, and returns how far it is demoted.
+    /// Demotes the cluster or reverts its demotion, and returns how far the demotion has
+    /// progressed.
     pub(super) async fn demotion(&self, state: &mut DesiredState) -> Option<Demotion> {
         let spec = &self.object.spec;
         let status = self.object.status.as_ref();
         let recorded = status.and_then(|status| status.demotion);
         let phase = status.and_then(|status| Some(status.standby.as_ref()?.phase));
         let is_promoted = phase == Some(StandbyPhase::Promoted);
-        let will_follow =
-            spec.standby.as_ref().is_some_and(|it| !is_promoted || it.promote.is_none());
+        let will_follow = spec
+            .standby
+            .as_ref()
+            .is_some_and(|standby_spec| !is_promoted || standby_spec.promote.is_none());
+
         let is_demoted = match (phase, spec.demoted, recorded) {
-            // It has become a standby.
+            // The cluster has become a standby.
             (Some(StandbyPhase::Following | StandbyPhase::Promoting), ..) => return None,
             (Some(StandbyPhase::Loading), ..) => return recorded,
             (_, true, None | Some(Demotion::Partial)) => true,
-            // One that will follow has been replaced by its own standby.
+            // Revert the demotion, unless the cluster is going to become a standby. In that case
+            // its own former standby has replaced it.
             (_, false, Some(_)) if !will_follow => false,
             _ => return recorded,
         };
+
         let endpoint = self.observed.endpoint(&state.bootstrap.cluster_id);
         let (Mode::Active, Some(endpoint)) = (state.mode, endpoint) else { return recorded };
 
@@ -36,8 +42,9 @@ impl Pass<'_> {
             state.rejections.push(Rejection::ByNodes(message.to_owned()));
             return recorded;
         }
-        // Recorded first, so that a pass which ends early leaves no partition closed or open
-        // unnoticed.
+
+        // Record the change before making it, so that an interrupted pass cannot leave partitions
+        // closed or open without the status showing it.
         if recorded != Some(Demotion::Partial) {
             return Some(Demotion::Partial);
         }

@@ -1,5 +1,6 @@
-//! A pass over cached objects that may change nothing: it is dropped at its first write to the API
-//! server or command to a node. Most passes find nothing to do, and so need few requests.
+//! Runs a read-only pass over cached objects. The pass is dropped as soon as it tries to write to
+//! the API server or send a command to a node. Most passes find nothing to do and therefore need
+//! only a few requests.
 
 use std::future::pending;
 use std::io;
@@ -18,12 +19,13 @@ use super::{Context, Result, pass};
 use crate::cache::Responses;
 use crate::nodes::{self, AdminCommand, ClusterEndpoint, Credentials, LoadedTls, Nodes, Report};
 
-/// Returns the result of the pass; `None` if nothing is cached, or there is something to do.
+/// Returns the result of the pass, or `None` if nothing is cached or the pass has something to do.
 pub(super) async fn run(cluster: &FlinCluster, context: &Context) -> Option<Result<Action>> {
     let responses = context.cache.of(&cluster.namespace()?, &cluster.name_any());
     if responses.is_empty() {
         return None;
     }
+
     let stop = CancellationToken::new();
     let read_only = Context {
         client: read_only_client(context.client.clone(), responses, stop.clone()),
@@ -39,6 +41,7 @@ fn read_only_client(client: Client, responses: Responses, stop: CancellationToke
         if request.method() != Method::GET {
             return end(&stop);
         }
+
         let cached = responses.get(request.uri());
         let client = client.clone();
         async move {
@@ -52,7 +55,8 @@ fn read_only_client(client: Client, responses: Responses, stop: CancellationToke
     Client::new(tower::service_fn(send), namespace)
 }
 
-/// Ends the dry run. An error would not do: a pass goes on after some.
+/// Ends the dry run by cancelling it. Returning an error would not be enough, because a pass
+/// continues after some errors.
 fn end<T: Send + 'static>(stop: &CancellationToken) -> BoxFuture<'static, T> {
     stop.cancel();
     pending().boxed()

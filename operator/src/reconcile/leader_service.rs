@@ -1,5 +1,5 @@
-//! Writes the Service for the leader. It is kept up also while other objects are not, because it
-//! must not be left on a pod that is down.
+//! Writes the leader Service. It is kept up to date even when other objects are not, because it
+//! must never be left pointing at a pod that is down.
 
 use flin_crds::{FlinCluster, names};
 use k8s_openapi::api::core::v1::Service;
@@ -26,11 +26,12 @@ pub(super) async fn write(
     }
 }
 
-/// Lets the Service select all pods. This is for passes that end without a plan for it.
+/// Makes the Service select all pods. Used by passes that end without a plan for the Service.
 pub(super) async fn select_all_pods(applier: Applier<'_>, cluster: &FlinCluster) -> Result<()> {
     let name = names::leader_service(&cluster.name_any());
     let service = observe::read::<Service>((applier.client, namespace_of(cluster)), name).await?;
     let Some(service) = service else { return Ok(()) };
+
     let is_ours = is_owned_by(&service, cluster);
     let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     if is_ours && selector.is_some_and(|selector| selector.contains_key(names::LABEL_POD_NAME)) {

@@ -1,14 +1,15 @@
-//! Reconciles a FlinCluster: validates, observes, plans and carries out the plan. Only this module
-//! calls the steps; the decisions are in [`crate::plan`].
+//! Reconciles a FlinCluster by validating it, observing it, planning and carrying out the plan.
+//! Only this module calls those steps. The decisions are made in [`crate::plan`].
 //!
-//! What follows when the API server refuses a write depends on what the pass can do without it:
+//! When the API server rejects a write, the outcome depends on what the pass can still do without
+//! that write:
 //!
-//! | refused | the pass |
+//! | Rejected write | What the pass does |
 //! |---|---|
-//! | a changed spec, in the dry run | goes on with the last valid spec ([`pass`]) |
-//! | a certificate | goes on with the old one, and the TLS condition says why ([`security`]) |
-//! | an object of the cluster | holds rollouts, and goes on with budget, healing and status ([`Pass::apply_state`]) |
-//! | anything that the later steps need | ends, after the status has the reason ([`report_refusal`]) |
+//! | A changed spec, in the dry run | Continues with the last valid spec ([`pass`]) |
+//! | A certificate | Keeps the old certificate and explains why in the TLS condition ([`security`]) |
+//! | One of the cluster's objects | Holds rollouts, but continues with the budget, healing and the status ([`Pass::apply_state`]) |
+//! | Anything that later steps need | Records the reason in the status, then fails ([`report_refusal`]) |
 
 mod actions;
 mod annotations;
@@ -55,35 +56,35 @@ use crate::status::{self, StatusInput};
 use crate::validate::{Defaults, ValidatedCluster, last_valid, validate};
 use requeue::{REQUEUE_CHANGING, REQUEUE_HEALTHY, REQUEUE_UNHEALTHY, requeue_delay};
 
-/// How often a pass plans at most.
+/// The maximum number of times that one pass plans.
 const PLANS_MAX: usize = 8;
 
-/// What all passes over FlinClusters share.
+/// The state that all passes over FlinClusters share.
 #[derive(Clone)]
 pub struct Context {
-    /// The client of the API server.
+    /// The API server client.
     pub client: Client,
-    /// The calls to nodes.
+    /// The client for calls to nodes.
     pub nodes: Arc<dyn Nodes>,
-    /// Defaults from the settings of the operator.
+    /// The defaults from the operator's settings.
     pub defaults: Defaults,
-    /// The metrics.
+    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
-    /// What the API server changes in objects that it stores.
+    /// The changes that the API server is known to make to objects when it stores them.
     pub normalization: NormalizationCache,
-    /// What the API server said last about the objects of each cluster.
+    /// The API server's most recent responses for each cluster's objects.
     pub cache: ResponseCache,
-    /// The consecutive failures of each cluster.
+    /// The number of consecutive failures for each cluster.
     pub failures: Failures,
-    /// The failpoints that are switched on.
+    /// The enabled failpoints.
     pub failpoints: Failpoints,
-    /// The labels of PodMonitors; `None` if clusters get none.
+    /// The labels for PodMonitors, or `None` if clusters should not get a PodMonitor.
     pub pod_monitor_labels: Option<BTreeMap<String, String>>,
     recorder: Recorder,
 }
 
 impl Context {
-    /// The context of an operator that has just started.
+    /// Creates the context for a newly started operator.
     pub fn new(
         client: Client,
         nodes: Arc<dyn Nodes>,
@@ -117,11 +118,11 @@ impl Context {
     }
 }
 
-/// The result of a pass, or of a step of it.
+/// The result of a pass or of one of its steps.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a pass failed. The next one starts from the beginning, which is safe because all steps are
-/// idempotent.
+/// The reason why a pass failed. The next pass starts from the beginning, which is safe because all
+/// steps are idempotent.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// An object could not be read.
@@ -136,42 +137,43 @@ pub enum Error {
     /// A pod could not be deleted.
     #[error("delete pod {pod}")]
     Delete {
-        /// Its name.
+        /// The pod's name.
         pod: String,
-        /// The cause.
+        /// The underlying error.
         source: Box<kube::Error>,
     },
-    /// A Secret of the operator could not be read or written.
+    /// One of the operator's Secrets could not be read or written.
     #[error(transparent)]
     Secret(#[from] crate::secrets::Error),
     /// A certificate could not be issued.
     #[error("issue a certificate")]
     Certificate(#[from] flin_tls::Error),
-    /// The finalizers of a resource could not be changed.
+    /// A resource's finalizers could not be changed.
     #[error("write the finalizers")]
     Finalizers(#[source] Box<kube::Error>),
     /// The status could not be written.
     #[error("write the status")]
     Status(#[source] Box<kube::Error>),
-    /// The API server would refuse an object of a changed spec, with these words.
+    /// The API server would reject an object of the changed spec with the given message.
     #[error("the spec was refused: {0}")]
     SpecRefused(String),
     /// The object was changed during the pass.
     #[error("the object was changed during the pass")]
     Conflict,
-    /// The operating system returned no random bytes for an id or password.
+    /// The operating system could not provide random bytes for an id or password.
     #[error("get random bytes")]
     Randomness(#[from] getrandom::Error),
-    /// It reached its deadline.
+    /// The pass exceeded its deadline.
     #[error("the pass took longer than {} s", deadline::PASS_TIMEOUT.as_secs())]
     TimedOut,
-    /// The pass planned [`PLANS_MAX`] times without an end, which is a bug of the operator.
+    /// The pass planned [`PLANS_MAX`] times without finishing, which indicates a bug in the
+    /// operator.
     #[error("the pass planned {PLANS_MAX} times without an end")]
     TooManyPlans,
 }
 
 impl Error {
-    /// The words of the API server, if it has refused a write.
+    /// Returns the API server's message if it rejected a write.
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Apply(error) | Self::Job(restore::Error::Apply(error)) => error.refusal(),
@@ -181,25 +183,26 @@ impl Error {
     }
 }
 
-/// Reconciles a cluster within a deadline. Returns when to do it again.
+/// Reconciles a cluster within a deadline and returns when to reconcile it next.
 ///
 /// # Errors
-/// [`Error`]; the controller schedules the next attempt.
+/// Returns an [`Error`], after which the controller schedules the next attempt.
 pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action> {
     let pass = Box::pin(pass(&cluster, &context));
     run_with_deadline(&*cluster, &context.metrics, &context.failures, pass).await
 }
 
-/// As [`reconcile`], for a caller that reports the events of its watches to [`Context::cache`]. A
-/// cluster at rest then needs a dry run only.
+/// Works like [`reconcile`], for a caller that reports its watch events to [`Context::cache`]. An
+/// idle cluster then needs only a dry run.
 ///
 /// # Errors
-/// As [`reconcile`].
+/// Returns the same errors as [`reconcile`].
 pub async fn reconcile_watched(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action> {
     let passes = async {
         if let Some(result) = dry_run::run(&cluster, &context).await {
             return result;
         }
+
         let namespace = cluster.namespace().unwrap_or_default();
         let name = cluster.name_any();
         let client = context.cache.recording_client(&context.client, &namespace, &name);
@@ -210,7 +213,7 @@ pub async fn reconcile_watched(cluster: Arc<FlinCluster>, context: Arc<Context>)
 
 async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
     if cluster.metadata.deletion_timestamp.is_some() {
-        // The garbage collector deletes its objects.
+        // The garbage collector deletes the cluster's objects.
         return Ok(Action::await_change());
     }
 
@@ -222,6 +225,8 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
         },
         Err(invalid) => Rejection::InvalidSpec(invalid.to_string()),
     };
+
+    // The spec was rejected, so keep managing the cluster with its last valid spec, if it has one.
     if let Some(earlier) = last_valid(cluster, &context.defaults, rejection.clone()) {
         return Box::pin(follow(cluster, earlier, context)).await;
     }
@@ -232,7 +237,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
     Ok(Action::requeue(REQUEUE_HEALTHY))
 }
 
-/// Brings the cluster closer to a valid spec.
+/// Moves the cluster towards the state that a valid spec describes.
 async fn follow(
     cluster: &FlinCluster,
     mut validated: ValidatedCluster,
@@ -242,6 +247,8 @@ async fn follow(
     let mut cluster = cluster.clone();
     let new_id = NewClusterId::generate()?;
     let now = Timestamp::now();
+
+    // Recording the bootstrap or sending commands changes the inputs, so plan again after each.
     for _ in 0..PLANS_MAX {
         match plan(&validated, &observed, &new_id, now) {
             Plan::Blocked(blocker) => {
@@ -257,6 +264,7 @@ async fn follow(
                     BootstrapPhase::Forming => Failpoint::AfterBirth,
                     BootstrapPhase::Formed => Failpoint::AfterFormed,
                 };
+
                 cluster = status_writer::record_bootstrap(context, &cluster, bootstrap).await?;
                 context.failpoints.reach(failpoint);
                 validated.bootstrap =
@@ -270,6 +278,7 @@ async fn follow(
                 let object = &cluster;
                 let cluster = &validated;
                 Pass { context, object, cluster, observed: &observed }.preflight(&state).await?;
+
                 let plan_again = confirm(context, &state, &mut observed).await
                     || actions::send_commands(context, cluster, &mut state, &mut observed).await;
                 if !plan_again {
@@ -282,13 +291,14 @@ async fn follow(
     Err(Error::TooManyPlans)
 }
 
-/// Tells the nodes that their cluster is recorded as formed, if that is planned. Returns whether
-/// they confirmed it, and the caller must plan again. After a failure the pass continues, and the
-/// next one tells them again.
+/// Tells the nodes that their cluster is recorded as formed, if the plan calls for that. Returns
+/// whether they confirmed it, in which case the caller must plan again. If the call fails, the pass
+/// continues and the next pass retries it.
 async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observed) -> bool {
     let cluster_id = &state.bootstrap.cluster_id;
     let endpoint = observed.endpoint(cluster_id).filter(|_| state.needs_confirmation);
     let Some(endpoint) = endpoint else { return false };
+
     match context.nodes.confirm_formed(&endpoint).await {
         Ok(()) => {
             info!(%cluster_id, "told the nodes that the cluster is formed");
@@ -309,7 +319,7 @@ async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observe
     }
 }
 
-/// A pass over a cluster that is observed, and whose plan is carried out.
+/// A pass that has observed its cluster and is carrying out the plan.
 #[derive(Clone, Copy)]
 struct Pass<'a> {
     context: &'a Context,
@@ -335,14 +345,19 @@ impl Pass<'_> {
     /// Applies the objects, restarts a pod if planned, and writes the status.
     async fn apply_state(&self, mut state: DesiredState) -> Result<Action> {
         let Self { context, object, cluster, observed } = *self;
+
+        // Write the Secrets first, because the desired objects depend on their state.
         if state.generate_passwords {
             self.applier().create_secret(&secret(cluster)?).await?;
             context.failpoints.reach(Failpoint::AfterSecret);
         }
         let tls = self.secure(&mut state).await?;
+
         state.restore = restore::reconcile(self.backup_step(&state)).await?;
         state.demotion = self.demotion(&mut state).await;
         state.standby = standby::reconcile(self.backup_step(&state)).await?;
+
+        // Build the objects, and keep clients away until the cluster has its initial data.
         let mut objects = desired_objects(cluster, &state).map_err(apply::Error::from)?;
         if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
             Closure::UNTIL_RESTORED.apply(&mut objects);
@@ -355,7 +370,7 @@ impl Pass<'_> {
                 self.reach_after_apply(&objects);
                 writes
             }
-            // The status and the budget go on.
+            // If an object is rejected, still update the disruption budget and the status.
             Err(error) => {
                 let message = error.refusal().ok_or(error)?;
                 state.rejections.insert(0, Rejection::ByKubernetes(message));
@@ -367,11 +382,15 @@ impl Pass<'_> {
                 0
             }
         };
+
         self.maintain(&mut state).await;
         self.act_on_pod(&mut state).await?;
+
         let mut status = status::applied(status_input(object), cluster, &state, observed);
         tls.report(&mut status, status_input(object));
         self.keep_pod_monitor(&state, &status).await;
+
+        // Choose the next delay and failpoint before the status is consumed by the write.
         let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
         let waits_for_pods = observed.statefulset.is_some()
             && observed.pods.is_empty()
@@ -380,6 +399,7 @@ impl Pass<'_> {
             && !object.is_restoring();
         let delay = requeue_delay(&status, is_changing, waits_for_pods, Timestamp::now());
         let recorded_step = actions::recorded_step(&cluster.recorded, &status);
+
         status_writer::update(context, object, status).await?;
         if let Some(failpoint) = recorded_step {
             context.failpoints.reach(failpoint);
@@ -388,7 +408,7 @@ impl Pass<'_> {
         Ok(Action::requeue(delay))
     }
 
-    /// Writes the objects and the volume claims. Returns how many of the objects differed.
+    /// Writes the objects and the volume claims. Returns the number of objects that differed.
     async fn write_objects(
         &self,
         state: &mut DesiredState,
@@ -396,6 +416,8 @@ impl Pass<'_> {
     ) -> apply::Result<usize> {
         let applier = self.applier();
         let observed = self.observed;
+
+        // The leader Service and the claim metadata are kept up to date even while paused.
         let desired = objects.leader_service.as_ref();
         let found = observed.leader_service.as_ref();
         let has_new_leader = leader_service::write(applier, desired, found).await?;
@@ -404,6 +426,7 @@ impl Pass<'_> {
             let budget = observed.disruption_budget.as_ref();
             return applier.apply(&objects.disruption_budget, budget).await.map(usize::from);
         }
+
         self.create_claims(state).await?;
         let writes = applier.apply_all(objects, observed).await?;
         self.check_held_rollout(state, objects).await?;
@@ -414,8 +437,8 @@ impl Pass<'_> {
     }
 }
 
-/// Shows in the status why the API server refused a write that the rest of the pass needs. The pass
-/// fails all the same.
+/// If the API server rejected a write that the rest of the pass needs, records the reason in the
+/// status. The pass still fails.
 async fn report_refusal(
     context: &Context,
     cluster: &FlinCluster,

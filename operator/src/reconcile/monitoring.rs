@@ -1,4 +1,4 @@
-//! Keeps the PodMonitor of a cluster.
+//! Maintains a cluster's PodMonitor.
 
 use flin_crds::{FlinClusterStatus, TlsMode, names};
 use kube::ResourceExt;
@@ -11,13 +11,14 @@ use crate::observe;
 use crate::plan::{DesiredState, Mode};
 
 impl Pass<'_> {
-    /// A failure is only logged: a broken monitoring stack must not stop the management of a
-    /// cluster.
+    /// Creates or updates the PodMonitor. A failure is only logged, because a broken monitoring
+    /// stack must not stop the operator from managing a cluster.
     pub(super) async fn keep_pod_monitor(&self, state: &DesiredState, status: &FlinClusterStatus) {
         let Some(labels) = &self.context.pod_monitor_labels else { return };
         if state.mode == Mode::Paused {
             return;
         }
+
         let tls = status.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Off);
         let security = ScrapeSecurity { tls, password: state.pod_config.http_auth };
         if let Err(error) = self.apply_monitor(&pod_monitor(self.cluster, labels, security)).await {
@@ -25,7 +26,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Leaves a user's own PodMonitor with the same name as it is.
+    /// Applies the PodMonitor, unless a user's own PodMonitor has the same name.
     async fn apply_monitor(&self, desired: &PodMonitor) -> Result<()> {
         let observed = observe::read::<PodMonitor>(self.source(), desired.name_any()).await?;
         let manager = |monitor: &PodMonitor| monitor.labels().get(names::LABEL_MANAGED_BY).cloned();

@@ -1,5 +1,5 @@
-//! Tries a changed spec in a dry run, before anything is written for it. A spec that Kubernetes
-//! refuses must not reach the StatefulSet, which could then not replace a lost pod.
+//! Tests a changed spec with a dry run before anything is written for it. A spec that Kubernetes
+//! rejects must not reach the StatefulSet, which would then be unable to replace a lost pod.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -11,10 +11,10 @@ use crate::plan::DesiredState;
 use crate::pod_config::revision;
 
 impl Pass<'_> {
-    /// Checks the objects that differ, and a pod if their template does.
+    /// Dry-runs the objects that differ, and also a pod if the pod template differs.
     ///
     /// # Errors
-    /// [`Error::SpecRefused`], or that of a request.
+    /// Returns [`Error::SpecRefused`], or the error from a failed request.
     pub(super) async fn preflight(&self, state: &DesiredState) -> Result<()> {
         let Self { context, object, cluster, observed } = *self;
         let recorded = object.status.as_ref().and_then(|status| status.last_valid_spec.as_ref());
@@ -41,11 +41,12 @@ impl Pass<'_> {
         refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
     }
 
-    /// A rollout that a refusal holds back leaves the disruption budget open. If it was the closed
-    /// budget that was refused, only this dry run tells whether the refusal lasts.
+    /// Checks whether the rejection that holds back a rollout still applies. A held rollout leaves
+    /// the disruption budget open, so if it was the closed budget that was rejected, only this dry
+    /// run can tell whether it still would be.
     ///
     /// # Errors
-    /// That of the request.
+    /// Returns the error from the request.
     pub(super) async fn check_held_rollout(
         &self,
         state: &DesiredState,

@@ -1,5 +1,5 @@
-//! When a cluster is reconciled again although no watch reported a change: the state of its nodes
-//! is not watched.
+//! Decides when to reconcile a cluster again if no watch reports a change. Polling is needed
+//! because the state of the nodes is not watched.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use k8s_openapi::jiff::Timestamp;
 pub(super) const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
 pub(super) const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(5);
 pub(super) const REQUEUE_HEALTHY: Duration = Duration::from_secs(10);
-/// Without pods there are no nodes to ask, and the watch reports the first pod. Changes of Secrets
-/// can wait.
+/// The delay for a cluster without pods. There are no nodes to query, the watch reports the first
+/// pod, and changes to Secrets can wait.
 const REQUEUE_WITHOUT_PODS: Duration = Duration::from_secs(120);
 
-/// The time until the next pass, which is short while the cluster changes.
+/// Returns the delay until the next pass, which is short while the cluster is changing.
 pub(super) fn requeue_delay(
     status: &FlinClusterStatus,
     is_changing: bool,
@@ -21,7 +21,8 @@ pub(super) fn requeue_delay(
     now: Timestamp,
 ) -> Duration {
     let true_since = |name: &str| {
-        let found = status.conditions.iter().find(|it| it.type_ == name && it.status == "True");
+        let found =
+            status.conditions.iter().find(|entry| entry.type_ == name && entry.status == "True");
         found.map(|found| found.last_transition_time.0)
     };
     let blocked_since = true_since(condition::NODES_BLOCKED);
@@ -32,10 +33,16 @@ pub(super) fn requeue_delay(
     match status.phase {
         _ if is_changing => REQUEUE_CHANGING,
         _ if status.waking_since.is_some() && !is_blocked => REQUEUE_CHANGING,
-        _ if waits_for_pods => blocked_since.map_or(REQUEUE_WITHOUT_PODS, |it| back_off(it, now)),
+        _ if waits_for_pods => {
+            blocked_since.map_or(REQUEUE_WITHOUT_PODS, |since| back_off(since, now))
+        }
         _ if is_blocked => REQUEUE_UNHEALTHY,
         _ if status.demotion == Some(Demotion::Partial) => REQUEUE_CHANGING,
-        _ if status.standby.as_ref().is_some_and(|it| it.phase == StandbyPhase::Promoting) => {
+        _ if status
+            .standby
+            .as_ref()
+            .is_some_and(|standby| standby.phase == StandbyPhase::Promoting) =>
+        {
             REQUEUE_CHANGING
         }
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,
@@ -44,8 +51,8 @@ pub(super) fn requeue_delay(
     }
 }
 
-/// Each pass asks the API server whether it still refuses the pods, and a quota can hold back many
-/// clusters for long.
+/// Returns a delay that grows with how long the cluster has been blocked. Each pass asks the API
+/// server whether it still rejects the pods, and a quota can block many clusters for a long time.
 fn back_off(since: Timestamp, now: Timestamp) -> Duration {
     let lasted = Duration::try_from(now.duration_since(since)).unwrap_or_default();
     (lasted / 4).clamp(REQUEUE_UNHEALTHY, REQUEUE_WITHOUT_PODS)

@@ -1,5 +1,5 @@
-//! Reconciles the Secrets that the nodes follow without a restart, and reports the state of TLS.
-//! The decisions are in [`crate::tls`].
+//! Reconciles the Secrets that the nodes pick up without a restart, and reports the TLS state. The
+//! decisions are made in [`crate::tls`].
 
 use flin_crds::{FlinClusterStatus, TlsMode, condition, names, reason};
 use flin_tls::{CA_FILE, Pem};
@@ -22,22 +22,23 @@ use crate::secrets::{self, Data, ManagedSecret, random_password, text};
 use crate::status::{ConditionStatus, StatusInput};
 use crate::tls::{self, InternalSecret, TlsState};
 
-/// The first feature level whose nodes all have TLS.
+/// The first feature level at which all nodes support TLS.
 const FEATURE_LEVEL_TLS: i32 = 2;
-/// The built-in user of the nodes that may only read metrics.
+/// The nodes' built-in user that may only read metrics.
 const METRICS_USER: &str = "flin-metrics";
-/// A change of this annotation makes the kubelet update the files of a pod at once.
+/// The annotation that is changed to make the kubelet update a pod's files immediately.
 const ANNOTATION_REFRESHED: &str = "flin.io/secrets-refreshed";
 
-/// The state of TLS after a pass.
+/// The TLS state after a pass.
 pub(super) struct TlsProgress {
     state: TlsState,
     waiting: Option<NotReady>,
 }
 
 impl Pass<'_> {
-    /// Takes the next step with the Secrets, also for a paused cluster: certificates expire. Notes
-    /// in `desired` if nodes must not be created, because they would start without TLS.
+    /// Advances the Secrets by one step. This runs even for a paused cluster, because certificates
+    /// expire. Records in `desired` if nodes must not be created because they would start without
+    /// TLS.
     pub(super) async fn secure(&self, desired: &mut DesiredState) -> Result<TlsProgress> {
         let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
         let progress = match self.sync_secrets(has_metrics).await {
@@ -49,6 +50,7 @@ impl Pass<'_> {
             }
             Ok(progress) => progress,
         };
+
         if let Some(problem) = progress.waiting.clone()
             && !progress.state.has_certificate()
             && self.observed.statefulset.is_none()
@@ -56,6 +58,7 @@ impl Pass<'_> {
             desired.passwords_problem.get_or_insert(problem);
         }
         desired.requires_tls = progress.state.mode == TlsMode::Required;
+
         if has_metrics {
             self.create_metrics_service().await?;
         }
@@ -79,13 +82,16 @@ impl Pass<'_> {
                 return Ok(self.tls_blocked(reason::SECRET_INCOMPLETE, message));
             }
         };
+
         let mut next = before.clone();
         if next.operator_password.is_empty() {
             next.operator_password = random_password()?;
         }
         next.passwords_version = self.observed.passwords.version().map(str::to_owned);
         let waiting = self.advance_tls(&mut next.tls).await?;
-        // Clients first: no step is recorded unless its CA is published.
+
+        // Publish the trust bundle for clients first, so that no step is recorded before its CA is
+        // published.
         if next.tls.has_certificate() {
             let bundle = [(CA_FILE, next.tls.trust_bundle.clone())].into();
             self.read_managed(names::ca_secret(name)).await?.write(bundle, metrics).await?;
@@ -93,6 +99,7 @@ impl Pass<'_> {
         if has_metrics {
             next.metrics_password = Some(self.sync_metrics_secret(&next.tls).await?);
         }
+
         secret.write(next.data(), metrics).await?;
         if next.files() != before.files() || next.passwords_version != before.passwords_version {
             self.refresh_pods().await;
@@ -100,7 +107,8 @@ impl Pass<'_> {
         Ok(TlsProgress { state: next.tls, waiting })
     }
 
-    /// Writes what Prometheus needs, and returns the password. Deleting the Secret gives a new one.
+    /// Writes the Secret that Prometheus needs and returns its password. Deleting the Secret
+    /// generates a new password.
     async fn sync_metrics_secret(&self, tls: &TlsState) -> Result<String> {
         let secret = self.read_managed(names::metrics(&self.cluster.name)).await?;
         let stored = secret.stored().and_then(|stored| text(stored, "password"));
@@ -112,7 +120,8 @@ impl Pass<'_> {
         Ok(password)
     }
 
-    /// What the status knows, so that the loss of the Secret does not open a closed cluster.
+    /// Returns the TLS state that the status records, so that losing the Secret does not turn off
+    /// TLS on a cluster that requires it.
     fn recorded_tls(&self) -> TlsState {
         let recorded = self.object.status.as_ref().and_then(|status| status.tls.as_ref());
         let (mode, is_available) =
@@ -133,8 +142,10 @@ impl Pass<'_> {
     async fn advance_tls(&self, state: &mut TlsState) -> Result<Option<NotReady>> {
         let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
         state.is_loading = lagging.is_some();
+
         let given = self.given_certificate().await?;
-        // It is 0 until nodes have reported. Pods may outlive their StatefulSet.
+        // The feature level is 0 until the nodes have reported. It is checked in addition to the
+        // StatefulSet, because pods may outlive their StatefulSet.
         let feature_level = self.cluster.recorded.upgrade.feature_level;
         let input = tls::Input {
             spec: &self.cluster.tls,
@@ -146,6 +157,7 @@ impl Pass<'_> {
             now: Timestamp::now(),
         };
         let waiting = tls::advance(state, &input)?;
+
         let loading = state.is_loading.then(|| NotReady {
             reason: reason::NODES_LOADING,
             message: lagging.unwrap_or_else(|| "the nodes load new files".to_owned()),
@@ -153,8 +165,8 @@ impl Pass<'_> {
         Ok(given.and_then(Result::err).or(loading).or(waiting))
     }
 
-    /// Names the first node that the next step must wait for. A pod that does not exist yet starts
-    /// with the current files.
+    /// Describes the first node that the next step must wait for. A pod that does not exist yet
+    /// will start with the current files.
     async fn lagging_node(&self, state: &TlsState) -> Option<String> {
         if self.observed.pods.is_empty() {
             return Some("there are no pods yet".to_owned());
@@ -172,12 +184,14 @@ impl Pass<'_> {
         Some(format!("{} {problem}", pod.name))
     }
 
-    /// The certificate of `spec.tls.secretName`, or why it is not usable; `None` if none is needed.
+    /// Returns the certificate from `spec.tls.secretName` or the reason why it is unusable. Returns
+    /// `None` if no such certificate is needed.
     async fn given_certificate(&self) -> Result<Option<Result<Pem, NotReady>>> {
         let spec = &self.cluster.tls;
         let Some(name) = spec.secret_name.as_ref().filter(|_| spec.mode != TlsMode::Off) else {
             return Ok(None);
         };
+
         let given = match observe::read::<Secret>(self.source(), name.clone()).await? {
             Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
             None => Err("it does not exist: create it".to_owned()),
@@ -188,8 +202,8 @@ impl Pass<'_> {
         })))
     }
 
-    /// Has the kubelets update the mounted Secrets now. If that fails, they do it in a minute or
-    /// two.
+    /// Makes the kubelets update the mounted Secrets immediately. If that fails, they still do so
+    /// within a minute or two.
     async fn refresh_pods(&self) {
         let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let annotations = json!({ANNOTATION_REFRESHED: Timestamp::now().to_string()});
@@ -204,7 +218,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Creates the Service for metrics. An existing one is left alone: it may be the user's own.
+    /// Creates the metrics Service. An existing Service is left alone, because it may be the user's
+    /// own.
     async fn create_metrics_service(&self) -> Result<()> {
         let name = names::metrics(&self.cluster.name);
         if observe::read::<Service>(self.source(), name).await?.is_none() {
@@ -215,12 +230,13 @@ impl Pass<'_> {
 }
 
 impl TlsProgress {
-    /// Whether the next step waits for the nodes, which takes seconds.
+    /// Returns whether the next step is waiting for the nodes to load new files, which takes a few
+    /// seconds.
     pub(super) fn is_loading(&self) -> bool {
         self.state.is_loading
     }
 
-    /// Adds `tls` and the condition TLSReady to the status, unless the cluster never had TLS.
+    /// Adds `tls` and the TLSReady condition to the status, unless the cluster has never had TLS.
     pub(super) fn report(&self, status: &mut FlinClusterStatus, input: StatusInput<'_>) {
         let state = match &self.waiting {
             Some(waiting) => waiting.clone().into(),
@@ -231,13 +247,17 @@ impl TlsProgress {
             None => return,
         };
         let ready = input.condition(condition::TLS_READY, &state);
-        let mut true_ones = status.conditions.iter_mut().filter(|one| one.status == "True");
-        // Until a new CA is used, days later, the cluster works as its spec says.
+
+        let mut true_conditions =
+            status.conditions.iter_mut().filter(|entry| entry.status == "True");
+        // A newly published CA does not affect readiness. It is only used days later, and until
+        // then the cluster works as its spec says.
         if self.waiting.as_ref().is_some_and(|waiting| waiting.reason != reason::NEW_CA_PUBLISHED)
-            && let Some(summary) = true_ones.find(|one| one.type_ == condition::READY)
+            && let Some(summary) = true_conditions.find(|entry| entry.type_ == condition::READY)
         {
             *summary = input.condition(condition::READY, &state);
         }
+
         status.conditions.push(ready);
         status.tls = Some(self.state.status());
     }

@@ -1,5 +1,5 @@
-//! Writes the status and publishes events. A write is a compare-and-set on the resource version
-//! that the pass started with, so that a pass with a stale object changes nothing.
+//! Writes the status and publishes events. Each write is a compare-and-set on the resource version
+//! that the pass started with, so a pass with a stale object changes nothing.
 
 use flin_crds::{Bootstrap, FlinCluster, FlinClusterStatus};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -53,7 +53,7 @@ async fn replace(
 /// Writes the status of `object`, and returns the stored object.
 ///
 /// # Errors
-/// [`Error::Conflict`] if the object was changed since it was read.
+/// Returns [`Error::Conflict`] if the object has changed since it was read.
 pub(crate) async fn replace_status<K: Namespaced + HasStatus>(
     client: &Client,
     metrics: &Metrics,
@@ -70,23 +70,24 @@ pub(crate) async fn replace_status<K: Namespaced + HasStatus>(
     Ok(stored)
 }
 
-/// Converts the error of a compare-and-set.
+/// Converts the error from a compare-and-set write.
 pub(crate) fn write_error(error: kube::Error, other: fn(Box<kube::Error>) -> Error) -> Error {
     match error {
         kube::Error::Api(status) if status.is_conflict() => Error::Conflict,
-        // The object was deleted, or created again with the same name.
+        // The object was deleted, or recreated with the same name.
         kube::Error::Api(status) if status.is_not_found() => Error::Conflict,
         error => other(Box::new(error)),
     }
 }
 
-/// Publishes an event. A failure is only logged, because events are for information.
+/// Publishes an event. A failure is only logged, because events are purely informational.
 pub(crate) async fn publish(
     context: &Context,
     object: &impl Resource<DynamicType = ()>,
     event: ClusterEvent,
 ) {
-    // Without the pod, events about different nodes would be merged as repetitions of one.
+    // Include the pod, or events about different nodes would be merged as repeats of a single
+    // event.
     let node = event.node.map(|name| ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),
@@ -101,6 +102,7 @@ pub(crate) async fn publish(
         action: event.action,
         secondary: node,
     };
+
     match context.recorder.publish(&published, &object.object_ref(&())).await {
         Ok(()) => context.metrics.count_write("Event"),
         Err(error) => warn!(error = %error_chain(&error), "cannot publish an event"),

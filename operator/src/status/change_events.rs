@@ -1,4 +1,4 @@
-//! The events of scaling, membership and rollouts.
+//! Derives the events for scaling, membership changes and rollouts.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use flin_crds::{
 use super::event::{ClusterEvent, truncated};
 use crate::units::replicas;
 
-/// The events for a change from `old` to `new`, in the order in which they happened.
+/// Returns the events for the change from `old` to `new`, in the order in which they happened.
 pub(super) fn between(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let mut events = Vec::new();
     let before = scale_of(old);
@@ -21,12 +21,14 @@ pub(super) fn between(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<C
     events.extend(drained(&before, &after, !removed.is_empty()));
     events.extend(removed);
     events.extend(scale_progress(&before, &after));
+
     let before = old.rollout.clone().unwrap_or_default();
     let after = new.rollout.clone().unwrap_or_default();
-    // The first pods of a cluster are not a rollout.
+    // Creating a cluster's first pods is not a rollout.
     if old.phase.is_some_and(|phase| phase != Phase::Pending) {
         events.extend(rollout(&before, &after));
     }
+
     events.extend(upgrade(old, new));
     events
 }
@@ -35,8 +37,8 @@ fn scale_of(status: &FlinClusterStatus) -> ScaleStatus {
     status.scale.clone().unwrap_or_default()
 }
 
-/// An event about the change `scale`. Its action contains the numbers, because Kubernetes merges
-/// events with the same reason and action.
+/// Builds an event about the change described by `scale`. Its action includes the node counts,
+/// because Kubernetes merges events that have the same reason and action.
 fn scale_event(scale: &ScaleStatus, reason: &str, note: &str) -> ClusterEvent {
     let from = scale.from.unwrap_or_default();
     let to = scale.to.unwrap_or_default();
@@ -47,9 +49,10 @@ fn scale_started(old: &ScaleStatus, new: &ScaleStatus) -> Option<ClusterEvent> {
     let from = new.from?;
     let to = new.to?;
     let event = |reason: &str, note: &str| Some(scale_event(new, reason, note));
+
     if old.phase == ScalePhase::Idle {
         return match to - from {
-            // A node that joined as its scale-up was taken back.
+            // A node joined just as its scale-up was reverted.
             0 if new.phase != ScalePhase::Rebalancing => None,
             0 => {
                 let note =
@@ -60,6 +63,7 @@ fn scale_started(old: &ScaleStatus, new: &ScaleStatus) -> Option<ClusterEvent> {
             _ => event("ScaleDownStarted", &format!("from {from} to {to} nodes")),
         };
     }
+
     let before = old.to.filter(|before| *before != to)?;
     let note = format!("spec.replicas changed from {before} to {to}");
     let was_scaling_up = before > old.from?;
@@ -71,6 +75,7 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
     if old.phase == new.phase {
         return Vec::new();
     }
+
     let mut events = Vec::new();
     let ended = new.phase == ScalePhase::Idle;
     match new.phase {
@@ -85,10 +90,12 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
         }
         _ => {}
     }
+
     if old.phase == ScalePhase::Rebalancing && ended {
         let note = "no replica or leadership is left to move";
         events.push(scale_event(old, "Balanced", note));
     }
+
     if let (true, Some(from), Some(to)) = (ended, old.from, old.to) {
         let (reason, note) = match to - from {
             0 => ("ScaleFinished", format!("there are {to} nodes, as before")),
@@ -100,7 +107,7 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
     events
 }
 
-/// Adds how much is left to move, if the balancer has planned it.
+/// Appends how much is left to move, if the balancer has planned the moves.
 fn with_amount(message: &str, scale: &ScaleStatus) -> String {
     let number = |left: Option<i64>| left.and_then(|left| u64::try_from(left).ok()).unwrap_or(0);
     match number(scale.replicas_left) {
@@ -109,18 +116,18 @@ fn with_amount(message: &str, scale: &ScaleStatus) -> String {
     }
 }
 
-/// The event for a completed drain, not for a cancelled one. `has_removed`: members were removed,
-/// which is only possible after the drain.
+/// Returns the event for a drain that completed rather than being cancelled. `has_removed` means
+/// that members were removed, which is only possible after the drain.
 fn drained(old: &ScaleStatus, new: &ScaleStatus, has_removed: bool) -> Option<ClusterEvent> {
     let is_over = new.phase != ScalePhase::Draining && old.phase == ScalePhase::Draining;
     let is_done = has_removed || matches!(new.phase, ScalePhase::Removing | ScalePhase::Shrinking);
-    // After the end of the change only the old status has its numbers.
+    // Once the change has ended, only the old status has its node counts.
     let scale = if new.to.is_some() { new } else { old };
     let note = "the leaving nodes have no replicas any more";
     (is_over && is_done).then(|| scale_event(scale, "Drained", note))
 }
 
-/// The events for nodes that joined, and for nodes that were removed.
+/// Returns the events for nodes that joined and the events for nodes that were removed.
 fn membership_changes(
     old: &FlinClusterStatus,
     new: &FlinClusterStatus,
@@ -133,12 +140,14 @@ fn membership_changes(
     if !is_formed(old) || !is_formed(new) {
         return (Vec::new(), Vec::new());
     }
+
     let ids = |status: &FlinClusterStatus| -> BTreeMap<String, i64> {
         let members = status.members.iter();
         members.filter_map(|member| Some((member.name.clone(), member.node_id?))).collect()
     };
     let before = ids(old);
     let after = ids(new);
+
     let mut joined = Vec::new();
     let mut removed = Vec::new();
     for (name, id) in &after {
@@ -152,6 +161,7 @@ fn membership_changes(
         };
         joined.push(event.on(name));
     }
+
     for (name, id) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
         let note = format!("{name} was removed from the cluster, it was node {id}");
         removed.push(ClusterEvent::normal("NodeRemoved", note).on(name));
@@ -167,6 +177,7 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
         let note = format!("{left} of {} nodes are restarted, one at a time", new.total);
         events.push(ClusterEvent::normal("RolloutStarted", note));
     }
+
     if let Some(name) = &old.current
         && old.step == Some(RolloutStep::Restarting)
         && (new.current.as_ref() != Some(name) || new.step == Some(RolloutStep::HandingOver))
@@ -174,6 +185,7 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
         let note = format!("{name} was restarted and serves again");
         events.push(ClusterEvent::normal("NodeRestarted", note).on(name));
     }
+
     let message = new.message.as_deref().unwrap_or_default();
     match (old.phase, new.phase) {
         (_, same) if same == old.phase => {}
@@ -193,8 +205,9 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
     events
 }
 
-/// The event for an upgrade that can still be undone, and the one for its end. Their action
-/// contains the version, because Kubernetes merges events with the same reason and action.
+/// Returns the event for an upgrade that has finished but can still be rolled back, or for an
+/// upgrade that was finalized. The action includes the version, because Kubernetes merges events
+/// that have the same reason and action.
 fn upgrade(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Option<ClusterEvent> {
     let before = old.upgrade.as_ref()?;
     let after = new.upgrade.as_ref()?;
@@ -202,10 +215,12 @@ fn upgrade(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Option<ClusterEv
     let event = |reason: &str, note: String| {
         Some(ClusterEvent::normal(reason, note).about(format!("UpgradeTo{version}")))
     };
+
     if after.feature_level > before.feature_level {
         let note = "is final: older versions do not start any more";
         return event("UpgradeFinalized", format!("the upgrade to {version} {note}"));
     }
+
     let is_new = after.upgraded_at.is_some() && after.upgraded_at != before.upgraded_at;
     let message = after.message.as_deref().filter(|_| is_new)?;
     event("UpgradeFinished", truncated(message))

@@ -9,11 +9,11 @@ use crate::not_ready::NotReady;
 use crate::observe::{Observed, Obstacle, Protection};
 use ConditionStatus::{False, True, Unknown};
 
-/// The longest message that is written.
+/// The maximum length of a condition's message.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
-/// The reasons for which a user has to act. A missing Secret or cluster is not among them, because
-/// a deployment may be about to create it.
+/// The reasons that require action from a user. A missing Secret or cluster is not included,
+/// because a deployment tool may be about to create it.
 const STALLING: [&str; 18] = [
     reason::ADOPTION_REFUSED,
     reason::COPIED_CLUSTER,
@@ -35,7 +35,7 @@ const STALLING: [&str; 18] = [
     reason::VERSION_TOO_OLD,
 ];
 
-/// The content of a condition, without type and times.
+/// The contents of a condition, without its type and timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConditionState {
     pub(super) status: ConditionStatus,
@@ -52,7 +52,7 @@ pub(crate) enum ConditionStatus {
 }
 
 impl ConditionStatus {
-    /// The content of a condition with this status.
+    /// Returns the contents of a condition with this status and the given reason and message.
     pub(crate) fn because(
         self,
         reason: &'static str,
@@ -69,8 +69,8 @@ impl From<NotReady> for ConditionState {
 }
 
 impl ConditionState {
-    /// The conditions of a resource that has no others: Ready with this content, and then Stalled
-    /// if it applies.
+    /// Builds the conditions for a resource whose only condition is Ready. Returns Ready with these
+    /// contents, followed by Stalled if it applies.
     pub(crate) fn as_ready(
         &self,
         prior: &[Condition],
@@ -80,8 +80,8 @@ impl ConditionState {
         with_stalled(vec![self.condition(condition::READY, prior, generation, now)])
     }
 
-    /// Builds the condition. Its transition time is that of the earlier condition if the status is
-    /// the same.
+    /// Builds the condition. It keeps the previous condition's transition time if the status is
+    /// unchanged.
     fn condition(
         &self,
         type_: &str,
@@ -113,8 +113,9 @@ pub(super) struct ConditionStates {
 }
 
 impl ConditionStates {
-    /// The summary for deployment tools: clients are served, the spec is applied, and nothing is
-    /// missing that the spec asks for. Otherwise it repeats the first condition that says why not.
+    /// Returns the Ready condition, which is the summary for deployment tools. It is true if
+    /// clients are served, the spec is applied and nothing that the spec asks for is missing.
+    /// Otherwise, it repeats the first condition that explains why not.
     fn ready(&self) -> ConditionState {
         let Self { available, progressing, degraded, .. } = self;
         let (status, cause) = if available.status != True {
@@ -131,7 +132,7 @@ impl ConditionStates {
 }
 
 impl StatusInput<'_> {
-    /// The conditions that a cluster always has, and those about its surroundings.
+    /// Builds the conditions that a cluster always has, plus the conditions about its environment.
     pub(super) fn conditions(
         &self,
         conditions: &ConditionStates,
@@ -158,8 +159,8 @@ impl StatusInput<'_> {
         with_stalled(all)
     }
 
-    /// The kubelet words a failed pull in two ways, in turns. The first one stays, or the status
-    /// would change with each attempt.
+    /// Returns the NodesBlocked condition. The kubelet alternates between two messages for a failed
+    /// image pull, so the first one is kept. Otherwise, the status would change with every attempt.
     fn nodes_blocked(&self, obstacle: &Obstacle) -> ConditionState {
         let prior = self.prior.and_then(|prior| find(prior, condition::NODES_BLOCKED));
         let is_pull = obstacle.summary.ends_with("ImagePullBackOff");
@@ -168,8 +169,9 @@ impl StatusInput<'_> {
         True.because(obstacle.reason, message)
     }
 
-    /// The conditions if nothing was changed, for this reason. An existing cluster only gets a new
-    /// condition Progressing, because the others are about the nodes that run.
+    /// Builds the conditions for a pass that changed nothing for the given reason. An existing
+    /// cluster only gets new Progressing and Ready conditions, because the other conditions
+    /// describe the running nodes.
     pub(super) fn unchanged_conditions(
         &self,
         reason: &'static str,
@@ -181,6 +183,7 @@ impl StatusInput<'_> {
         let kept = |type_| prior(type_).filter(|_| exists);
         let not_created = False.because(reason, "nothing was created yet");
         let kept_or = |type_, state| kept(type_).unwrap_or_else(|| self.condition(type_, state));
+
         with_stalled(vec![
             kept_or(condition::AVAILABLE, &state),
             self.condition(condition::PROGRESSING, &state),
@@ -217,12 +220,12 @@ fn deletion_protected(protection: Protection) -> ConditionState {
     }
 }
 
-/// Adds the condition Stalled if one of `conditions` has a reason that does not go away by itself.
+/// Adds the Stalled condition if one of `conditions` has a reason that will not resolve on its own.
 fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
-    let is_stalling = |one: &&Condition| {
-        [condition::PROGRESSING, condition::READY].contains(&one.type_.as_str())
-            && one.status == "False"
-            && STALLING.contains(&one.reason.as_str())
+    let is_stalling = |entry: &&Condition| {
+        [condition::PROGRESSING, condition::READY].contains(&entry.type_.as_str())
+            && entry.status == "False"
+            && STALLING.contains(&entry.reason.as_str())
     };
     let stalled = conditions.iter().find(is_stalling).map(|cause| Condition {
         type_: condition::STALLED.to_owned(),
@@ -233,7 +236,7 @@ fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
     conditions
 }
 
-/// The condition of this type.
+/// Returns the condition with the given type.
 pub(super) fn find<'a>(status: &'a FlinClusterStatus, type_: &str) -> Option<&'a Condition> {
     status.conditions.iter().find(|condition| condition.type_ == type_)
 }

@@ -1,5 +1,5 @@
-//! How the defects of running nodes show in the condition Degraded. They change no plan: a restart,
-//! a new node or a move may be the remedy.
+//! Reports the defects of running nodes in the Degraded condition. Defects never affect the plan,
+//! because a restart, a new node or a replica move may be the remedy.
 
 use flin_crds::reason;
 use flin_proto::admin::Defect;
@@ -7,19 +7,20 @@ use flin_proto::admin::Defect;
 use super::conditions::{ConditionState, ConditionStatus};
 use crate::nodes::Report;
 
-/// The defects that put data at risk, the worst first. A node repairs damaged files by itself, but
-/// not a replica that differs.
+/// The defects that put data at risk, worst first. A node repairs corrupted files on its own, but
+/// not a replica that has diverged.
 const OF_DATA: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];
-/// The defects of clocks, the worst first. Clients notice a time that is ahead, but not one wrong
-/// clock.
+/// The clock defects, worst first. Clients notice when the cluster's time is ahead, but not when a
+/// single clock is wrong.
 const OF_CLOCKS: [&str; 2] = [reason::TIME_AHEAD, reason::CLOCK_SKEW];
 
-/// The worst defect that puts data at risk.
+/// Returns the condition for the worst defect that puts data at risk.
 pub(super) fn of_data(report: &Report) -> Option<ConditionState> {
     first_of(OF_DATA, report)
 }
 
-/// The worst of the other defects, including those that only newer nodes know.
+/// Returns the condition for the worst remaining defect, including defects that only newer nodes
+/// know about.
 pub(super) fn other(report: &Report) -> Option<ConditionState> {
     let is_unknown =
         |defect: &Defect| OF_DATA.iter().chain(&OF_CLOCKS).all(|known| defect.reason != *known);
@@ -27,10 +28,13 @@ pub(super) fn other(report: &Report) -> Option<ConditionState> {
 }
 
 fn first_of(reasons: [&'static str; 2], report: &Report) -> Option<ConditionState> {
-    reasons.into_iter().find_map(|reason| degraded(reason, report, |it| it.reason == reason))
+    reasons
+        .into_iter()
+        .find_map(|reason| degraded(reason, report, |defect| defect.reason == reason))
 }
 
-/// The condition with the messages of the defects that `is_meant` selects; `None` if there is none.
+/// Returns a condition with the messages of the defects that `is_meant` selects, or `None` if there
+/// are none.
 fn degraded(
     reason: &'static str,
     report: &Report,
@@ -41,7 +45,7 @@ fn degraded(
     Some(ConditionStatus::True.because(reason, message))
 }
 
-/// The messages of these defects in one; `None` if there is none.
+/// Joins the messages of these defects, or returns `None` if there are none.
 pub(super) fn describe<'a>(defects: impl Iterator<Item = &'a Defect>) -> Option<String> {
     let messages: Vec<_> = defects.map(|defect| defect.message.as_str()).collect();
     (!messages.is_empty()).then(|| messages.join("; "))

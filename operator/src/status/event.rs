@@ -1,12 +1,12 @@
-//! An event about a FlinCluster or its backups.
+//! Defines the events about a FlinCluster or its backups.
 
-/// The longest note that the API server accepts, in bytes.
+/// The maximum size of a note that the API server accepts, in bytes.
 const NOTE_BYTES_MAX: usize = 1000;
 
 /// An event for `kubectl describe`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterEvent {
-    /// Whether it is a warning.
+    /// Whether the event is a warning.
     pub is_warning: bool,
     /// The reason, in CamelCase.
     pub reason: String,
@@ -14,7 +14,7 @@ pub struct ClusterEvent {
     pub note: String,
     /// What the operator was doing. Events with the same reason and action are merged.
     pub action: String,
-    /// The node that it is about, if it is about one.
+    /// The node that the event is about, if any.
     pub node: Option<String>,
 }
 
@@ -25,7 +25,7 @@ impl ClusterEvent {
         Self { is_warning: false, reason, note: note.into(), action, node: None }
     }
 
-    /// A warning with a message of any length.
+    /// Creates a warning, truncating the message if necessary.
     pub(crate) fn warning(reason: &str, message: &str) -> Self {
         Self { is_warning: true, ..Self::normal(reason, truncated(message)) }
     }
@@ -39,7 +39,7 @@ impl ClusterEvent {
     }
 }
 
-/// Shortens a message to the length of a note.
+/// Truncates a message to the maximum size of a note.
 pub(super) fn truncated(message: &str) -> String {
     let mut end = message.len().min(NOTE_BYTES_MAX);
     while !message.is_char_boundary(end) {

@@ -1,4 +1,4 @@
-//! Derives the events from the difference between two statuses.
+//! Derives events from the difference between two statuses.
 
 use flin_crds::{BootstrapPhase, FlinClusterStatus, Phase, condition, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -7,8 +7,8 @@ use super::conditions::find;
 use super::event::{ClusterEvent, truncated};
 use super::{change_events, raft_groups};
 
-/// Reasons of conditions that have no event: normal states, and states that [`change_events`]
-/// reports.
+/// The condition reasons that produce no event here, because they are normal states or because
+/// [`change_events`] reports them.
 const WITHOUT_EVENT: [&str; 7] = [
     reason::FORMING,
     reason::NODES_STARTING,
@@ -19,7 +19,7 @@ const WITHOUT_EVENT: [&str; 7] = [
     reason::ROLLOUT_BLOCKED,
 ];
 
-/// Reasons of conditions that a user has asked for, whose events are no warnings.
+/// The condition reasons for states that a user asked for. Their events are not warnings.
 const REQUESTED: [&str; 7] = [
     reason::RESTORING,
     reason::STANDBY_LOADING,
@@ -30,38 +30,41 @@ const REQUESTED: [&str; 7] = [
     reason::NODE_IN_MAINTENANCE,
 ];
 
-/// The events for a change from `old` to `new`.
+/// Returns the events for the change from `old` to `new`.
 pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let mut events: Vec<_> = bootstrap_event(old, new).into_iter().collect();
     if let Some(old) = old {
         events.extend(change_events::between(old, new));
-        // A new cluster begins with a group for each partition.
+        // Skip these while forming, because a new cluster starts with one Raft group per partition.
         if old.phase != Some(Phase::Forming) {
             events.extend(raft_groups::events(old, new));
         }
     }
+
     for (type_, good) in [
         (condition::AVAILABLE, "True"),
-        // Only that nothing progresses has an event here. Progress has its own events.
+        // Only a lack of progress produces an event here. Progress has its own events.
         (condition::PROGRESSING, "True"),
         (condition::DEGRADED, "False"),
         (condition::NODES_BLOCKED, "False"),
         (condition::DELETION_PROTECTED, "True"),
     ] {
-        let Some(now) = find(new, type_) else { continue };
+        let Some(current) = find(new, type_) else { continue };
         let before = old.and_then(|old| find(old, type_));
-        let has_changed =
-            before.is_none_or(|old| (&old.status, &old.reason) != (&now.status, &now.reason));
-        let is_silent = WITHOUT_EVENT.contains(&now.reason.as_str())
-            || (before.is_none() && now.status == good)
-            || (type_ != condition::AVAILABLE && now.status == good);
-        let is_reported = events.iter().any(|other| other.reason == now.reason);
+        let has_changed = before
+            .is_none_or(|old| (&old.status, &old.reason) != (&current.status, &current.reason));
+        let is_silent = WITHOUT_EVENT.contains(&current.reason.as_str())
+            || (before.is_none() && current.status == good)
+            || (type_ != condition::AVAILABLE && current.status == good);
+        let is_reported = events.iter().any(|other| other.reason == current.reason);
         if has_changed && !is_silent && !is_reported {
-            let is_warning = now.status != good && !REQUESTED.contains(&now.reason.as_str());
-            let note = truncated(&now.message);
-            events.push(ClusterEvent { is_warning, ..ClusterEvent::normal(&now.reason, note) });
+            let is_warning =
+                current.status != good && !REQUESTED.contains(&current.reason.as_str());
+            let note = truncated(&current.message);
+            events.push(ClusterEvent { is_warning, ..ClusterEvent::normal(&current.reason, note) });
         }
     }
+
     for reason in [reason::ZONES_SHARED, reason::ZONES_UNEVEN] {
         let message = new_rebalancing_reason(old, new, reason);
         events.extend(message.map(|message| ClusterEvent::normal(reason, message)));
@@ -69,21 +72,22 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
     if let Some(message) = new_rebalancing_reason(old, new, reason::MOVES_STALLED) {
         events.push(ClusterEvent::warning(reason::MOVES_STALLED, &message));
     }
+
     events.extend(super::restore::stalled_event(old, new));
     events.extend(super::standby::events(old, new));
     events
 }
 
-/// The message of the condition Rebalancing, if it has just got this reason.
+/// Returns the message of the Rebalancing condition if its reason has just changed to `reason`.
 fn new_rebalancing_reason(
     old: Option<&FlinClusterStatus>,
     new: &FlinClusterStatus,
     reason: &str,
 ) -> Option<String> {
     let has_reason = |condition: &&Condition| condition.reason == reason;
-    let now = find(new, condition::REBALANCING).filter(has_reason)?;
+    let current = find(new, condition::REBALANCING).filter(has_reason)?;
     let before = old.and_then(|old| find(old, condition::REBALANCING)).filter(has_reason);
-    before.is_none().then(|| truncated(&now.message))
+    before.is_none().then(|| truncated(&current.message))
 }
 
 fn bootstrap_event(
@@ -93,6 +97,7 @@ fn bootstrap_event(
     let bootstrap = new.bootstrap.as_ref()?;
     let id = &bootstrap.cluster_id;
     let is_formed = bootstrap.phase == BootstrapPhase::Formed;
+
     let (reason, note) = match old.and_then(|old| old.bootstrap.as_ref()) {
         None if is_formed => ("Adopted", format!("adopted cluster {id}")),
         None => ("Forming", format!("forming cluster {id}")),

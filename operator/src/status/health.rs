@@ -1,4 +1,4 @@
-//! Derives phase and conditions of a cluster from its plan, its pods and the report of its nodes.
+//! Derives a cluster's phase and conditions from its plan, its pods and its nodes' report.
 
 use flin_crds::{BootstrapPhase, Phase, RolloutPhase, RolloutStep, ScalePhase, reason};
 
@@ -19,15 +19,16 @@ pub(super) struct Health<'a> {
     history: ServiceHistory,
     replicas: usize,
     ready: usize,
-    /// Nodes that should be healthy, and are not ready or not alive.
+    /// The nodes that should be healthy but are not ready or not alive.
     missing: Vec<&'a str>,
-    /// The node that the operator restarts, until its replicas have caught up.
+    /// The node that the operator is restarting. It counts as restarting until its replicas have
+    /// caught up.
     restarting: Option<&'a str>,
-    /// Nodes that cannot use their data directory, with their messages.
+    /// The nodes that cannot use their data directory, with their messages.
     disk_errors: Vec<(&'a str, &'a str)>,
-    /// Nodes whose version cannot read their data, with their messages.
+    /// The nodes whose version cannot read their data, with their messages.
     too_old: Vec<(&'a str, &'a str)>,
-    /// Nodes that cannot start, because their volumes are full.
+    /// The nodes that cannot start because their volumes are full.
     full: Vec<&'a str>,
 }
 
@@ -43,6 +44,7 @@ impl<'a> Health<'a> {
         let restarting = rollout.current.as_deref().filter(|_| {
             rollout.phase == RolloutPhase::Rolling && rollout.step == Some(RolloutStep::Restarting)
         });
+
         let is_healthy = |name: &str| {
             let is_dead = report.is_some_and(|report| {
                 report.members.iter().any(|member| member.name == name && !member.alive)
@@ -55,11 +57,13 @@ impl<'a> Health<'a> {
             .filter(|name| state.maintenance.node.as_ref() != Some(name))
             .map(String::as_str)
             .filter(|name| restarting != Some(*name) && !is_healthy(name));
+
         let disk_error = |pod: &'a Pod| Some((pod.name.as_str(), pod.disk_error.as_deref()?));
         let (too_old, others): (Vec<_>, Vec<_>) =
             observed.pods.iter().partition(|pod| pod.is_too_old());
         let (full, others): (Vec<&Pod>, Vec<&Pod>) =
             others.into_iter().partition(|pod: &&Pod| pod.has_full_disk());
+
         Self {
             state,
             report,
@@ -80,6 +84,7 @@ impl<'a> Health<'a> {
     pub(super) fn phase(&self) -> Phase {
         let is_degraded = self.degraded().status == True;
         let rollout = &self.state.rollout;
+
         if self.state.mode == Mode::Hibernated {
             Phase::Hibernated
         } else if self.all_data_is_lost() {
@@ -112,8 +117,8 @@ impl<'a> Health<'a> {
         }
     }
 
-    /// Whether the cluster has not served clients yet: it is not recorded as formed, or the nodes
-    /// were not told, or are not ready.
+    /// Returns whether the cluster has not served clients yet, because it is not recorded as
+    /// formed, the nodes have not been told that it is, or they are not ready.
     fn is_forming(&self) -> bool {
         let serves = self.ready > 0 && self.report.is_some_and(|report| report.leaderless == 0);
         self.state.bootstrap.phase == BootstrapPhase::Forming
@@ -121,7 +126,8 @@ impl<'a> Health<'a> {
             || !(self.history.was_served || serves)
     }
 
-    /// Whether the cluster serves clients, and some nodes are still starting for the first time.
+    /// Returns whether the cluster serves clients while some nodes are still starting for the first
+    /// time.
     fn is_starting(&self) -> bool {
         self.history.is_first_start && !self.is_forming() && !self.missing.is_empty()
     }
@@ -143,6 +149,7 @@ impl<'a> Health<'a> {
         if self.is_forming() {
             return False.because(reason::FORMING, self.forming());
         }
+
         let Some(report) = self.report else {
             return if self.ready == 0 {
                 False.because(reason::NO_NODE_READY, "no node is ready")
@@ -151,6 +158,7 @@ impl<'a> Health<'a> {
                 Unknown.because(reason::NODES_UNREACHABLE, message)
             };
         };
+
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
             return False.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
@@ -171,6 +179,7 @@ impl<'a> Health<'a> {
             }
             return True.because(reason, message);
         }
+
         if let Some(first) = self.state.rejections.first() {
             return False.because(first.reason(), rejections.join(". "));
         }
@@ -180,12 +189,14 @@ impl<'a> Health<'a> {
         if self.all_data_is_lost() {
             return False.because(reason::DATA_LOST, self.data_lost());
         }
+
         if self.is_forming() {
             return True.because(reason::FORMING, self.forming());
         }
         if self.is_starting() {
             return True.because(reason::NODES_STARTING, self.named_missing());
         }
+
         let rollout = &self.state.rollout.status;
         if rollout.phase == RolloutPhase::Blocked {
             let message = rollout.message.clone().unwrap_or_default();
@@ -195,14 +206,16 @@ impl<'a> Health<'a> {
         if let Some(message) = self.state.scale.waiting_reason() {
             return True.because(reason::SCALE_WAITING, message);
         }
+
         False.because(reason::SETTLED, "the cluster is as the spec says")
     }
 
-    /// The change that is in progress, if there is one.
+    /// Returns the reason and message for the change that is in progress, if any.
     fn change_in_progress(&self) -> Option<(&'static str, String)> {
         if self.is_forming() || self.all_data_is_lost() {
             return None;
         }
+
         let scale = &self.state.scale.status;
         let rollout = &self.state.rollout.status;
         let reason = match scale.phase {
@@ -224,6 +237,7 @@ impl<'a> Health<'a> {
             }
             ScalePhase::Idle => return self.moves(),
         };
+
         let from = scale.from.unwrap_or_default();
         let to = scale.to.unwrap_or_default();
         let message = scale.message.as_deref().unwrap_or_default();
@@ -233,8 +247,8 @@ impl<'a> Health<'a> {
         })
     }
 
-    /// Moves without scaling: a node is being replaced, a user drains one, or the number of Raft
-    /// groups changes.
+    /// Describes moves that happen without scaling, because a node is being replaced, a user is
+    /// draining a node or the number of Raft groups is changing.
     fn moves(&self) -> Option<(&'static str, String)> {
         let mut message = rebalancing::remaining_work(self.report?)?;
         let rollout = &self.state.rollout.status;
@@ -254,6 +268,7 @@ impl<'a> Health<'a> {
     }
 
     fn degraded(&self) -> ConditionState {
+        // Only the first problem that applies is reported, so the checks are in order of priority.
         if self.all_data_is_lost() {
             return True.because(reason::DATA_LOST, self.data_lost());
         }
@@ -273,6 +288,7 @@ impl<'a> Health<'a> {
             let message = format!("{name} cannot start: {message}");
             return True.because(reason::VERSION_TOO_OLD, message);
         }
+
         if let Some(problem) = &self.state.passwords_problem {
             return True.because(problem.reason, &problem.message);
         }
@@ -286,6 +302,7 @@ impl<'a> Health<'a> {
             let message = with_transfer_problem(self.named_missing(), self.report);
             return True.because(reason::NODES_MISSING, message);
         }
+
         let Some(report) = self.report else { return unreachable_nodes() };
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
@@ -296,6 +313,7 @@ impl<'a> Health<'a> {
                 move and no node can join";
             return True.because(reason::META_LEADERLESS, message);
         }
+
         let nearly_full =
             report.members.iter().filter(|member| member.alive && member.disk_is_short);
         let nearly_full: Vec<_> = nearly_full.map(|member| member.name.as_str()).collect();
@@ -310,27 +328,31 @@ impl<'a> Health<'a> {
         if let Some(defect) = defects::of_data(report) {
             return defect;
         }
+
         if let Some(name) = &self.state.maintenance.node {
             return True.because(reason::NODE_IN_MAINTENANCE, format!("{name} is in maintenance"));
         }
         if let Some(name) = self.restarting {
             return True.because(reason::NODE_RESTARTING, format!("{name} is being restarted"));
         }
+
         if report.under_replicated > 0 {
             let message =
                 format!("{} of {total} partitions miss a replica", report.under_replicated);
             let reason = match self.state.scale.is_under_way() {
-                // No node is missing: the change adds replicas.
+                // No node is missing. The change is adding replicas.
                 true => reason::REBALANCING,
                 false => reason::PARTITIONS_UNDER_REPLICATED,
             };
             return True.because(reason, with_transfer_problem(message, self.report));
         }
+
         defects::other(report)
             .unwrap_or_else(|| False.because(reason::ALL_NODES_HEALTHY, self.healthy()))
     }
 
-    /// The message if no node is missing. Joining nodes are listed separately.
+    /// Returns the message for a cluster with no missing nodes. Joining nodes are listed
+    /// separately.
     fn healthy(&self) -> String {
         let scale = &self.state.scale;
         let healthy = scale.expected_nodes.len();

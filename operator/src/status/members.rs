@@ -1,4 +1,4 @@
-//! `status.members`: each node, with its state in Kubernetes and in the cluster.
+//! Builds `status.members`, which lists each node with its state in Kubernetes and in the cluster.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::plan::DesiredState;
 use crate::units::{as_i32, replicas};
 use crate::validate::ValidatedCluster;
 
-/// An entry for each desired node, and for each member that is being removed.
+/// Returns an entry for each desired node and for each member that is being removed.
 pub(super) fn members(
     prior: Option<&FlinClusterStatus>,
     cluster: &ValidatedCluster,
@@ -20,18 +20,20 @@ pub(super) fn members(
     observed: &Observed,
 ) -> Vec<MemberStatus> {
     let report = observed.report.as_ref();
-    // A replaced member has the same name as its replacement, which is shown.
+    // A replaced member has the same name as its replacement, so show only the replacement.
     let reported: Vec<&Member> = report
         .iter()
         .flat_map(|report| &report.members)
         .filter(|member| member.state() != State::Replaced)
         .collect();
+
     let is_forming = state.bootstrap.phase == BootstrapPhase::Forming;
     let recorded_id = |name: &str| {
-        let status = prior.and_then(|prior| prior.members.iter().find(|m| m.name == name));
+        let status = prior.and_then(|prior| prior.members.iter().find(|entry| entry.name == name));
         let first = state.bootstrap.members.iter().find(|member| member.name == name);
         status.and_then(|member| member.node_id).or(first.map(|member| member.node_id))
     };
+
     let mut nodes: BTreeSet<(u32, String)> = (0..state.scale.replicas)
         .map(|ordinal| (ordinal, names::pod(&cluster.name, ordinal)))
         .collect();
@@ -39,6 +41,7 @@ pub(super) fn members(
         let ordinal = names::pod_ordinal(&cluster.name, &member.name).unwrap_or(u32::MAX);
         (ordinal, member.name.clone())
     }));
+
     let member_status = |name: String| {
         let pod = observed.pods.iter().find(|pod| pod.name == name);
         let member = reported.iter().copied().find(|member| member.name == name);

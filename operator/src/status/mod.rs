@@ -1,6 +1,5 @@
-//! Builds the status of a FlinCluster and its events, as pure functions of the plan and the
-//! observed state. Equal input gives an equal status, so that nothing is written while nothing
-//! changes.
+//! Builds a FlinCluster's status and events as pure functions of the plan and the observed state.
+//! The same input always produces the same status, so nothing is written while nothing changes.
 
 mod change_events;
 mod conditions;
@@ -30,22 +29,22 @@ use crate::units::as_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;
 
-/// After a new cluster becomes available, nodes that have never been ready count as starting for
-/// this time, and then as missing.
+/// How long after a new cluster becomes available its never-ready nodes count as starting. After
+/// that, they count as missing.
 const FIRST_START_SECONDS_MAX: i64 = 60;
 
-/// The input of every status.
+/// The input that every status is built from.
 #[derive(Clone, Copy)]
 pub struct StatusInput<'a> {
     /// The status before this pass.
     pub prior: Option<&'a FlinClusterStatus>,
-    /// The generation of the spec.
+    /// The spec's generation.
     pub generation: Option<i64>,
-    /// The time, for the transition time of conditions.
+    /// The current time, which is used as the transition time of conditions.
     pub now: Timestamp,
 }
 
-/// The status if a spec is rejected and there is no earlier one to go on with.
+/// Builds the status for a rejected spec when there is no earlier spec to fall back on.
 pub fn rejected(input: StatusInput<'_>, rejection: &Rejection) -> FlinClusterStatus {
     let mut status = input.prior.cloned().unwrap_or_default();
     status.observed_generation = input.generation;
@@ -56,7 +55,7 @@ pub fn rejected(input: StatusInput<'_>, rejection: &Rejection) -> FlinClusterSta
     status
 }
 
-/// The status of a cluster whose plan is blocked.
+/// Builds the status for a cluster whose plan is blocked.
 pub fn blocked(
     input: StatusInput<'_>,
     cluster: &ValidatedCluster,
@@ -73,7 +72,7 @@ pub fn blocked(
     status
 }
 
-/// The status after the desired state was applied.
+/// Builds the status after the desired state has been applied.
 pub fn applied(
     input: StatusInput<'_>,
     cluster: &ValidatedCluster,
@@ -84,6 +83,7 @@ pub fn applied(
     let replicas = state.scale.replicas;
     let mut phase = health.phase();
     let mut conditions = health.conditions();
+
     let waking_since = operations::waking_since(input, state, &conditions);
     if waking_since.is_some() {
         phase = Phase::Hibernated;
@@ -117,12 +117,12 @@ pub fn applied(
         node_in_maintenance: state.maintenance.node.clone(),
         waking_since,
         last_valid_spec: last_valid_spec(input, cluster),
-        // The level is 0 until the nodes have reported.
+        // The feature level is 0 until the nodes have reported.
         upgrade: Some(state.upgrade.status.clone()).filter(|upgrade| upgrade.feature_level > 0),
     }
 }
 
-/// What the earlier status says about the cluster's past.
+/// What the previous status says about the cluster's history.
 #[derive(Clone, Copy, Debug, Default)]
 struct ServiceHistory {
     /// Whether the cluster has ever served clients.
@@ -136,6 +136,7 @@ impl ServiceHistory {
         let Some(prior) = input.prior else {
             return Self { was_served: false, is_first_start: true };
         };
+
         let was_served = match prior.phase {
             None | Some(Phase::Pending | Phase::FoundExistingData | Phase::Forming) => false,
             Some(
@@ -151,6 +152,7 @@ impl ServiceHistory {
                 | Phase::DataLost,
             ) => true,
         };
+
         let serves_since = conditions::find(prior, condition::AVAILABLE)
             .filter(|available| available.status == "True")
             .map_or(input.now, |available| available.last_transition_time.0);
@@ -159,8 +161,9 @@ impl ServiceHistory {
     }
 }
 
-/// A spec counts once it has passed the dry run. Going back after a later refusal could undo its
-/// cause, such as a full quota, and so never end.
+/// Returns the spec to record as the last valid one. A spec counts as valid once it has passed the
+/// dry run. Falling back after a later rejection could remove the cause of that rejection, such as
+/// a full quota, and the operator would then alternate between the two specs forever.
 fn last_valid_spec(input: StatusInput<'_>, cluster: &ValidatedCluster) -> Option<String> {
     match cluster.spec.paused {
         true => input.prior?.last_valid_spec.clone(),
@@ -173,7 +176,7 @@ fn version(input: StatusInput<'_>, observed: &Observed) -> Option<String> {
     reported.filter(|version| !version.is_empty()).or_else(|| input.prior?.version.clone())
 }
 
-/// The partitions as last reported. Without a report the earlier numbers stay.
+/// Returns the partition counts as last reported. Without a report, the previous counts are kept.
 fn partitions(
     input: StatusInput<'_>,
     state: &DesiredState,

@@ -1,7 +1,8 @@
-//! How hibernation, a pause, maintenance, growing volumes and pending addresses show in the
+//! Reflects hibernation, pausing, maintenance, volume expansion and pending addresses in the
 //! conditions.
 //!
-//! For a while after hibernation, missing nodes are no outage: the cluster is waking.
+//! For a while after hibernation ends, missing nodes do not count as an outage, because the cluster
+//! is still waking up.
 
 use flin_crds::{Phase, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,12 +13,12 @@ use super::conditions::{ConditionState, ConditionStates};
 use crate::observe::Observed;
 use crate::plan::{DesiredState, Mode};
 
-/// After this time a cluster has failed to wake. The alert for an unavailable cluster waits as
-/// long.
+/// How long a cluster may take to wake up before it counts as having failed to. The alert for an
+/// unavailable cluster waits for the same time.
 const WAKING_SECONDS_MAX: i64 = 120;
 
-/// The reasons of `Degraded` that a healthy cluster goes through while its nodes start. Others,
-/// such as a lost volume, are reported at once.
+/// The `Degraded` reasons that a healthy cluster passes through while its nodes start. Other
+/// reasons, such as a lost volume, are reported immediately.
 const WHILE_STARTING: [&str; 5] = [
     reason::NODES_MISSING,
     reason::NODES_UNREACHABLE,
@@ -26,13 +27,15 @@ const WHILE_STARTING: [&str; 5] = [
     reason::PARTITIONS_UNDER_REPLICATED,
 ];
 
-/// Amends the conditions that the health of the nodes gives.
+/// Amends the conditions that were derived from the nodes' health.
 pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, observed: &Observed) {
     match state.mode {
         Mode::Hibernated => {
             *conditions = hibernated(observed.pods.len());
-            // The spec that is refused may be the one that ends the hibernation.
-            if let Some(refused) = state.rejections.first().filter(|it| it.is_of_whole_spec()) {
+            // The rejected spec may be the one that would end the hibernation.
+            if let Some(refused) =
+                state.rejections.first().filter(|rejection| rejection.is_of_whole_spec())
+            {
                 conditions.progressing = False.because(refused.reason(), refused.message());
             }
         }
@@ -72,7 +75,8 @@ fn hibernated(pods: usize) -> ConditionStates {
     }
 }
 
-/// When the cluster began to wake; `None` if it is not waking, is awake, or has failed to wake.
+/// Returns when the cluster started waking up, or `None` if it is still hibernated, is fully awake
+/// or has failed to wake up.
 pub(super) fn waking_since(
     input: StatusInput<'_>,
     state: &DesiredState,
@@ -86,7 +90,7 @@ pub(super) fn waking_since(
     is_waking.then_some(since)
 }
 
-/// Amends the conditions that the health of the nodes gives, for a cluster that is waking.
+/// Amends the conditions that were derived from the nodes' health for a cluster that is waking up.
 pub(super) fn amend_while_waking(conditions: &mut ConditionStates) {
     let message = "the nodes start after hibernation";
     if conditions.available.status != True {

@@ -1,4 +1,5 @@
-//! `status.raftGroups` and `status.keyFamilies`, and the events for changes of the groups.
+//! Builds `status.raftGroups` and `status.keyFamilies`, and the events for changes to the Raft
+//! groups.
 
 use flin_crds::{FlinClusterStatus, RaftGroupsStatus, reason};
 use flin_proto::raft_groups::WORKLOAD_FEATURE_LEVEL;
@@ -7,7 +8,7 @@ use super::event::{ClusterEvent, truncated};
 use crate::nodes::{RaftGroups, Report};
 use crate::units::as_i32;
 
-/// The Raft groups as last reported.
+/// Returns the status of the Raft groups as last reported.
 pub(super) fn status(
     prior: Option<&FlinClusterStatus>,
     report: Option<&Report>,
@@ -26,8 +27,9 @@ pub(super) fn status(
     })
 }
 
-/// The key families as last reported. Below their feature level, a standby could not report the
-/// families that it will have, and older nodes would not start with the setting.
+/// Returns the key families as last reported. Reports below the feature level for key families are
+/// ignored, because a standby could not yet report the families that it will have, and older nodes
+/// would not start with the setting.
 pub(super) fn key_families(
     prior: Option<&FlinClusterStatus>,
     report: Option<&Report>,
@@ -38,18 +40,19 @@ pub(super) fn key_families(
     }
 }
 
-/// The reason of the condition Rebalancing while the layout is uneven.
+/// Returns the reason for the Rebalancing condition while the layout is uneven.
 pub(super) fn uneven_reason(groups: &RaftGroups) -> &'static str {
     known_reason(&groups.uneven_reason)
 }
 
-/// Nodes before 0.5.0 name no reason, because they know only one.
+/// Maps a reported reason to a known one. Nodes before 0.5.0 report no reason, because they only
+/// know one cause.
 fn known_reason(name: &str) -> &'static str {
     let known = [reason::KEYS_USED_TOGETHER, reason::SPLIT_FOR_SPACE, reason::SPLIT_FOR_LOAD];
     known.into_iter().find(|reason| *reason == name).unwrap_or(reason::TOO_FEW_RAFT_GROUPS)
 }
 
-/// The events for a change from `old` to `new`.
+/// Returns the events for the change from `old` to `new`.
 pub(super) fn events(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let (Some(old), Some(new)) = (&old.raft_groups, &new.raft_groups) else { return Vec::new() };
     let mut events = Vec::new();
@@ -59,7 +62,8 @@ pub(super) fn events(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<Cl
     if from != to {
         let reason = if to > from { "RaftGroupsSplit" } else { "RaftGroupsMerged" };
         let note = format!("the number of Raft groups changed from {from} to {to}");
-        // Kubernetes merges events with the same reason and action.
+        // Include the counts in the action, because Kubernetes merges events that have the same
+        // reason and action.
         events.push(ClusterEvent::normal(reason, note).about(format!("RaftGroups{from}To{to}")));
     }
 

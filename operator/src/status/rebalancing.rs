@@ -1,6 +1,6 @@
-//! The condition Rebalancing: whether replicas and leaderships are left to move, or Raft groups to
-//! split or merge. The message has numbers of bytes only while replicas move, because they change
-//! with every write of a client.
+//! Builds the Rebalancing condition, which shows whether any replicas or leaderships remain to be
+//! moved, or any Raft groups remain to be split or merged. The message includes byte counts only
+//! while replicas are moving, because those counts change with every client write.
 
 use flin_crds::reason;
 use flin_proto::admin::Rebalance;
@@ -12,11 +12,11 @@ use crate::nodes::Report;
 use crate::plan::SharedZones;
 use crate::units::replicas;
 
-/// The state of the condition.
+/// Returns the state of the Rebalancing condition.
 pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> ConditionState {
     let mut state = match (remaining_work(report), &report.raft_groups.uneven) {
         (Some(message), _) => True.because(moving_reason(report), message),
-        // A follower needs a snapshot, although nothing moves.
+        // Nothing is moving, but a follower needs a snapshot.
         (None, _) if !report.rebalance.stalled.is_empty() => {
             True.because(reason::MOVES_STALLED, &report.rebalance.stalled)
         }
@@ -32,17 +32,18 @@ pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> Con
             False.because(reason, "no replica or leadership is left to move")
         }
     };
+
     state.message.extend(shared_zones.map(|shared| format!("; {shared}")));
     state.message.extend(report.uneven_zones.iter().map(|uneven| format!("; {uneven}")));
     state
 }
 
-/// The moves, splits and merges that are left, for a message; `None` if there are none.
+/// Describes the remaining moves, splits and merges, or returns `None` if there are none.
 pub(super) fn remaining_work(report: &Report) -> Option<String> {
     report.describe_work(remaining_moves(report))
 }
 
-/// Adds what is stalled or slow to a message about something that waits for transfers.
+/// Appends any stalled or slow transfer to a message about something that is waiting for transfers.
 pub(super) fn with_transfer_problem(message: String, report: Option<&Report>) -> String {
     match report.and_then(Report::transfer_problem) {
         Some(problem) => format!("{message}; {problem}"),
@@ -62,22 +63,24 @@ fn remaining_moves(report: &Report) -> Option<String> {
 }
 
 fn moving_reason(report: &Report) -> &'static str {
-    let now = &report.rebalance;
+    let rebalance = &report.rebalance;
     match is_halted(report) {
-        _ if !now.stalled.is_empty() => reason::MOVES_STALLED,
-        true if now.settings().paused => reason::MOVES_PAUSED,
+        _ if !rebalance.stalled.is_empty() => reason::MOVES_STALLED,
+        true if rebalance.settings().paused => reason::MOVES_PAUSED,
         true => reason::MOVES_BLOCKED,
-        false if now.moving == 0 && now.replicas_left == 0 => reason::RAFT_GROUPS_CHANGING,
+        false if rebalance.moving == 0 && rebalance.replicas_left == 0 => {
+            reason::RAFT_GROUPS_CHANGING
+        }
         false => reason::REPLICAS_MOVING,
     }
 }
 
-/// Whether work is left and none is in progress.
+/// Returns whether work remains but none is in progress.
 fn is_halted(report: &Report) -> bool {
-    let now = &report.rebalance;
-    now.moving == 0
+    let rebalance = &report.rebalance;
+    rebalance.moving == 0
         && report.raft_groups.handovers_running == 0
-        && (now.settings().paused || !now.blocked.is_empty())
+        && (rebalance.settings().paused || !rebalance.blocked.is_empty())
 }
 
 #[cfg(test)]
@@ -86,10 +89,10 @@ mod tests {
     use crate::status::ConditionStatus;
 
     fn state_of(change: impl FnOnce(&mut Rebalance)) -> (ConditionStatus, &'static str, String) {
-        let mut now = Rebalance { balanced: true, ..Rebalance::default() };
-        change(&mut now);
+        let mut state = Rebalance { balanced: true, ..Rebalance::default() };
+        change(&mut state);
         let ConditionState { status, reason, message } =
-            assess(&Report { rebalance: now, ..Report::default() }, None);
+            assess(&Report { rebalance: state, ..Report::default() }, None);
         (status, reason, message)
     }
 
@@ -106,9 +109,9 @@ mod tests {
 
     #[test]
     fn replicas_that_move_are_counted_with_their_bytes() {
-        let (status, reason, message) = state_of(|now| {
-            left(now, 30, 1 << 30);
-            now.moving = 4;
+        let (status, reason, message) = state_of(|rebalance| {
+            left(rebalance, 30, 1 << 30);
+            rebalance.moving = 4;
         });
         assert_eq!((status, reason), (ConditionStatus::True, "ReplicasMoving"));
         assert_eq!(message, "30 replicas (1.0 GiB) left to move, 4 at this moment");
@@ -117,19 +120,20 @@ mod tests {
     #[test]
     fn halted_moves_have_a_reason_and_no_bytes_that_change() {
         let paused = |bytes| {
-            state_of(|now| {
-                left(now, 9, bytes);
-                now.settings.get_or_insert_default().paused = true;
-                now.blocked = "moves are paused, 9 replicas wait".to_owned();
+            state_of(|rebalance| {
+                left(rebalance, 9, bytes);
+                rebalance.settings.get_or_insert_default().paused = true;
+                rebalance.blocked = "moves are paused, 9 replicas wait".to_owned();
             })
         };
         let message =
             "9 replicas left to move; moves are paused by spec.rebalance.paused".to_owned();
         assert_eq!(paused(1), (ConditionStatus::True, "MovesPaused", message));
         assert_eq!(paused(1), paused(2));
-        let (status, reason, message) = state_of(|now| {
-            left(now, 9, 1);
-            now.blocked = "there are 2 nodes".to_owned();
+
+        let (status, reason, message) = state_of(|rebalance| {
+            left(rebalance, 9, 1);
+            rebalance.blocked = "there are 2 nodes".to_owned();
         });
         assert_eq!((status, reason), (ConditionStatus::True, "MovesBlocked"));
         assert_eq!(message, "9 replicas left to move; there are 2 nodes");
@@ -137,7 +141,7 @@ mod tests {
 
     #[test]
     fn leaderships_move_after_the_replicas() {
-        let (status, reason, _) = state_of(|now| now.balanced = false);
+        let (status, reason, _) = state_of(|rebalance| rebalance.balanced = false);
         assert_eq!((status, reason), (ConditionStatus::True, "LeadersMoving"));
     }
 

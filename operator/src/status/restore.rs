@@ -1,4 +1,4 @@
-//! How a restore shows in the phase, the conditions and the events.
+//! Reflects a restore in the phase, the conditions and the events.
 
 use flin_crds::{FlinClusterStatus, Phase, TransferPhase, TransferStatus, reason};
 
@@ -13,7 +13,8 @@ pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
     if would_serve && blocking(state).is_some() { Phase::Restoring } else { of_nodes }
 }
 
-/// A cluster is not available before its restore is complete. Problems of the nodes come first.
+/// Marks a cluster as unavailable until its restore is complete. Problems with the nodes take
+/// precedence.
 pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
     if let Some(restore) = blocking(state).filter(|_| conditions.available.status == True) {
         let (progresses, reason) = match restore.phase {
@@ -25,7 +26,8 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
     }
 }
 
-/// The warning for a new problem. A failure has the warning of its condition.
+/// Returns the warning for a new problem with the restore. A failed restore already gets a warning
+/// from its condition.
 pub(super) fn stalled_event(
     old: Option<&FlinClusterStatus>,
     new: &FlinClusterStatus,

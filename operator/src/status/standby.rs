@@ -1,4 +1,4 @@
-//! How a standby and a demotion show in the phase, the conditions and the events.
+//! Reflects a standby or a demotion in the phase, the conditions and the events.
 
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{Demotion, FlinClusterStatus, Phase, reason};
@@ -8,7 +8,8 @@ use super::conditions::ConditionStatus::{False, True};
 use super::event::ClusterEvent;
 use crate::plan::DesiredState;
 
-/// Changes and problems of the nodes come first.
+/// Returns the phase of a standby or demoted cluster. Changes in progress and problems with the
+/// nodes take precedence.
 pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
     match state.standby.as_ref().map(|standby| standby.phase) {
         _ if of_nodes != Phase::Running => of_nodes,
@@ -18,7 +19,8 @@ pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
     }
 }
 
-/// A standby is available, and so ready, if a promotion would work.
+/// Amends the conditions for a standby or demoted cluster. A standby is available, and therefore
+/// ready, if a promotion would succeed.
 pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
     if conditions.available.status != True {
         return;
@@ -31,6 +33,7 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
         };
         conditions.available = False.because(reason::DEMOTED, message);
     }
+
     let Some(standby) = &state.standby else { return };
     let message = &standby.message;
     match standby.phase {
@@ -48,14 +51,17 @@ pub(super) fn events(
 ) -> Vec<ClusterEvent> {
     let (Some(new), mut events) = (&new.standby, Vec::new()) else { return Vec::new() };
     let old = old.and_then(|old| old.standby.clone()).unwrap_or_default();
+
     if let Some(problem) = new.problem.as_ref().filter(|_| new.problem != old.problem) {
         events.push(ClusterEvent::warning(reason::STANDBY_STALLED, problem));
     }
+
     let cause = new.reloaded_because.as_ref();
     if let Some(cause) = cause.filter(|_| new.reloaded_because != old.reloaded_because) {
         let message = format!("the standby has begun again with a full backup, after: {cause}");
         events.push(ClusterEvent::warning(reason::STANDBY_RELOADED, &message));
     }
+
     if new.phase == Promoted && old.phase != Promoted {
         events.push(ClusterEvent::normal(reason::PROMOTED, new.message.clone()));
     }

@@ -1,4 +1,5 @@
-//! The names and the lifetime of certificates, and the check of one that the user provides.
+//! Determines the names and lifetime of certificates, and validates a certificate that the user
+//! provides.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
@@ -12,10 +13,11 @@ use crate::error_chain::error_chain;
 use crate::secrets::text;
 use crate::validate::ValidatedCluster;
 
-/// A new certificate is valid since this long ago, because clocks differ.
+/// How far a new certificate's validity is backdated to allow for clock skew.
 const BACKDATING: Duration = Duration::from_secs(3_600);
 
-/// The names that the nodes, the operator and its Jobs verify, which every certificate must have.
+/// Returns the names that every certificate must contain, because the nodes, the operator and its
+/// Jobs verify them.
 fn required_names(cluster: &ValidatedCluster) -> [String; 4] {
     let ValidatedCluster { name, namespace, .. } = cluster;
     let nodes = names::service_host(&names::headless_service(name), namespace);
@@ -23,7 +25,7 @@ fn required_names(cluster: &ValidatedCluster) -> [String; 4] {
     [names::service_host(name, namespace), nodes, format!("*.{qualified}"), qualified]
 }
 
-/// The names of the operator's certificate. A wildcard covers the pods.
+/// Returns the names for a certificate that the operator issues. A wildcard covers the pods.
 pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
     let ValidatedCluster { name, namespace, defaults, .. } = cluster;
     let nodes = names::headless_service(name);
@@ -34,15 +36,17 @@ pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
         let service = names::service_host(&host, namespace);
         [format!("{service}.{domain}"), service, format!("{host}.{namespace}")]
     });
+
     let short = [name, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let external = cluster.tls.extra_names.iter().chain(&cluster.external_hosts).cloned();
     qualified.chain(short).chain(leader).chain(external).collect()
 }
 
-/// The certificate in the Secret of `spec.tls.secretName`.
+/// Reads and validates the certificate in the Secret that `spec.tls.secretName` names.
 ///
 /// # Errors
-/// Why nodes could not work with it, and what to do.
+/// Returns a message that explains why the nodes could not use the certificate and what to do about
+/// it.
 pub fn given_certificate(
     secret: &Secret,
     cluster: &ValidatedCluster,
@@ -54,10 +58,12 @@ pub fn given_certificate(
     };
     let pem =
         Pem { certificate: file(CERTIFICATE_FILE)?, key: file(KEY_FILE)?, ca: file(CA_FILE)? };
+
     pem.check().map_err(|error| error_chain(&error))?;
     if !validity(&pem.certificate).is_some_and(|valid| valid.contains(&SystemTime::from(now))) {
         return Err("the certificate has expired or is not valid yet: renew it".to_owned());
     }
+
     let chain = inspect(&pem.certificate).map_err(|error| error_chain(&error))?;
     let mut missing = required_names(cluster).to_vec();
     missing.retain(|name| !chain.first().is_some_and(|leaf| leaf.names.contains(name)));
@@ -67,18 +73,19 @@ pub fn given_certificate(
     Ok(pem)
 }
 
-/// The validity of a certificate that is issued now.
+/// Returns the validity period for a certificate that is issued at `now`.
 pub(super) fn valid_from(now: Timestamp, lifetime: Duration) -> Range<SystemTime> {
     let now = SystemTime::from(now);
     now - BACKDATING..now + lifetime
 }
 
-/// When the first certificate in `pem` expires.
+/// Returns when the first certificate in `pem` expires.
 pub(super) fn expiry(pem: &str) -> Option<Timestamp> {
     validity(pem)?.end.try_into().ok()
 }
 
-/// The share of its lifetime that the first certificate in `pem` has left; 0 if there is none.
+/// Returns the fraction of its lifetime that the first certificate in `pem` has left, or 0 if there
+/// is no certificate.
 pub(super) fn lifetime_left(pem: &str, now: Timestamp) -> f64 {
     let share = |valid: Range<SystemTime>| {
         let left = valid.end.duration_since(now.into()).ok()?;

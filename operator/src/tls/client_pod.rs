@@ -1,4 +1,4 @@
-//! Connects the program `flin` in a pod of the operator to its cluster.
+//! Configures the `flin` client in an operator-created pod to connect to its cluster.
 
 use flin_crds::{FlinCluster, names};
 use flin_tls::CA_FILE;
@@ -12,11 +12,11 @@ use crate::secrets::projection;
 const VOLUME: &str = "credentials";
 const DIRECTORY: &str = "/etc/flin/credentials";
 
-/// Gives all containers the address, the CA and the operator's login for the cluster. Users can
-/// restrict `default` and change its password, but not those of the operator's user.
+/// Gives all containers the cluster's address, its CA and the operator's login. The operator's own
+/// user is used because, unlike `default`, users cannot restrict it or change its password.
 pub fn connect_pod(pod: &mut PodSpec, cluster: &FlinCluster) {
     let name = cluster.name_any();
-    // The Service for clients has no endpoints during a restore.
+    // Use the headless Service, because the client Service has no endpoints during a restore.
     let host = names::service_host(&names::headless_service(&name), namespace_of(cluster));
     let password = names::SECRET_OPERATOR_PASSWORD;
     let mut sources = vec![projection(&names::internal_secret(&name), &[password], false)];
@@ -25,10 +25,12 @@ pub fn connect_pod(pod: &mut PodSpec, cluster: &FlinCluster) {
         variable("FLIN_USER", names::OPERATOR),
         variable("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY}/{password}")),
     ];
+
     if cluster.status.iter().flat_map(|status| &status.tls).any(|tls| tls.available) {
         sources.push(projection(&names::ca_secret(&name), &[CA_FILE], false));
         variables.push(variable("FLIN_CA_FILE", format!("{DIRECTORY}/{CA_FILE}")));
     }
+
     pod.volumes.get_or_insert_default().push(projected_volume(VOLUME, sources, None));
     for container in &mut pod.containers {
         container.env.get_or_insert_default().extend(variables.iter().cloned());

@@ -1,12 +1,14 @@
-//! TLS of a cluster. The nodes follow files from the Secret `<name>-internal`. The operator changes
-//! them in steps, so that nodes which are one step apart can always connect to each other:
+//! Manages TLS for a cluster. The nodes load their files from the `<name>-internal` Secret and pick
+//! up changes to it. The operator changes the files in steps, so that nodes that are one step apart
+//! can always connect to each other:
 //!
 //! ```text
 //! mode   Off <-> Optional <-> Required
 //! CA     trust the old and the new one -> use the new one -> trust only the new one
 //! ```
 //!
-//! A step is taken once every node reports that it has loaded the one before (ADR 41).
+//! The operator takes the next step only once every node reports that it has loaded the previous
+//! one (see docs/internals/operator-design.md).
 
 mod certificate;
 mod client_pod;

@@ -1,4 +1,4 @@
-//! Decides the next step of TLS. Apart from the random keys, it is a pure function.
+//! Decides the next TLS step. Apart from generating random keys, this is a pure function.
 
 use std::time::Duration;
 
@@ -14,36 +14,37 @@ use crate::not_ready::NotReady;
 const DAY_SECONDS: u64 = 86_400;
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * DAY_SECONDS);
 const CA_LIFETIME: Duration = Duration::from_secs(3_650 * DAY_SECONDS);
-/// A certificate or CA is renewed when this share of its lifetime is left.
+/// A certificate or CA is renewed when less than this fraction of its lifetime remains.
 const RENEW_BELOW: f64 = 1.0 / 3.0;
-/// With this share left, the certificate is replaced although a node or client may not trust the
-/// new CA yet: an expired one would lock all of them out.
+/// When less than this fraction of its lifetime remains, the certificate is replaced even if some
+/// nodes or clients may not trust the new CA yet, because an expired certificate would lock all of
+/// them out.
 const URGENT_BELOW: f64 = 0.1;
 
-/// The input of the plan.
+/// The input for planning the next TLS step.
 #[derive(Clone, Copy)]
 pub struct Input<'a> {
-    /// `spec.tls`.
+    /// The settings from `spec.tls`.
     pub spec: &'a Tls,
-    /// The name of the cluster.
+    /// The cluster's name.
     pub cluster: &'a str,
-    /// The names for the operator's certificate.
+    /// The names for a certificate that the operator issues.
     pub names: &'a [String],
-    /// The certificate of `spec.tls.secretName`, if it is usable.
+    /// The certificate from `spec.tls.secretName`, if it is usable.
     pub given: Option<&'a Pem>,
-    /// Whether the cluster has nodes. A new one needs no steps.
+    /// Whether the cluster has nodes. A new cluster does not need to change in steps.
     pub has_nodes: bool,
-    /// Whether the cluster cannot go back to a version without TLS.
+    /// Whether the cluster is past the point of downgrading to a version without TLS.
     pub is_upgrade_final: bool,
-    /// The time.
+    /// The current time.
     pub now: Timestamp,
 }
 
-/// Takes the steps that are possible now. Returns what the next one waits for, if that is not the
-/// nodes.
+/// Takes all steps that are currently possible. Returns what the next step is waiting for, unless
+/// it is waiting for the nodes.
 ///
 /// # Errors
-/// If a certificate cannot be issued.
+/// Fails if a certificate cannot be issued.
 pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotReady>, Error> {
     let files = state.files();
     let for_clients = match input.desired_ca(state)? {
@@ -51,6 +52,7 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
         None => None,
     };
     let for_upgrade = input.advance_mode(state);
+
     state.is_loading |= state.files() != files;
     state.is_available = match state.mode {
         TlsMode::Off => false,
@@ -61,7 +63,8 @@ pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotRead
 }
 
 impl Input<'_> {
-    /// The CA that the nodes should use; `None` if their certificate stays as it is.
+    /// Returns the CA that the nodes should use, generating a new one if needed. Returns `None` if
+    /// their certificate should stay as it is.
     fn desired_ca(&self, state: &mut TlsState) -> Result<Option<String>, Error> {
         if self.spec.mode == TlsMode::Off && state.mode == TlsMode::Off {
             return Ok(None);
@@ -69,13 +72,14 @@ impl Input<'_> {
         if self.spec.secret_name.is_some() {
             return Ok(self.given.map(|given| given.ca.clone()));
         }
+
         let generation = self.spec.ca_generation;
         let is_current = |authority: &StoredAuthority| {
             authority.generation >= generation
                 && lifetime_left(&authority.certificate, self.now) >= RENEW_BELOW
         };
         if !state.authority.as_ref().is_some_and(is_current) {
-            // Clients look a CA up by its name, so each has another.
+            // Clients look up a CA by name, so each CA needs a unique name.
             let name = format!("{} CA {generation}-{}", self.cluster, self.now.as_second());
             let new = Authority::generate(&name, valid_from(self.now, CA_LIFETIME))?;
             let certificate = new.certificate_pem().to_owned();
@@ -93,9 +97,12 @@ impl Input<'_> {
         if state.issuer != ca {
             return self.replace_ca(state, ca);
         }
+
+        // No CA change is pending, so drop any old CA once all nodes have loaded the current files.
         if !state.is_loading {
             state.trust_bundle = ca;
         }
+
         let is_due =
             state.names != self.names || lifetime_left(&state.certificate, self.now) < RENEW_BELOW;
         if self.given.is_some() || is_due {
@@ -110,11 +117,13 @@ impl Input<'_> {
             state.trusted_since = self.now;
             state.is_loading = true;
         }
+
         let grace = SignedDuration::from_secs(self.spec.ca_grace_seconds.into());
         let use_at = state.trusted_since + grace;
         let is_trusted = !state.is_loading && use_at <= self.now;
         let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_BELOW;
-        // A CA that was renewed with its key issues certificates that the old one verifies.
+        // If a CA was renewed with the same key, the old CA still verifies its certificates, so
+        // there is no need to wait.
         let is_renewed = self
             .given
             .is_some_and(|given| Pem { ca: state.issuer.clone(), ..given.clone() }.check().is_ok());
@@ -123,6 +132,7 @@ impl Input<'_> {
             self.replace_certificate(state)?;
             return Ok(None);
         }
+
         let message = format!(
             "a new CA is published, and is used from {}: clients must have read ca.crt again by \
              then",
@@ -150,7 +160,8 @@ impl Input<'_> {
         state.mode = match state.mode {
             current if current == desired || !state.has_certificate() => current,
             _ if !self.has_nodes => desired,
-            // Nodes in this mode connect to nodes in any mode, so the step to it never waits.
+            // Nodes in the Optional mode can connect to nodes in any mode, so this step never has
+            // to wait.
             TlsMode::Off | TlsMode::Required => TlsMode::Optional,
             TlsMode::Optional if state.is_loading => TlsMode::Optional,
             TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
@@ -164,7 +175,8 @@ impl Input<'_> {
     }
 }
 
-/// Why the next step must wait for a node that has `loaded` this; `None` if it need not.
+/// Returns why the next step must wait for a node that reports `loaded`, or `None` if it does not
+/// have to.
 pub fn lagging_node(state: &TlsState, loaded: Option<&LoadedTls>) -> Option<&'static str> {
     let is_off = state.mode == TlsMode::Off;
     let Some(loaded) = loaded else {

@@ -1,5 +1,5 @@
-//! The content of the Secret `<name>-internal`. The files of the nodes and the progress of a change
-//! are in one object, so that one write takes a step and records it.
+//! The contents of the `<name>-internal` Secret. The nodes' files and the progress of a change are
+//! stored in the same object, so that a single write both takes a step and records it.
 
 use flin_crds::{TlsMode, TlsStatus, names};
 use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE, Mode, Pem};
@@ -11,40 +11,44 @@ use serde::{Deserialize, Serialize};
 use super::certificate::expiry;
 use crate::secrets::{Data, text};
 
-/// The key with everything as JSON. Pods mount the other keys, which are derived from it.
+/// The key that holds the complete state as JSON. Pods mount the other keys, which are derived from
+/// it.
 const STATE_KEY: &str = "state.json";
 
-/// The content of the Secret. It is stored: keep the names of the fields.
+/// The contents of the Secret. This struct is persisted, so its fields must not be renamed.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct InternalSecret {
-    /// The password of the user `flin-operator`.
+    /// The password of the `flin-operator` user.
     pub operator_password: String,
-    /// The password of the user `flin-metrics`.
+    /// The password of the `flin-metrics` user.
     pub metrics_password: Option<String>,
-    /// The resource version of the Secret with the passwords, to notice a change of it.
+    /// The resource version of the Secret with the passwords, which is used to detect changes to
+    /// that Secret.
     pub passwords_version: Option<String>,
-    /// TLS.
+    /// The TLS state.
     pub tls: TlsState,
 }
 
-/// The state of TLS. Certificates and keys are PEM, and empty until TLS is first switched on.
+/// A cluster's TLS state. Certificates and keys are in PEM format, and are empty until TLS is first
+/// enabled.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TlsState {
-    /// The mode of the nodes.
+    /// The nodes' TLS mode.
     pub mode: TlsMode,
-    /// The certificate of the nodes.
+    /// The nodes' certificate.
     pub certificate: String,
-    /// Its key.
+    /// The certificate's private key.
     pub key: String,
-    /// The names that the operator has issued it for; none if it is the user's.
+    /// The names that the operator issued the certificate for. Empty if the user provided the
+    /// certificate.
     pub names: Vec<String>,
-    /// Its CA.
+    /// The CA that issued the certificate.
     pub issuer: String,
     /// The CAs that nodes and clients trust.
     pub trust_bundle: String,
-    /// When the last CA was added to them.
+    /// When the most recent CA was added to the trust bundle.
     pub trusted_since: Timestamp,
     /// Whether some node may not have loaded the current files yet.
     pub is_loading: bool,
@@ -54,24 +58,25 @@ pub struct TlsState {
     pub authority: Option<StoredAuthority>,
 }
 
-/// A CA of the operator.
+/// A CA that the operator generated.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredAuthority {
-    /// Its certificate.
+    /// The CA's certificate.
     pub certificate: String,
-    /// Its key.
+    /// The CA's private key.
     pub key: String,
-    /// `spec.tls.caGeneration` when it was created.
+    /// The value of `spec.tls.caGeneration` when the CA was created.
     pub generation: i32,
 }
 
 impl InternalSecret {
-    /// Parses the Secret; `None` if the operator has not written it like this.
+    /// Parses the Secret. Returns `None` if its contents are not in the format that the operator
+    /// writes.
     pub fn parse(secret: &Secret) -> Option<Self> {
         serde_json::from_str(text(secret, STATE_KEY)?).ok()
     }
 
-    /// The keys that pods mount.
+    /// Returns the keys that pods mount.
     pub(crate) fn files(&self) -> Data {
         let mut files = self.tls.files();
         files.insert(names::SECRET_OPERATOR_PASSWORD, self.operator_password.clone());
@@ -81,7 +86,7 @@ impl InternalSecret {
         files
     }
 
-    /// All keys.
+    /// Returns all of the Secret's keys.
     pub(crate) fn data(&self) -> Data {
         let mut data = self.files();
         data.insert(STATE_KEY, serde_json::to_string(self).expect("it has no maps"));
@@ -90,12 +95,12 @@ impl InternalSecret {
 }
 
 impl TlsState {
-    /// Whether TLS was ever switched on.
+    /// Returns whether TLS has ever been enabled.
     pub fn has_certificate(&self) -> bool {
         !self.certificate.is_empty()
     }
 
-    /// Certificate, key and trust bundle of the nodes.
+    /// Returns the nodes' certificate, key and trust bundle.
     pub fn pem(&self) -> Pem {
         let certificate = self.certificate.clone();
         let key = self.key.clone();

@@ -1,5 +1,5 @@
-//! Runs the passes over FlinUsers. Clusters and Secrets are not watched: each user is reconciled
-//! again after a while.
+//! Runs the passes over FlinUsers. Clusters and Secrets are not watched, so each user is also
+//! reconciled periodically.
 
 use std::sync::Arc;
 

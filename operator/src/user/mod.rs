@@ -1,5 +1,6 @@
-//! The controller of FlinUsers. It keeps a user of a cluster, and a Secret with everything that an
-//! application needs to log in. A password is valid in the cluster before it appears in the Secret.
+//! The FlinUser controller. It maintains a user in a cluster, along with a Secret that contains
+//! everything an application needs to log in. A password is always valid in the cluster before it
+//! appears in the Secret.
 
 mod controller;
 mod manager;

@@ -1,11 +1,12 @@
-//! Deletes the managed users of a cluster that have no FlinUser.
+//! Deletes a cluster's managed users that have no FlinUser.
 //!
-//! The finalizer misses a FlinUser that is deleted while its cluster is away, or whose finalizer is
-//! removed. A restore or a recovery can also bring a user back. So each cluster is compared as soon
-//! as it has a ready node, and then periodically.
+//! The finalizer misses a FlinUser that is deleted while its cluster is unreachable, or whose
+//! finalizer is removed. A restore or a recovery can also bring a user back. Each cluster's users
+//! are therefore compared with its FlinUsers as soon as it has a ready node, and periodically after
+//! that.
 //!
-//! The users are listed first, and then the FlinUsers are read from the API server: a FlinUser
-//! exists before its user, so a new user is never taken for an orphan.
+//! The users are listed first, and only then are the FlinUsers read from the API server. A FlinUser
+//! always exists before its user does, so a new user is never mistaken for an orphan.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -26,22 +27,22 @@ use crate::error_chain::error_chain;
 use crate::nodes::NodeError;
 use crate::observe::{self, ClusterAccess, find_cluster};
 
-/// The time between two comparisons of a cluster.
+/// The interval between two comparisons for the same cluster.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// The time until a comparison that has failed is repeated.
+/// The delay before a failed comparison is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
-/// How often the watched clusters are searched for those that are due.
+/// How often to check which of the watched clusters are due for a comparison.
 const TICK: Duration = Duration::from_secs(1);
-/// The deadline of a comparison.
+/// The timeout for a comparison.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Why the users of a cluster were not compared, or an orphan was not deleted.
+/// An error while comparing a cluster's users or deleting an orphan.
 #[derive(Debug, thiserror::Error)]
 pub enum OrphanError {
-    /// The cluster cannot be called now.
+    /// The cluster is currently unreachable.
     #[error("the cluster is not available")]
     Unavailable,
-    /// The API server could not be read.
+    /// Reading from the API server failed.
     #[error(transparent)]
     Observe(#[from] observe::Error),
     /// A call to the cluster failed.
@@ -49,11 +50,11 @@ pub enum OrphanError {
     Node(#[from] NodeError),
 }
 
-/// Deletes the users of a cluster that a FlinUser has created, and that no FlinUser of this cluster
-/// asks for now.
+/// Deletes the cluster's users that were created by a FlinUser but that none of the cluster's
+/// current FlinUsers asks for.
 ///
 /// # Errors
-/// [`OrphanError`]. A failed deletion does not keep the other orphans from being deleted.
+/// Returns an [`OrphanError`]. If one deletion fails, the remaining orphans are still deleted.
 pub async fn delete_orphans(
     client: &Client,
     users: &dyn Users,
@@ -70,8 +71,12 @@ pub async fn delete_orphans(
     }
 
     let mut wanted = observe::list::<FlinUser>((client, namespace), "FlinUser", None).await?;
-    wanted.retain(|it| it.spec.cluster == cluster && it.metadata.deletion_timestamp.is_none());
-    orphans.retain(|user| !wanted.iter().any(|it| it.metadata.name.as_ref() == Some(&user.name)));
+    wanted.retain(|resource| {
+        resource.spec.cluster == cluster && resource.metadata.deletion_timestamp.is_none()
+    });
+    orphans.retain(|user| {
+        !wanted.iter().any(|resource| resource.metadata.name.as_ref() == Some(&user.name))
+    });
 
     let mut result = Ok(());
     for user in orphans {
@@ -86,8 +91,8 @@ pub async fn delete_orphans(
     result
 }
 
-/// Deletes the orphans of all `clusters`, so many at a time, until the future is dropped. The
-/// cached clusters decide only when to look.
+/// Keeps deleting the orphans of all `clusters`, handling up to `concurrency` clusters at a time,
+/// until the future is dropped. The cached clusters only determine when to check.
 pub async fn keep_deleting_orphans(
     client: &Client,
     users: &dyn Users,
@@ -104,6 +109,7 @@ pub async fn keep_deleting_orphans(
                 _ => due.push(compare(client, users, cluster)),
             }
         }
+
         let compared = stream::iter(due).buffer_unordered(concurrency.into());
         next_times.extend(compared.collect::<Vec<_>>().await);
         sleep(TICK).await;
@@ -116,7 +122,7 @@ fn may_respond(cluster: &FlinCluster) -> bool {
         && !cluster.is_restoring()
 }
 
-/// Returns the uid of the cluster, and when to compare it again.
+/// Deletes one cluster's orphans. Returns the cluster's UID and the time of its next comparison.
 async fn compare(
     client: &Client,
     users: &dyn Users,
@@ -126,6 +132,7 @@ async fn compare(
     let name = cluster.name_any();
     let result = timeout(TIME_MAX, delete_orphans(client, users, &namespace, &name)).await;
     let result = result.unwrap_or(Err(OrphanError::Unavailable));
+
     match &result {
         Ok(()) => {}
         Err(OrphanError::Observe(error)) => {
@@ -136,7 +143,7 @@ async fn compare(
                 "cannot compare the users"
             );
         }
-        // The conditions of the cluster report this.
+        // The cluster's conditions already report these errors.
         Err(error) => {
             debug!(
                 namespace,
@@ -146,5 +153,6 @@ async fn compare(
             );
         }
     }
+
     (cluster.uid(), Instant::now() + if result.is_ok() { INTERVAL } else { RETRY_DELAY })
 }

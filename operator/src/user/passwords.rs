@@ -1,18 +1,18 @@
-//! The valid passwords of a user, and their rotation.
+//! Tracks a user's valid passwords and their rotation.
 
 use flin_crds::PasswordRotation;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The passwords of a user. They are stored in its Secret: keep the names of the fields.
+/// A user's passwords. They are persisted in the user's Secret, so the fields must not be renamed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Passwords {
     pub(super) current: String,
-    /// `spec.password.generation` of the last rotation.
+    /// The value of `spec.password.generation` at the last rotation.
     pub(super) generation: i32,
     previous: Option<String>,
-    /// When the previous password was replaced, in seconds since 1970.
+    /// When the previous password was replaced, in seconds since the Unix epoch.
     rotated_at: i64,
 }
 
@@ -21,13 +21,14 @@ impl Passwords {
         Self { current, generation, previous: None, rotated_at: 0 }
     }
 
-    /// Makes `new` the current password, and the current one the previous.
+    /// Makes `new` the current password, and keeps the old one as the previous password.
     pub(super) fn replace(&mut self, new: String, now: Timestamp) {
         self.previous = Some(std::mem::replace(&mut self.current, new));
         self.rotated_at = now.as_second();
     }
 
-    /// Ends a rotation whose time is over, and begins one if the `given` password has changed.
+    /// Starts a rotation if the `given` password has changed, and ends a rotation whose grace
+    /// period is over.
     pub(super) fn follow(&mut self, spec: &PasswordRotation, given: String, now: Timestamp) {
         self.generation = spec.generation;
         if given != self.current {
@@ -36,7 +37,8 @@ impl Passwords {
         self.expire(spec, now);
     }
 
-    /// Ends a rotation whose time is over, and begins one with `new` if the spec asks for it.
+    /// Ends a rotation whose grace period is over, and starts a rotation to `new` if the spec asks
+    /// for one.
     pub(super) fn advance(&mut self, spec: &PasswordRotation, new: String, now: Timestamp) {
         self.expire(spec, now);
         if spec.generation > self.generation && self.previous.is_none() {

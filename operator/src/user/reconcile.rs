@@ -1,4 +1,5 @@
-//! Reconciles a FlinUser: puts the user into its cluster, then writes its Secret and its status.
+//! Reconciles a FlinUser by creating or updating the user in its cluster and then writing its
+//! Secret and its status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,27 +29,28 @@ use crate::requests::namespace_of;
 use crate::secrets::random_password;
 use crate::status::{ConditionState, ConditionStatus};
 
-/// The time until the next pass, which passes a new CA on and ends a rotation.
+/// The delay before the next pass over a ready user. That pass propagates a new CA and ends an
+/// expired rotation.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
-/// The time until the next attempt. It is short, because pods wait for the Secret.
+/// The delay before the next attempt. It is short because pods are waiting for the Secret.
 const REQUEUE_NOT_READY: Duration = Duration::from_secs(3);
 
-/// What all passes over FlinUsers share.
+/// The state that all passes over FlinUsers share.
 pub struct Context {
-    /// The client of the API server.
+    /// The API server client.
     pub client: Client,
-    /// The calls to clusters.
+    /// The client for calls to clusters.
     pub users: Arc<dyn Users>,
-    /// The metrics.
+    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
-    /// The consecutive failures of each user.
+    /// The number of consecutive failures for each user.
     pub failures: Failures,
 }
 
-/// Reconciles a user within a deadline. Returns when to do it again.
+/// Reconciles a user within a deadline and returns when to reconcile it next.
 ///
 /// # Errors
-/// [`Error`]; the error policy schedules the next attempt.
+/// Returns an [`Error`], for which the error policy schedules the next attempt.
 pub async fn reconcile(user: Arc<FlinUser>, context: Arc<Context>) -> Result<Action> {
     run_with_deadline(&*user, &context.metrics, &context.failures, context.pass(&user)).await
 }
@@ -66,8 +68,9 @@ impl Context {
     async fn sync(&self, user: &FlinUser) -> Result<Passwords, SyncError> {
         let endpoint = self.find_endpoint(user).await?;
         let result = self.apply(user, &endpoint).await;
-        // The cluster may still have the user of an earlier FlinUser of this name, with that one's
-        // password.
+
+        // If this resource has never been applied, the cluster may still have the user of an
+        // earlier FlinUser with the same name, along with its password. Revoke that user.
         if let Err(SyncError::NotReady(problem)) = &result
             && problem.reason != reason::CLUSTER_NOT_AVAILABLE
             && !was_applied(user)
@@ -79,22 +82,25 @@ impl Context {
 
     async fn apply(&self, user: &FlinUser, at: &ClusterEndpoint) -> Result<Passwords, SyncError> {
         let secret = secret::read(&guarded_client(&self.client, user), user).await?;
-        let stored = secret.stored().and_then(|it| secret::passwords(user, it, Timestamp::now()));
+        let stored =
+            secret.stored().and_then(|found| secret::passwords(user, found, Timestamp::now()));
         let (passwords, problem) = next_passwords(user, stored, &self.client).await?;
+
+        // Update the cluster first, so that a password is valid before it appears in the Secret.
         let put = self.users.put(at, put_request(user, &passwords)).await;
         put.map_err(|error| failed_call(user, &error))?;
         secret.write(secret::data(user, &passwords, &at.credentials), &self.metrics).await?;
         problem.map_or(Ok(passwords), |problem| Err(problem.into()))
     }
 
-    /// Deletes the user from its cluster, and only then lets the resource go.
+    /// Deletes the user from its cluster, and only then removes the finalizer.
     async fn finalize(&self, user: &FlinUser) -> Result<Action> {
         if !has_finalizer(&user.metadata) {
             return Ok(Action::await_change());
         }
         match self.delete(user).await {
-            // The user is gone or not ours, or the cluster is gone. If its data returns, the user
-            // is an orphan.
+            // The user is gone or not ours, or the cluster is gone. If the cluster's data comes
+            // back, the user is deleted as an orphan.
             Ok(())
             | Err(SyncError::NotReady(NotReady {
                 reason: reason::CLUSTER_NOT_FOUND | reason::REFUSED_BY_NODES,
@@ -109,14 +115,14 @@ impl Context {
         Ok(self.revoke(user, &endpoint).await?)
     }
 
-    /// Deletes the user of this name from the cluster, if a FlinUser has created it.
+    /// Deletes the user with this name from the cluster, if it was created by a FlinUser.
     async fn revoke(&self, user: &FlinUser, endpoint: &ClusterEndpoint) -> Result<(), NotReady> {
         let name = user.name_any();
         let failed = |error| failed_call(user, &error);
         let listed = self.users.list(endpoint).await.map_err(failed)?;
         let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
             Some(listed) if manager::is_operator(&listed) => listed.managed_by,
-            // The node that has answered may not know the user yet.
+            // The node that responded may not know about the user yet.
             None if was_applied(user) => manager::of(user),
             _ => return Ok(()),
         };
@@ -151,9 +157,11 @@ impl Context {
             Err(SyncError::NotReady(not_ready)) => not_ready.into(),
             Err(SyncError::Failed(error)) => return Err(error),
         };
+
         status.observed_generation = user.metadata.generation;
         status.conditions =
             state.as_ready(&status.conditions, status.observed_generation, Timestamp::now());
+
         if user.status.as_ref() != Some(&status) {
             replace_status(&self.client, &self.metrics, user, status).await?;
         }
@@ -161,9 +169,9 @@ impl Context {
     }
 }
 
-/// The passwords that are to be valid, and why the given one cannot be read. The stored one then
-/// stays, so that a missing Secret neither locks applications out nor holds up a change of their
-/// rights.
+/// Returns the passwords that should be valid and, if the user-provided password cannot be read,
+/// the reason why. In that case the stored password is kept, so that a missing Secret neither locks
+/// applications out nor blocks a change to their permissions.
 async fn next_passwords(
     user: &FlinUser,
     stored: Option<Passwords>,
@@ -171,12 +179,14 @@ async fn next_passwords(
 ) -> Result<(Passwords, Option<NotReady>), SyncError> {
     let spec = &user.spec.password;
     let now = Timestamp::now();
+
     let Some(source) = &spec.secret_key_ref else {
         let new = random_password().map_err(Error::from)?;
         let mut passwords = stored.unwrap_or_else(|| Passwords::new(new.clone(), spec.generation));
         passwords.advance(spec, new, now);
         return Ok((passwords, None));
     };
+
     let given = secret::given_password(client, namespace_of(user), source).await;
     let (given, problem) = match (given, &stored) {
         (Ok(given), _) => (given, None),
@@ -185,12 +195,13 @@ async fn next_passwords(
         }
         (Err(error), _) => return Err(error),
     };
+
     let mut passwords = stored.unwrap_or_else(|| Passwords::new(given.clone(), spec.generation));
     passwords.follow(spec, given, now);
     Ok((passwords, problem))
 }
 
-/// Whether this resource has ever put its user into the cluster, as far as its status knows.
+/// Returns whether this resource has ever created its user in the cluster, according to its status.
 fn was_applied(user: &FlinUser) -> bool {
     user.status.as_ref().is_some_and(|status| status.secret_name.is_some())
 }
@@ -202,6 +213,7 @@ fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
         Some(Access::Write) => "write",
         Some(Access::Admin) => "admin",
     };
+
     PutUserRequest {
         name: user.name_any(),
         role: role.to_owned(),
@@ -222,6 +234,7 @@ fn failed_call(user: &FlinUser, error: &NodeError) -> NotReady {
         error = %error_chain(error),
         "call to the cluster failed"
     );
+
     let refusal = match error {
         NodeError::Call { status, .. } if status.code() == Code::Unimplemented => {
             Some("its version has no users; upgrade it to 0.2.0 or newer")

@@ -1,4 +1,4 @@
-//! Calls to clusters for users.
+//! The gRPC calls that manage users in a cluster.
 
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest, User};
@@ -6,7 +6,8 @@ use tonic::Code;
 
 use crate::nodes::{ClusterEndpoint, RemoteNodes, Result};
 
-/// The calls to clusters for users. They are idempotent. Tests replace them.
+/// The cluster calls for managing users. All calls are idempotent. Tests substitute a fake
+/// implementation.
 #[tonic::async_trait]
 pub trait Users: Send + Sync {
     /// Lists the users.
@@ -25,7 +26,7 @@ impl Users for RemoteNodes {
         let connection = at.connect().await?;
         let mut users = UsersClient::new(connection.channel());
         match users.list_users(ListUsersRequest {}).await {
-            // Nodes of 0.1.0 have no users.
+            // 0.1.0 nodes do not support users.
             Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
             response => connection.check("list users", response).map(|listed| listed.users),
         }

@@ -1,5 +1,5 @@
-//! The Secret of a user, which an application mounts as it is, and the Secret of another owner that
-//! may give its password.
+//! Handles a user's Secret, which an application can mount as is, and the separately owned Secret
+//! that may supply the user's password.
 
 use flin_crds::{FlinUser, PasswordSecretKey, names, reason};
 use flin_tls::CA_FILE;
@@ -19,22 +19,24 @@ use crate::requests::is_owned_by;
 use crate::secrets::{self, Data, ManagedSecret, text};
 
 const PASSWORD_KEY: &str = "password";
-/// The key with the state of the rotation. The dot hides its file.
+/// The key that holds the rotation state. The leading dot makes it a hidden file.
 const ROTATION_KEY: &str = ".rotation";
 
 pub(super) fn name(user: &FlinUser) -> String {
     let name = user.spec.secret_name.clone().unwrap_or_else(|| user.name_any());
-    let is_taken = user.spec.password.secret_key_ref.as_ref().is_some_and(|it| it.name == name);
+    let is_taken =
+        user.spec.password.secret_key_ref.as_ref().is_some_and(|source| source.name == name);
     if is_taken { name + "-credentials" } else { name }
 }
 
-/// Reads the Secret of a user. One without an owner is ours only if the operator has written it.
+/// Reads a user's Secret. A Secret without an owner counts as ours only if the operator wrote it.
 pub(super) async fn read(client: &Client, user: &FlinUser) -> Result<ManagedSecret, SyncError> {
     let is_ours = |secret: &ManagedSecret| {
         secret.stored().is_none_or(|stored| {
             !stored.owner_references().is_empty() || text(stored, ROTATION_KEY).is_some()
         })
     };
+
     match ManagedSecret::read(client, metadata(user)).await {
         Ok(secret) if is_ours(&secret) => Ok(secret),
         Ok(_) | Err(secrets::Error::NotOurs(_)) => {
@@ -49,7 +51,7 @@ pub(super) async fn read(client: &Client, user: &FlinUser) -> Result<ManagedSecr
     }
 }
 
-/// The password that `spec.password.secretKeyRef` names.
+/// Reads the password that `spec.password.secretKeyRef` refers to.
 pub(super) async fn given_password(
     client: &Client,
     namespace: &str,
@@ -59,6 +61,7 @@ pub(super) async fn given_password(
         let message = format!("Secret {name}, named by spec.password.secretKeyRef, {what}");
         NotReady { reason, message }
     };
+
     let secret = observe::read::<Secret>((client, namespace), name.clone()).await?;
     let secret = secret
         .ok_or_else(|| problem(reason::SECRET_MISSING, "does not exist: create it".to_owned()))?;
@@ -80,13 +83,15 @@ fn metadata(user: &FlinUser) -> ObjectMeta {
     }
 }
 
-/// The passwords in the Secret of `user`. One that was set by hand begins a rotation, unless the
-/// password has another source.
+/// Returns the passwords in the Secret of `user`. A password that was set manually starts a
+/// rotation, unless the password comes from another Secret.
 pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Option<Passwords> {
-    // The Secret of a deleted FlinUser of this name stays until the garbage collector finds it.
+    // Ignore the Secret of a deleted FlinUser with the same name, which remains until the garbage
+    // collector removes it.
     if !secret.owner_references().is_empty() && !is_owned_by(secret, user) {
         return None;
     }
+
     let password = text(secret, PASSWORD_KEY)?;
     let spec = &user.spec.password;
     let stored = text(secret, ROTATION_KEY).and_then(|json| serde_json::from_str(json).ok());
@@ -105,6 +110,7 @@ pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials
     let has_tls = cluster.is_tls_available;
     let scheme = if has_tls { "rediss" } else { "redis" };
     let encoded = utf8_percent_encode(&passwords.current, NON_ALPHANUMERIC);
+
     let mut data = Data::from([
         ("url", format!("{scheme}://{name}:{encoded}@{host}:{port}")),
         ("host", host.clone()),

@@ -178,7 +178,7 @@ async fn bootstrap_waits_for_objects_of_an_earlier_cluster() {
     assert_eq!(test.status().phase, Some(Phase::Forming));
 }
 
-/// The objects that have an owner.
+/// Returns the paths of all objects that have an owner.
 fn owned_objects(test: &TestCluster) -> Vec<String> {
     let core = ["services", "configmaps", "secrets", "serviceaccounts", "persistentvolumeclaims"];
     let mut collections = core.map(|kind| format!("/api/v1/namespaces/flin/{kind}")).to_vec();

@@ -1,4 +1,4 @@
-//! External addresses, and zones of pods without a label.
+//! Tests external addresses, and zones for pods that have no zone label.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use crate::test_cluster::{BOOTSTRAP, STATEFULSET, TestCluster, pod_path};
 
 const EXTERNAL: &str = "/api/v1/namespaces/flin/services/demo-0-external";
 
-/// A cluster whose `demo-0` runs on a machine with a zone and a public address.
+/// Returns a cluster whose `demo-0` runs on a Kubernetes node with a zone and a public address.
 async fn with_access(access: Value) -> TestCluster {
     let test = TestCluster::running().await;
     let machine = json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "west"}},
@@ -16,6 +16,7 @@ async fn with_access(access: Value) -> TestCluster {
         pod["spec"] = json!({"nodeName": "machine"});
         pod["status"]["hostIP"] = json!("10.1.0.1");
     });
+
     let before = test.api.get(STATEFULSET);
     test.change_spec(|spec| spec["externalAccess"] = access);
     test.passes(1).await;
@@ -23,7 +24,7 @@ async fn with_access(access: Value) -> TestCluster {
     test
 }
 
-/// What `demo-0` is told to advertise after the next passes.
+/// Runs two passes and returns what `demo-0` is told to advertise.
 async fn advertised(test: &TestCluster) -> Value {
     test.passes(2).await;
     let file = test.field(BOOTSTRAP, "/data/advertise.json");
@@ -47,6 +48,7 @@ async fn node_advertises_its_load_balancer_once_it_has_an_address() {
     assert_eq!(test.field(EXTERNAL, "/metadata/annotations/dns"), "demo-0.example.com");
     assert_eq!(advertised(&test).await["clientAddress"], Value::Null);
     assert_eq!(test.condition_summary("Ready"), "False AddressesPending");
+
     let status = json!({"loadBalancer": {"ingress": [{"ip": "2001:db8::1"}]}});
     test.api.change(EXTERNAL, |service| service["status"] = status);
     test.passes(1).await;

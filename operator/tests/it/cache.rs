@@ -1,4 +1,4 @@
-//! Passes as the controller runs them, with cached objects. The tests play the watches.
+//! Tests passes as the controller runs them, with cached objects. The tests simulate the watches.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ async fn pass(test: &TestCluster) {
     result.expect("nothing fails here");
 }
 
-/// A running cluster whose objects are cached.
+/// Returns a running cluster whose objects are cached.
 async fn cached() -> TestCluster {
     let test = TestCluster::running().await;
     for ordinal in 0..3 {

@@ -17,7 +17,7 @@ async fn queues() -> CollectionTest<FlinQueue> {
     CollectionTest::new(Some(Queue::default()), take_effect).await
 }
 
-/// The queue `mails`, settled, of a FlinQueue with more in its spec.
+/// Returns a settled FlinQueue named `mails`, with the fields of `more` added to its spec.
 async fn mails(more: Value) -> CollectionTest<FlinQueue> {
     let test = queues().await;
     let mut spec = json!({"cluster": "demo"});
@@ -187,6 +187,7 @@ async fn deletion_waits_for_an_unavailable_cluster_and_says_how_to_end_the_wait(
     let mails = test.resource("mails").expect("it waits");
     let message = mails["status"]["conditions"][0]["message"].as_str().expect("it is said");
     assert!(message.contains("set spec.deletionPolicy to Retain"), "{message}");
+
     test.refuse(None);
     test.pass("mails").await;
     assert_eq!((test.resource("mails"), test.done()), (None, vec!["delete mails".to_owned()]));
@@ -200,10 +201,12 @@ async fn queue_of_two_resources_belongs_to_the_older_one_until_both_are_deleted(
     test.api().change(&CollectionTest::<FlinQueue>::path("post"), |post| {
         post["metadata"]["creationTimestamp"] = json!("2026-01-01T00:00:01Z");
     });
+
     test.pass("post").await;
     assert_eq!(test.condition_summary("post"), "False ClaimedTwice");
     test.pass("mails").await;
     assert_eq!(test.condition_summary("mails"), "True Settled");
+
     test.delete("mails");
     test.pass("mails").await;
     assert_eq!((test.resource("mails"), test.done()), (None, vec![]));
@@ -237,15 +240,15 @@ async fn topics(found: Option<Topic>) -> CollectionTest<FlinTopic> {
 async fn topic_is_created_once_and_then_only_configured() {
     let test = topics(None).await;
     assert_eq!(test.condition_summary("orders"), "True Settled");
-    test.api().change(&CollectionTest::<FlinTopic>::path("orders"), |commands| {
-        commands["spec"]["maxLength"] = json!(1_000);
+    test.api().change(&CollectionTest::<FlinTopic>::path("orders"), |orders| {
+        orders["spec"]["maxLength"] = json!(1_000);
     });
     test.pass("orders").await;
     test.pass("orders").await;
     assert_eq!(test.done(), ["change orders", "change orders"]);
-    let commands = test.resource("orders").expect("it is there");
+    let orders = test.resource("orders").expect("it is there");
     assert_eq!(
-        (&commands["status"]["entries"], &commands["status"]["bytes"]),
+        (&orders["status"]["entries"], &orders["status"]["bytes"]),
         (&json!(40), &json!(4_000))
     );
 }
@@ -269,15 +272,16 @@ async fn stream_that_is_no_topic_is_not_changed() {
 #[tokio::test]
 async fn groups_are_listed_with_their_lag() {
     let kept = StreamSettings { retention_ms: Some(60_000), ..StreamSettings::default() };
-    let mut commands = topic(4, kept);
+    let mut orders = topic(4, kept);
     let shard = |lag| topic_group::Shard { lag, ..topic_group::Shard::default() };
     let group = |name: &str, members, lags: [u64; 2]| TopicGroup {
         name: name.to_owned(),
         members: vec![topic_group::Member::default(); members],
         shards: lags.map(shard).into(),
     };
-    commands.groups = vec![group("billing", 2, [3, 4]), group("mail", 0, [1, 1])];
-    let test = topics(Some(commands)).await;
+    orders.groups = vec![group("billing", 2, [3, 4]), group("mail", 0, [1, 1])];
+
+    let test = topics(Some(orders)).await;
     assert_eq!(test.done(), Vec::<String>::new());
     let status = test.resource("orders").expect("it is there")["status"].clone();
     assert_eq!(status["lag"], 7);

@@ -3,21 +3,27 @@ use flin_crds::Phase;
 use crate::fake_api_server::Fault;
 use crate::test_cluster::{SECRET, TestCluster};
 
-/// More writes than the bootstrap of a cluster needs.
+/// An upper bound on the number of writes that bootstrapping a cluster needs.
 const WRITES_MAX: usize = 16;
 
-/// Bootstraps a cluster while one write fails, after which the operator is restarted. There must be
-/// one cluster id and one Secret, and the cluster must run.
+/// Bootstraps a cluster while one write fails, and restarts the operator after the failure. Checks
+/// that there is only ever one cluster id and one Secret, and that the cluster ends up running.
 async fn bootstraps_despite(fault: Fault) {
     let mut test = TestCluster::new();
     test.api.fail(Some(fault));
     let mut ids = Vec::new();
     let mut secrets = Vec::new();
+
     for pass in 0..12 {
         if test.pass().await.is_err() {
             test.restart_operator();
         }
-        ids.extend(test.demo().status.and_then(|status| status.bootstrap).map(|b| b.cluster_id));
+        ids.extend(
+            test.demo()
+                .status
+                .and_then(|status| status.bootstrap)
+                .map(|bootstrap| bootstrap.cluster_id),
+        );
         secrets.extend(test.api.get(SECRET).map(|secret| secret["data"].clone()));
         if pass >= 2 && test.api.get(crate::test_cluster::STATEFULSET).is_some() {
             test.start_pods();
@@ -26,6 +32,7 @@ async fn bootstraps_despite(fault: Fault) {
             }
         }
     }
+
     ids.dedup();
     secrets.dedup();
     assert_eq!((ids.len(), secrets.len()), (1, 1), "{fault:?}");

@@ -44,7 +44,9 @@ async fn worst_defect_is_the_reason() {
     for reason in WORST_FIRST {
         test.passes(1).await;
         assert_eq!(test.condition_summary("Degraded"), format!("True {reason}"));
-        test.change_report(|report| report.members[1].defects.retain(|it| it.reason != reason));
+        test.change_report(|report| {
+            report.members[1].defects.retain(|defect| defect.reason != reason)
+        });
     }
 }
 

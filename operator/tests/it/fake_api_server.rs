@@ -1,5 +1,6 @@
-//! An API server in memory, with what the operator uses: objects by path, resource versions,
-//! server-side apply as a merge, and updates of the status as a compare-and-set.
+//! An in-memory API server with the features that the operator uses. It stores objects by path,
+//! tracks resource versions, treats server-side apply as a merge and treats status updates as a
+//! compare-and-set.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,7 +10,7 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Map, Value, json};
 
-/// The server; clones share it.
+/// The fake API server. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct FakeApiServer(Arc<Mutex<State>>);
 
@@ -26,12 +27,12 @@ struct State {
     admission: Option<(&'static str, &'static str)>,
 }
 
-/// A write that fails.
+/// An injected write failure.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
-    /// The number of writes that succeed before it.
+    /// The number of writes that succeed before the failure.
     pub after_writes: usize,
-    /// Whether it takes effect, and only the response is lost.
+    /// Whether the write takes effect, so that only the response is lost.
     pub takes_effect: bool,
 }
 
@@ -51,7 +52,7 @@ impl FakeApiServer {
         Client::new(service, "default")
     }
 
-    /// Stores an object, without counting it as a write.
+    /// Stores an object without counting it as a write.
     pub fn put(&self, path: &str, mut object: Value) {
         let mut state = self.0.lock().expect("no test panics while it holds this");
         let name = path.rsplit('/').next().expect("a path has parts");
@@ -64,7 +65,7 @@ impl FakeApiServer {
         self.0.lock().expect("no test panics while it holds this").objects.get(path).cloned()
     }
 
-    /// The objects of one kind.
+    /// Returns all objects in a collection.
     pub fn all(&self, collection: &str) -> Vec<Value> {
         let state = self.0.lock().expect("no test panics while it holds this");
         let below = state.objects.range(format!("{collection}/")..format!("{collection}0"));
@@ -81,22 +82,24 @@ impl FakeApiServer {
         self.0.lock().expect("no test panics while it holds this").store(path, object);
     }
 
-    /// The reads since the last call, as `secrets/demo-auth`.
+    /// Returns the reads since the last call, in the form `secrets/demo-auth`.
     pub fn reads(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").reads)
     }
 
-    /// The writes since the last call, as `PATCH statefulsets/demo`; events are not among them.
+    /// Returns the writes since the last call, in the form `PATCH statefulsets/demo`. Events are
+    /// not included.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").writes)
     }
 
-    /// The reasons of the events since the last call, including repeated ones.
+    /// Returns the reasons of the events since the last call, including repeats.
     pub fn events(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").events)
     }
 
-    /// The events since the last call, as in `Normal ScaleUpStarted: from 3 to 5 nodes`.
+    /// Returns the events since the last call, in the form
+    /// `Normal ScaleUpStarted: from 3 to 5 nodes`.
     pub fn notes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").notes)
     }
@@ -107,13 +110,14 @@ impl FakeApiServer {
         state.fault = fault;
     }
 
-    /// From now on it refuses these requests, such as `GET nodes` or `LIST flinusers`.
+    /// Makes the server deny these requests from now on, for example `GET nodes` or
+    /// `LIST flinusers`.
     pub fn forbid(&self, requests: &[&'static str]) {
         self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
     }
 
-    /// From now on admission refuses each write whose path and body contain a text, with these
-    /// words. It refuses a deletion only if the text begins with `DELETE`.
+    /// Makes admission reject every write whose path or body contains the given text, with the
+    /// given message. A deletion is rejected only if the text begins with `DELETE`.
     pub fn refuse(&self, text_and_words: Option<(&'static str, &'static str)>) {
         self.0.lock().expect("no test panics while it holds this").admission = text_and_words;
     }
@@ -133,6 +137,7 @@ impl FakeApiServer {
         {
             return failure(StatusCode::FORBIDDEN, "Forbidden");
         }
+
         let request = format!("{method} {path} {}", String::from_utf8_lossy(body));
         let is_checked = |text: &str| match *method {
             Method::POST | Method::PATCH => !path.contains("/events"),
@@ -143,9 +148,11 @@ impl FakeApiServer {
         {
             return refusal(words);
         }
+
         if query.is_some_and(|query| query.contains("dryRun=All")) {
             return found(parsed(body));
         }
+
         let is_event = path.contains("/events");
         let mut answer_is_lost = false;
         let tail: Vec<_> = path.split('/').skip_while(|part| *part != "flin").skip(1).collect();
@@ -162,6 +169,7 @@ impl FakeApiServer {
             let line = format!("{method} {}", tail.join("/"));
             state.writes.push(line);
         }
+
         let respond = match *method {
             Method::GET => state.read(path, query),
             _ if is_event => state.note_event(&parsed(body)),
@@ -195,6 +203,7 @@ impl State {
         if let Some(object) = self.objects.get(path) {
             return found(object.clone());
         }
+
         let lists = [
             ("flinusers", "FlinUserList"),
             ("pods", "PodList"),
@@ -206,6 +215,7 @@ impl State {
         let Some((_, kind)) = lists.iter().find(|(all, _)| path.ends_with(all)) else {
             return failure(StatusCode::NOT_FOUND, "NotFound");
         };
+
         let cluster = query.and_then(|query| query.split("cluster%3D").nth(1));
         let task = query.and_then(|query| query.split("backup-task%3D").nth(1));
         let involved = query.and_then(|query| query.split("involvedObject.uid%3D").nth(1));
@@ -250,23 +260,26 @@ impl State {
         created(self.store(&path, object))
     }
 
-    /// Merges the object, and changes some fields as a real server does.
+    /// Merges the object, and normalizes some fields as a real server would.
     fn apply(&mut self, path: &str, wanted: Value) -> Response<Body> {
         let mut object = self.objects.get(path).cloned().unwrap_or_else(|| json!({"status": {}}));
         let version = &wanted["metadata"]["resourceVersion"];
         if !version.is_null() && *version != object["metadata"]["resourceVersion"] {
             return failure(StatusCode::CONFLICT, "Conflict");
         }
-        // The selector of a Service is atomic: server-side apply replaces it as a whole.
+
+        // A Service's selector is atomic, so server-side apply replaces it as a whole.
         if wanted["kind"] == "Service" {
             object["spec"]["selector"] = json!({});
         }
         merge(&mut object, wanted);
+
         let metadata = &object["metadata"];
         if !metadata["deletionTimestamp"].is_null() && metadata["finalizers"] == json!([]) {
             self.objects.remove(path);
             return found(object);
         }
+
         if path.contains("/statefulsets/") {
             object["spec"]["revisionHistoryLimit"] = json!(10);
             let requests = "/spec/template/spec/containers/0/resources/requests/cpu";
@@ -274,13 +287,14 @@ impl State {
                 *cpu = json!("1");
             }
         }
+
         if self.objects.get(path) == Some(&object) {
             return found(object);
         }
         found(self.store(path, object))
     }
 
-    /// Deletes the object at once if it has the uid of the precondition.
+    /// Deletes the object immediately if its UID matches the precondition.
     fn delete(&mut self, path: &str, options: Value) -> Response<Body> {
         let Some(object) = self.objects.get(path) else {
             return failure(StatusCode::NOT_FOUND, "NotFound");

@@ -1,4 +1,4 @@
-//! A collection in the cluster `demo`, and the operator that reconciles its resource.
+//! A fake collection in the `demo` cluster, and a harness that reconciles its resource.
 
 use std::sync::{Arc, Mutex};
 
@@ -14,15 +14,15 @@ use tonic::Status;
 use crate::fake_api_server::FakeApiServer;
 use crate::test_cluster::{SERVICE, TestCluster};
 
-/// A cluster with at most one collection.
+/// A fake cluster that holds at most one collection.
 pub struct FakeCollections<K: Collection> {
     /// The collection, if it exists.
     pub found: Mutex<Option<K::Observed>>,
-    /// The error of every call, if calls fail.
+    /// The error that every call fails with, if any.
     pub refusal: Mutex<Option<Status>>,
-    /// The changes and deletions since the last call of `done`.
+    /// The changes and deletions since the last call to `done`.
     pub done: Mutex<Vec<String>>,
-    /// The effect of a change.
+    /// A function that applies a change to the collection.
     pub take_effect: fn(Option<K::Observed>, &K::Change) -> K::Observed,
 }
 
@@ -33,7 +33,7 @@ pub struct CollectionTest<K: Collection> {
 }
 
 impl<K: Collection> FakeCollections<K> {
-    /// Does something, or returns the error.
+    /// Runs `act`, or returns the configured error instead.
     fn respond<T>(&self, at: &ClusterEndpoint, act: impl FnOnce() -> T) -> Result<T, NodeError> {
         assert_eq!(at.address, "10.96.0.7:6381");
         let refusal = self.refusal.lock().expect("not poisoned").clone();
@@ -81,7 +81,7 @@ impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
 }
 
 impl<K: Collection<Observed: Clone>> CollectionTest<K> {
-    /// A running cluster `demo`, with a collection or without.
+    /// Creates a running `demo` cluster that holds the collection `found`, if there is one.
     pub async fn new(
         found: Option<K::Observed>,
         take_effect: fn(Option<K::Observed>, &K::Change) -> K::Observed,
@@ -97,7 +97,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
         }
     }
 
-    /// Creates a resource, as a user does.
+    /// Creates a resource as a user would.
     pub fn apply(&self, name: &str, spec: Value) {
         let kind = K::kind(&());
         let metadata = json!({"generation": 1, "creationTimestamp": "2026-01-01T00:00:00Z"});
@@ -108,7 +108,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
         );
     }
 
-    /// Deletes a resource, as a user does. Without a finalizer it is removed at once.
+    /// Deletes a resource as a user would. A resource without a finalizer is removed immediately.
     pub fn delete(&self, name: &str) {
         let path = Self::path(name);
         self.api().change(&path, |resource| {
@@ -128,6 +128,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
             writer.apply_watcher_event(&watcher::Event::InitApply(parse(resource)));
         }
         writer.apply_watcher_event(&watcher::Event::InitDone);
+
         let context = Arc::new(Context {
             client: self.api().client(),
             collections: Arc::clone(&self.collections) as Arc<dyn Collections<K>>,
@@ -135,6 +136,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
             metrics: Arc::new(Metrics::default()),
             failures: Failures::default(),
         });
+
         let resource = Arc::new(parse(self.resource(name).expect("it is there")));
         reconcile(resource, context).await.expect("nothing fails here")
     }
@@ -143,7 +145,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
         self.api().get(&Self::path(name))
     }
 
-    /// Status and reason of the condition Ready, as in `True Settled`.
+    /// Returns the status and reason of the Ready condition, as in `True Settled`.
     pub fn condition_summary(&self, name: &str) -> String {
         let status = self.resource(name).expect("it is there")["status"].clone();
         let [status, reason] =
@@ -151,12 +153,12 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
         format!("{} {}", status.as_str().unwrap_or("?"), reason.as_str().unwrap_or("?"))
     }
 
-    /// The changes and deletions in the cluster since the last call.
+    /// Returns the changes and deletions in the cluster since the last call.
     pub fn done(&self) -> Vec<String> {
         std::mem::take(&mut self.collections.done.lock().expect("not poisoned"))
     }
 
-    /// From now on all calls fail with this error, or none.
+    /// Makes all calls fail with this error from now on, or succeed again if it is `None`.
     pub fn refuse(&self, refusal: Option<Status>) {
         *self.collections.refusal.lock().expect("not poisoned") = refusal;
     }

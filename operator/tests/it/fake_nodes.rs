@@ -1,4 +1,4 @@
-//! Nodes that answer the operator from memory.
+//! In-memory nodes that respond to the operator.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,22 +8,23 @@ use flin_operator::nodes::{
 };
 use flin_proto::admin::member::State;
 
-/// Nodes that return a given report.
+/// Fake nodes that return a preset report.
 #[derive(Default)]
 pub struct FakeNodes {
     pub report: Mutex<Option<Report>>,
-    /// What each node has loaded, by its IP address.
+    /// The TLS files that each node has loaded, keyed by IP address.
     pub tls: Mutex<BTreeMap<String, LoadedTls>>,
-    /// Whether DNS does not know their name.
+    /// Whether the nodes' DNS name fails to resolve.
     pub is_unknown_to_dns: Mutex<bool>,
     pub confirmed: Mutex<Vec<String>>,
-    /// Whether they reject the message that they are formed.
+    /// Whether the nodes reject the confirmation that the cluster is formed.
     pub refuse_confirmation: Mutex<bool>,
-    /// The commands that they accepted.
+    /// The commands that the nodes accepted.
     pub commands: Mutex<Vec<AdminCommand>>,
-    /// The message with which they reject commands, if they do.
+    /// The message with which the nodes reject commands, if any.
     pub refuse_orders: Mutex<Option<String>>,
-    /// The nodes that were told to step down, or with `true` that they may lead again.
+    /// The addresses of the nodes that were told to step down (`false`) or that they may lead again
+    /// (`true`).
     pub stepped_down: Mutex<Vec<(String, bool)>>,
 }
 
@@ -85,7 +86,7 @@ impl Nodes for FakeNodes {
     }
 }
 
-/// The immediate effect of a command; replicas move later.
+/// Applies the immediate effect of a command. Replicas move later.
 fn take_effect(report: &mut Report, command: &AdminCommand) {
     report.revision += 1;
     match command {
@@ -109,7 +110,7 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
             }
         }
         AdminCommand::UpdateDraining { drain, undo } => {
-            let draining = report.members.iter().filter(|it| it.state() == State::Draining);
+            let draining = report.members.iter().filter(|member| member.state() == State::Draining);
             let kept = draining.map(|member| member.node_id).filter(|node| !undo.contains(node));
             let nodes = kept.chain(drain.iter().copied()).collect();
             take_effect(report, &AdminCommand::SetDraining(nodes));

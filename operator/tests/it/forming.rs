@@ -24,6 +24,7 @@ async fn bootstrap_is_recorded_before_objects_are_created() {
             "PUT flinclusters/demo/status",
         ]
     );
+
     let bootstrap = test.status().bootstrap.expect("it is recorded");
     assert_eq!(bootstrap.phase, BootstrapPhase::Forming);
     let names: Vec<_> =
@@ -50,6 +51,7 @@ async fn formed_is_recorded_then_confirmed_then_announced() {
     test.start_pods();
     test.respond();
     test.api.writes();
+
     test.pass().await.expect("nothing fails here");
     assert_eq!(*test.nodes.confirmed.lock().expect("not poisoned"), [test.cluster_id()]);
     assert_eq!(test.published_phase(), "Formed");
@@ -71,6 +73,7 @@ async fn cluster_is_not_formed_before_all_members_take_part() {
     test.respond();
     test.change_report(|report| report.members[2].alive = false);
     test.passes(2).await;
+
     assert_eq!(
         test.status().bootstrap.map(|bootstrap| bootstrap.phase),
         Some(BootstrapPhase::Forming)
@@ -79,6 +82,7 @@ async fn cluster_is_not_formed_before_all_members_take_part() {
         test.condition("Available").message,
         "2 of 3 nodes take part, 64 of 64 partitions are led"
     );
+
     test.change_report(|report| report.members[2].alive = true);
     test.passes(2).await;
     assert_eq!(
@@ -142,10 +146,12 @@ async fn secret_of_the_user_is_awaited_and_then_used() {
     assert_eq!(test.condition_summary("Available"), "False SecretMissing");
     assert_eq!(test.status().phase, Some(Phase::Pending));
     assert_eq!(test.api.get(STATEFULSET), None);
+
     let mine = "/api/v1/namespaces/flin/secrets/mine";
     test.api.put(mine, json!({"data": {"client-password": "YQ=="}}));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "False SecretIncomplete");
+
     test.api.put(mine, json!({"data": {"client-password": "YQ==", "peer-secret": "YQ=="}}));
     test.passes(1).await;
     let set = test.api.get(STATEFULSET).expect("it is made");
@@ -180,6 +186,7 @@ async fn rejected_confirmation_is_repeated_and_blocks_nothing_else() {
     test.respond();
     *test.nodes.refuse_confirmation.lock().expect("not poisoned") = true;
     test.api.remove(BUDGET);
+
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
     assert!(test.api.get(BUDGET).is_some());
     assert_eq!(
@@ -188,6 +195,7 @@ async fn rejected_confirmation_is_repeated_and_blocks_nothing_else() {
     );
     assert_eq!(test.status().phase, Some(Phase::Forming));
     assert_eq!(test.published_phase(), "Forming");
+
     *test.nodes.refuse_confirmation.lock().expect("not poisoned") = false;
     test.passes(1).await;
     assert_eq!(test.nodes.confirmed.lock().expect("not poisoned").len(), 1);

@@ -1,4 +1,4 @@
-//! What deployment tools and their users expect.
+//! Tests the behavior that deployment tools and their users expect.
 
 use serde_json::json;
 

@@ -33,6 +33,7 @@ async fn partitions_without_a_leader_make_it_unavailable() {
 async fn missing_node_degrades_the_cluster_and_disallows_disruptions() {
     let test = TestCluster::running().await;
     assert_eq!(disruptions_allowed(&test), 1);
+
     test.put_pod(1, json!({"ready": false}));
     test.change_report(|report| {
         report.members[1].alive = false;
@@ -45,6 +46,7 @@ async fn missing_node_degrades_the_cluster_and_disallows_disruptions() {
     assert_eq!(test.status().phase, Some(Phase::Degraded));
     assert_eq!(test.status().ready.as_deref(), Some("2/3"));
     assert_eq!(disruptions_allowed(&test), 0);
+
     test.put_pod(1, json!({}));
     test.change_report(|report| {
         report.members[1].alive = true;
@@ -141,11 +143,13 @@ async fn nodes_that_start_within_the_first_minute_are_not_missing() {
     test.start_pods();
     test.put_pod(2, json!({"ready": false}));
     test.respond();
+
     test.passes(3).await;
     assert_eq!(test.condition_summary("Available"), "True AllPartitionsLed");
     assert_eq!(test.condition_summary("Degraded"), "False NodesStarting");
     assert_eq!(test.condition_summary("Progressing"), "True NodesStarting");
     assert_eq!(test.status().phase, Some(Phase::Forming));
+
     test.start_pods();
     test.passes(2).await;
     assert_eq!(test.status().phase, Some(Phase::Running));
@@ -180,6 +184,7 @@ async fn lost_quorum_is_reported_with_the_missing_nodes_and_the_remedy() {
         report.leaderless = 64;
         report.meta_led = false;
     });
+
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "False PartitionsLeaderless");
     let message = test.condition("Available").message;
@@ -201,6 +206,7 @@ async fn meta_group_without_a_leader_has_its_own_reason() {
 async fn moves_without_scaling_are_progress() {
     let test = TestCluster::running().await;
     assert_eq!(test.condition_summary("Rebalancing"), "False Balanced");
+
     test.change_report(|report| {
         report.rebalance.balanced = false;
         report.rebalance.moving = 2;
@@ -214,6 +220,7 @@ async fn moves_without_scaling_are_progress() {
     assert_eq!(test.condition("Rebalancing").message, message);
     assert_eq!(test.condition("Progressing").message, message);
     assert_eq!(disruptions_allowed(&test), 0);
+
     test.moves_finish();
     test.passes(2).await;
     assert_eq!(test.condition_summary("Rebalancing"), "False Balanced");
@@ -230,6 +237,7 @@ async fn paused_moves_cause_no_writes_while_clients_write() {
         report.rebalance.blocked = "moves are paused, 7 replicas wait".to_owned();
     });
     test.passes(3).await;
+
     assert_eq!(test.condition_summary("Rebalancing"), "True MovesPaused");
     test.api.writes();
     for bytes in [1_000, 2_000] {
@@ -280,6 +288,7 @@ async fn shared_zones_are_reported_once_and_reject_nothing() {
             member.zone = zone.to_owned();
         }
     });
+
     test.passes(3).await;
     assert_eq!(test.condition_summary("Rebalancing"), "False ZonesShared");
     let message = test.condition("Rebalancing").message;
@@ -287,6 +296,7 @@ async fn shared_zones_are_reported_once_and_reject_nothing() {
     assert_eq!(test.api.events(), ["ZonesShared"]);
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
     assert_eq!(test.status().phase, Some(Phase::Running));
+
     test.change_spec(|spec| spec["replicas"] = json!(4));
     test.passes(1).await;
     assert_eq!(test.set_replicas(), 4);

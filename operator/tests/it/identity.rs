@@ -1,11 +1,13 @@
-//! The identity of a cluster: it outlives the status, and changes only before clients are served.
+//! Tests a cluster's identity, which outlives the status and changes only before any client has
+//! been served.
 
 use serde_json::{Value, json};
 
 use crate::fake_api_server::Fault;
 use crate::test_cluster::{BOOTSTRAP, DEMO, STATEFULSET, TestCluster, claim_path, waiting};
 
-/// Five nodes are forming and the last cannot start; then the spec asks for three.
+/// Returns a five-node cluster that is still forming and whose last node cannot start, after its
+/// spec was reduced to three nodes.
 async fn shrunk_while_forming() -> TestCluster {
     let test = TestCluster::with_spec(json!({"replicas": 5, "storage": {"size": "2Gi"}}));
     test.passes(1).await;
@@ -23,13 +25,16 @@ async fn forming_cluster_starts_over_with_fewer_nodes_wherever_the_operator_fail
     for after_writes in 0..10 {
         let test = shrunk_while_forming().await;
         let first = test.cluster_id();
+
         test.api.fail(Some(Fault { after_writes, takes_effect: true }));
         for _ in 0..4 {
             let _ = test.pass().await;
         }
         test.api.fail(None);
+
         assert_ne!(test.cluster_id(), first);
         assert!((0..4).all(|ordinal| test.api.get(&claim_path(ordinal)).is_none()));
+
         test.put_claim(0);
         let test = test.started().await;
         assert_eq!(test.condition_summary("Ready"), "True Settled");
@@ -53,6 +58,7 @@ async fn cluster_that_may_have_served_never_starts_over() {
             test.api.change(BOOTSTRAP, |config| config["data"]["cluster.json"] = json!(formed));
         },
     ];
+
     for sign in signs {
         let test = shrunk_while_forming().await;
         let id = test.cluster_id();
@@ -84,10 +90,12 @@ async fn restored_flincluster_takes_over_only_the_volumes_and_objects_of_its_id(
             object["metadata"]["ownerReferences"] = json!([]);
             test.api.put(&path, object);
         }
+
         let annotate = |all| test.api.change(DEMO, |demo| demo["metadata"]["annotations"] = all);
         annotate(json!({"flin.io/cluster-id": "another"}));
         test.passes(1).await;
         assert_eq!(test.status().bootstrap, None);
+
         annotate(original.field(DEMO, "/metadata/annotations"));
         test.passes(1).await;
         assert_eq!(test.status().bootstrap, original.status().bootstrap);

@@ -1,4 +1,4 @@
-//! The Service of `spec.service.leader`.
+//! Tests the Service for `spec.service.leader`.
 
 use serde_json::json;
 
@@ -14,7 +14,7 @@ async fn led_by(ordinal: usize) -> TestCluster {
     test
 }
 
-/// The pod that the Service selects; `None` if it selects all.
+/// Returns the pod that the Service selects, or `None` if it selects all pods.
 fn selected(test: &TestCluster) -> Option<String> {
     let service = test.api.get(LEADER).expect("it is there");
     service["spec"]["selector"]["statefulset.kubernetes.io/pod-name"].as_str().map(str::to_owned)

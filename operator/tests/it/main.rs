@@ -1,5 +1,5 @@
-//! Reconcile passes with an API server and nodes in memory. The API server records every write, and
-//! can make a write fail before or after it takes effect.
+//! Tests reconcile passes against an in-memory API server and in-memory nodes. The API server
+//! records every write, and can make a write fail before or after it takes effect.
 
 mod adoption;
 mod advertising;

@@ -1,4 +1,4 @@
-//! The page about metrics and what the operator shows.
+//! Tests the operator's metrics, and that the metrics reference page matches them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,9 +13,10 @@ use serde_json::json;
 fn page_lists_exactly_the_metrics_of_the_operator() {
     let page = include_str!("../../../docs/reference/metrics.md");
     let metrics = Metrics::default();
-    // Metrics with labels are shown once they have a value.
+    // Labelled metrics only appear once they have a value.
     metrics.observe_reconcile(true, Duration::ZERO);
     metrics.count_write("Pod");
+
     let text = metrics.text();
     let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let shown: BTreeSet<String> = types
@@ -24,6 +25,7 @@ fn page_lists_exactly_the_metrics_of_the_operator() {
             (name, kind) => format!("{name} {kind}"),
         })
         .collect();
+
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `flin_operator_"));
     let listed: BTreeSet<String> = rows
         .map(|row| {
@@ -32,6 +34,7 @@ fn page_lists_exactly_the_metrics_of_the_operator() {
             format!("flin_operator_{name} {}", cells.next().unwrap())
         })
         .collect();
+
     assert_eq!(listed, shown, "docs/reference/metrics.md (left) against the code (right)");
 }
 
@@ -56,6 +59,7 @@ fn messages_of_a_queue_are_reported_while_the_counts_are_current() {
     let metrics = Metrics::default();
     let (queues, mut writer) = reflector::store::<FlinQueue>();
     metrics.report_queues(None, queues);
+
     for (event, is_reported) in [
         (Event::Apply(queue("False")), false),
         (Event::Apply(queue("True")), true),
@@ -65,6 +69,7 @@ fn messages_of_a_queue_are_reported_while_the_counts_are_current() {
         writer.apply_watcher_event(&event);
         assert_eq!(metrics.text().contains(dead), is_reported, "{event:?}");
     }
+
     metrics.set_leading(false);
     assert!(!metrics.text().contains(dead));
 }
@@ -85,6 +90,7 @@ fn conditions_of_clusters_in_every_watched_namespace_are_reported() {
         writer.apply_watcher_event(&Event::Apply(serde_json::from_value(cluster).unwrap()));
         metrics.report_clusters(Some(namespace.to_owned()), clusters);
     }
+
     for series in [
         r#"{namespace="shop",flin_cluster="demo",condition="Available",reason="Why"} 1"#,
         r#"{namespace="blog",flin_cluster="demo",condition="Available",reason="Why"} 0"#,

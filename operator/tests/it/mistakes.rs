@@ -1,5 +1,5 @@
-//! A mistake in the spec or in the operator's settings stops only that change, and can be
-//! corrected.
+//! Tests that a mistake in the spec or in the operator's settings blocks only that change, and can
+//! be corrected.
 
 use flin_crds::{Phase, ScalePhase};
 use k8s_openapi::jiff::Timestamp;
@@ -11,8 +11,8 @@ fn mistype(spec: &mut Value) {
     spec["podTemplate"] = json!({"spec": {"nodeSelektor": {"disk": "ssd"}}});
 }
 
-/// A cluster whose pods exist and are not ready, and whose claims wait for volumes of the class
-/// `fast`.
+/// Returns a cluster whose pods exist but are not ready, and whose claims are waiting for volumes
+/// of the `fast` class.
 async fn without_volumes() -> TestCluster {
     let test =
         TestCluster::with_spec(json!({"storage": {"size": "2Gi", "storageClassName": "fast"}}));

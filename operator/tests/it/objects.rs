@@ -2,7 +2,7 @@ use serde_json::json;
 
 use crate::test_cluster::{BOOTSTRAP, BUDGET, SERVICE, STATEFULSET, TestCluster};
 
-/// Snapshots of all objects that the operator applies for `examples/flincluster.yaml`.
+/// Checks snapshots of all objects that the operator applies for `examples/flincluster.yaml`.
 #[tokio::test]
 async fn objects_of_the_example() {
     let example = include_str!("../../../examples/flincluster.yaml");
@@ -10,7 +10,8 @@ async fn objects_of_the_example() {
     let cluster: serde_json::Value = serde_yaml::from_str(cluster).expect("it is YAML");
     let test = TestCluster::with_spec(cluster["spec"].clone());
     test.passes(1).await;
-    // The random cluster id is replaced in the snapshots.
+
+    // The cluster id is random, so it is replaced in the snapshots.
     let id = test.cluster_id();
     let objects = [
         ("statefulset", STATEFULSET),

@@ -1,4 +1,4 @@
-//! Kubernetes refuses objects, or does not start pods.
+//! Tests what happens when Kubernetes rejects objects or does not start pods.
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -89,7 +89,7 @@ async fn refused_scale_up_is_named_blocks_no_eviction_and_is_retried_at_once() {
         );
         assert!(test.condition("Ready").message.ends_with("exceeded quota"));
         assert!(test.api.events().contains(&"PodRefused".to_owned()));
-        // Kubernetes counts the missing pod as one of the two.
+        // Kubernetes counts the missing pod as one of the two unavailable pods.
         assert_eq!(test.field(BUDGET, "/spec/maxUnavailable"), 2);
         test.assert_at_rest().await;
 

@@ -1,8 +1,8 @@
-//! What the operator passes to nodes that may be older than itself.
+//! Tests what the operator passes to nodes that may be older than the operator.
 //!
-//! A node exits if it does not know a variable `FLIN_*`, a key of its configuration file or a field
-//! of the bootstrap file. The operator is upgraded first and writes them for older nodes, too. So a
-//! new one may be set only when all nodes know it, by the feature level that they report.
+//! A node exits if it encounters an unknown `FLIN_*` variable, configuration key or bootstrap file
+//! field. The operator is upgraded first, so it also writes these for older nodes. It may therefore
+//! set a new one only once the nodes' reported feature level shows that all of them support it.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,9 @@ async fn nodes_of_the_first_release_know_everything_that_a_default_cluster_sets(
 
     let set = test.api.get(STATEFULSET).expect("it is made");
     let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array();
-    let names = variables.expect("there are some").iter().filter_map(|one| one["name"].as_str());
-    // They ignore other variables.
+    let names =
+        variables.expect("there are some").iter().filter_map(|variable| variable["name"].as_str());
+    // Nodes ignore variables without this prefix.
     let names = names.filter(|name| name.starts_with("FLIN_"));
     let known = [
         "FLIN_ADVERTISED_CLIENT_ADDRESS",

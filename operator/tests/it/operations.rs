@@ -1,4 +1,4 @@
-//! Evictions, restarts on request, pauses, hibernation and maintenance.
+//! Tests evictions, requested restarts, pausing, hibernation and maintenance.
 
 use flin_crds::Phase;
 use flin_operator::nodes::AdminCommand;
@@ -15,13 +15,14 @@ async fn set(test: &TestCluster, field: &str, value: Value) {
     test.passes(2).await;
 }
 
-/// `maxUnavailable`, and the pods that the budget does not cover.
+/// Returns the budget's `maxUnavailable` and the pods that the budget does not cover.
 fn budget(test: &TestCluster) -> Value {
     let exempt = test.field(BUDGET, "/spec/selector/matchExpressions/0/values");
     json!([test.field(BUDGET, "/spec/maxUnavailable"), exempt])
 }
 
-/// Whether the last call told `demo-1` to lead again, or to step down.
+/// Returns whether the last call told `demo-1` that it may lead again (`true`) or to step down
+/// (`false`).
 fn may_lead(test: &TestCluster) -> Option<bool> {
     let calls = test.nodes.stepped_down.lock().expect("not poisoned");
     calls.iter().rfind(|(address, _)| address == "10.0.0.2:6381").map(|(_, undo)| *undo)
@@ -107,14 +108,17 @@ async fn paused_cluster_is_observed_and_not_changed() {
         spec["restartedAt"] = json!("now");
         spec["rebalance"] = json!({"maxMoves": 1});
     });
+
     set(&test, "paused", json!(true)).await;
     assert_eq!(test.api.writes(), ["PUT flinclusters/demo/status"]);
     assert_eq!(test.commands(), []);
     assert_eq!(test.condition_summary("Ready"), "False Paused");
+
     test.change_report(|report| report.leaderless = 1);
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "False PartitionsLeaderless");
     assert_eq!(budget(&test), json!([0, null]));
+
     set(&test, "paused", json!(false)).await;
     assert!(test.api.get(SERVICE).is_some());
 }
@@ -137,16 +141,18 @@ async fn hibernated_cluster_wakes_up_with_the_nodes_that_it_had() {
     set(&test, "hibernated", json!(true)).await;
     assert_eq!((test.set_replicas(), test.commands()), (0, vec![]));
     assert_eq!(test.condition_summary("Progressing"), "True Hibernated");
+
     test.sync_pods();
     test.passes(1).await;
     assert_eq!(test.status().phase, Some(Phase::Hibernated));
     assert_eq!(test.condition_summary("Progressing"), "False Hibernated");
     test.assert_at_rest().await;
+
     set(&test, "hibernated", json!(false)).await;
     assert_eq!(test.set_replicas(), 3);
 }
 
-/// A cluster whose hibernation has just ended, and whose nodes do not run yet.
+/// Returns a cluster whose hibernation has just ended and whose nodes are not running yet.
 async fn waking() -> TestCluster {
     let test = TestCluster::running().await;
     test.api.notes();
@@ -167,19 +173,23 @@ async fn healthy_cluster_wakes_without_warnings() {
     let test = waking().await;
     assert_eq!(test.condition_summary("Ready"), "False Waking");
     test.assert_at_rest().await;
+
     test.put_pod(0, json!({}));
     test.passes(1).await;
     test.respond();
     test.change_report(|report| report.leaderless = 64);
     test.passes(1).await;
     assert_eq!(test.condition("Available").message, "the nodes start after hibernation");
+
     test.put_pod(1, json!({}));
     test.change_report(|report| (report.leaderless, report.under_replicated) = (0, 64));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "True AllPartitionsLed");
+
     test.put_pod(2, json!({}));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Ready"), "False Waking");
+
     test.respond();
     test.passes(1).await;
     assert_eq!(test.condition_summary("Ready"), "True Settled");

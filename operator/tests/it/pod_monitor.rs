@@ -1,4 +1,4 @@
-//! The PodMonitor of a cluster.
+//! Tests a cluster's PodMonitor.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! The pod template, on different platforms and with the user's patch, and pods with sidecars.
+//! Tests the pod template on different platforms and with a user's patch, and tests pods with
+//! sidecars.
 
 use flin_operator::platform::Platform;
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ fn pod_spec(test: &TestCluster) -> Value {
 }
 
 fn variable(pod: &Value, name: &str) -> Option<Value> {
-    pod["containers"][0]["env"].as_array()?.iter().find(|one| one["name"] == name).cloned()
+    pod["containers"][0]["env"].as_array()?.iter().find(|entry| entry["name"] == name).cloned()
 }
 
 fn put_pod_with_sidecar(test: &TestCluster, ordinal: usize, node: Value, mut sidecar: Value) {
@@ -119,6 +120,7 @@ async fn patch_is_merged_into_the_template() {
     }});
     let spec = json!({"storage": {"size": "2Gi"}, "podTemplate": patch});
     let test = TestCluster::with_spec(spec).started().await;
+
     let labels = test.field(STATEFULSET, "/spec/template/metadata/labels");
     assert_eq!([&labels["team"], &labels["flin.io/cluster"]], ["storage", "demo"]);
     let pod = pod_spec(&test);
@@ -132,6 +134,7 @@ async fn patch_is_merged_into_the_template() {
         json!([1, "DoNotSchedule"])
     );
     test.assert_at_rest().await;
+
     test.change_spec(|spec| spec["podTemplate"]["metadata"]["labels"]["team"] = json!("other"));
     test.passes(1).await;
     assert_eq!(test.condition_summary("Progressing"), "True RollingOut");
@@ -144,6 +147,7 @@ async fn mistakes_in_the_patch_are_rejected_by_name() {
         |field: &str, value: Value| pod("containers", json!([{"name": "node", field: value}]));
     let mount = |name: &str, path: &str| json!([{"name": name, "mountPath": path}]);
     let writer = json!([{"name": "x", "image": "x", "volumeMounts": mount("data", "/x")}]);
+
     let test = TestCluster::running().await;
     for (patch, expected) in [
         (

@@ -1,4 +1,4 @@
-//! `spec.raftGroups`, and how splits and merges show in the status.
+//! Tests `spec.raftGroups` and how splits and merges appear in the status.
 
 use flin_crds::condition::{PROGRESSING, READY, REBALANCING};
 use flin_operator::nodes::AdminCommand;

@@ -34,7 +34,8 @@ async fn with_new_image() -> TestCluster {
     with_change(|spec| spec["image"] = json!("flin-node:2")).await
 }
 
-/// Reconciles until the node with this ordinal is restarted, and checks that no other one is.
+/// Reconciles until the node with this ordinal is restarted, and checks that no other node is
+/// restarted with it.
 pub async fn expect_restart(test: &TestCluster, ordinal: usize) {
     for _ in 0..3 {
         if !exists(test, ordinal) {
@@ -51,6 +52,7 @@ pub async fn expect_restart(test: &TestCluster, ordinal: usize) {
 #[tokio::test(start_paused = true)]
 async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
     let test = with_new_image().await;
+
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
     assert_eq!(
         image_of_the_template(&test),
@@ -61,6 +63,7 @@ async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
     assert!(exists(&test, 2), "that it is its turn is on record first");
     assert_eq!(rollout(&test).step, Some(RolloutStep::HandingOver));
     assert_eq!(test.api.get(BUDGET).expect("it is there")["spec"]["maxUnavailable"], 0);
+
     for ordinal in [2, 1, 0] {
         expect_restart(&test, ordinal).await;
         test.change_report(|report| {
@@ -77,13 +80,15 @@ async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
         assert!(message.contains("FullStrength: 64 of 64 partitions miss a replica"), "{message}");
         test.change_report(|report| report.under_replicated = 0);
     }
+
     test.passes(2).await;
     assert_eq!(rollout(&test).phase, RolloutPhase::Idle);
     assert_eq!((rollout(&test).updated, rollout(&test).total), (3, 3));
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
-    let told = test.nodes.stepped_down.lock().expect("not poisoned").clone();
+
+    let stepped_down = test.nodes.stepped_down.lock().expect("not poisoned").clone();
     let hosts = ["10.0.0.3:6381", "10.0.0.2:6381", "10.0.0.1:6381"];
-    assert_eq!(told, hosts.map(|host| (host.to_owned(), false)));
+    assert_eq!(stepped_down, hosts.map(|host| (host.to_owned(), false)));
     assert_eq!(
         test.api.events(),
         [
@@ -161,7 +166,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
     assert_eq!([0, 1].map(|ordinal| test.api.get(&pod_path(ordinal))), untouched);
     let events = test.api.events();
-    let story = [
+    let expected = [
         "RolloutStarted",
         "RolloutBlocked demo-2",
         "NodesMissing",
@@ -170,7 +175,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
         "NodeRestarted demo-2",
         "RolloutFinished",
     ];
-    assert_eq!(events, story);
+    assert_eq!(events, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,8 +187,8 @@ async fn reverting_the_spec_cancels_the_restart() {
     });
     test.passes(2).await;
     assert!(exists(&test, 2));
-    let told = test.nodes.stepped_down.lock().expect("not poisoned").clone();
-    assert_eq!(told, [("10.0.0.3:6381".to_owned(), true)]);
+    let stepped_down = test.nodes.stepped_down.lock().expect("not poisoned").clone();
+    assert_eq!(stepped_down, [("10.0.0.3:6381".to_owned(), true)]);
     assert_eq!(rollout(&test).phase, RolloutPhase::Idle);
 }
 
@@ -197,7 +202,8 @@ async fn no_node_is_restarted_while_another_is_missing() {
     });
     test.passes(2).await;
     test.change_spec(|spec| spec["image"] = json!("flin-node:2"));
-    // The missing node serves no clients and may be restarted; the others may not.
+    // The missing node serves no clients, so the operator may restart it. The other nodes must keep
+    // running.
     for _ in 0..5 {
         test.passes(1).await;
         assert!(exists(&test, 1) && exists(&test, 2));

@@ -1,4 +1,4 @@
-//! Tests the plan of a rollout.
+//! Tests for the rollout planner.
 
 use flin_crds::{RolloutPhase, RolloutStatus, RolloutStep};
 use flin_operator::nodes::Report;
@@ -28,7 +28,7 @@ fn pod(ordinal: u32, revision: &str) -> Pod {
     }
 }
 
-/// Three healthy nodes with these revisions; the desired one is `new`.
+/// Returns a case with three healthy nodes that run these revisions. The desired revision is `new`.
 fn running(revisions: [&str; 3]) -> Case {
     let member =
         |ordinal: u32| Member { name: format!("demo-{ordinal}"), alive: true, ..Member::default() };
@@ -72,11 +72,11 @@ impl Case {
         })
     }
 
-    /// Node 2 is up and not ready, and gets this snapshot.
+    /// Makes node 2 alive but not ready, optionally while it receives this snapshot transfer.
     fn catching_up(self, seconds: i64, transfer: Option<Transfer>) -> Self {
         self.unready(2, seconds, None).with(|report| {
             (report.members[2].alive, report.members[2].node_id) = (true, 3);
-            report.rebalance.transfers.extend(transfer.map(|it| Transfer { to: 3, ..it }));
+            report.rebalance.transfers.extend(transfer.map(|base| Transfer { to: 3, ..base }));
         })
     }
 
@@ -97,12 +97,12 @@ impl Case {
         plan(&self.input())
     }
 
-    /// Checks the phase, the ordinal of the current pod and the action.
+    /// Checks the planned phase, the ordinal of the current pod and the planned action.
     #[track_caller]
     fn expect_plan(&self, phase: RolloutPhase, current: Option<u32>, action: &str) {
         let rollout = self.plan();
         let name = |kind: &str, pod: &str| format!("{kind} {pod}");
-        let done = match &rollout.action {
+        let planned = match &rollout.action {
             Some(PodAction::Restart(target)) => name("restart", &target.pod),
             Some(PodAction::Delete(target)) => name("delete", &target.pod),
             Some(PodAction::CancelRestart(target)) => name("release", &target.pod),
@@ -111,7 +111,7 @@ impl Case {
         let status = &rollout.status;
         let current = current.map(|ordinal| format!("demo-{ordinal}"));
         assert_eq!(
-            (status.phase, status.current.clone(), done.as_str()),
+            (status.phase, status.current.clone(), planned.as_str()),
             (phase, current, action),
             "{:?}",
             status.message
@@ -151,10 +151,10 @@ fn next_restart_waits_for_the_previous_one() {
     let mut gone = restarted();
     gone.pods.pop();
     gone.expect_plan(Rolling, Some(2), "");
-    let mut ending = restarted();
-    ending.pods[2].terminating = true;
-    ending.pods[2].ready = false;
-    ending.expect_plan(Rolling, Some(2), "");
+    let mut terminating = restarted();
+    terminating.pods[2].terminating = true;
+    terminating.pods[2].ready = false;
+    terminating.expect_plan(Rolling, Some(2), "");
 }
 
 #[test]
@@ -183,9 +183,9 @@ fn every_gate_delays_the_next_restart_and_is_named() {
                 .with(|report| report.rebalance = Rebalance { moving: 1, ..Rebalance::default() }),
         ),
     ];
-    for (gate, scene) in gates {
-        scene.expect_plan(Rolling, None, "");
-        scene.expect_message(gate);
+    for (gate, case) in gates {
+        case.expect_plan(Rolling, None, "");
+        case.expect_message(gate);
     }
     let unready = running(["new", "old", "old"]).unready(0, 5, None);
     unready.expect_plan(Rolling, None, "");
@@ -194,8 +194,8 @@ fn every_gate_delays_the_next_restart_and_is_named() {
 
 #[test]
 fn restart_is_cancelled_if_another_node_fails() {
-    let scene = running(["old"; 3]).restarting(2, HandingOver);
-    scene.with(|report| report.members[0].alive = false).expect_plan(
+    let case = running(["old"; 3]).restarting(2, HandingOver);
+    case.with(|report| report.members[0].alive = false).expect_plan(
         Rolling,
         None,
         "release demo-2",
@@ -244,7 +244,7 @@ fn restarted_node_that_needs_long_to_catch_up_blocks_the_rollout_only_without_pr
 fn outdated_node_is_not_restarted_in_the_middle_of_a_snapshot_that_goes_well() {
     let receiving = |transfer| running(["old"; 3]).catching_up(900, Some(transfer));
     receiving(advancing()).expect_plan(Rolling, None, "");
-    // The new spec may be the remedy.
+    // A slow or stalled transfer does not delay the restart, because the new spec may fix it.
     let slow = Transfer { is_slow: true, ..advancing() };
     for transfer in [slow, Transfer { is_stalled: true, ..advancing() }] {
         receiving(transfer).expect_plan(Rolling, Some(2), "delete demo-2");
@@ -253,52 +253,52 @@ fn outdated_node_is_not_restarted_in_the_middle_of_a_snapshot_that_goes_well() {
 
 #[test]
 fn reason_of_a_blocked_rollout_stays_between_attempts() {
-    let mut scene = running(["old", "old", "new"]).restarting(2, Restarting).unready(2, 60, None);
-    scene.prior.phase = Blocked;
-    scene.prior.message = Some("demo-2 does not become ready: CrashLoopBackOff".to_owned());
-    scene.expect_plan(Blocked, Some(2), "");
-    assert_eq!(scene.plan().status.message, scene.prior.message);
+    let mut case = running(["old", "old", "new"]).restarting(2, Restarting).unready(2, 60, None);
+    case.prior.phase = Blocked;
+    case.prior.message = Some("demo-2 does not become ready: CrashLoopBackOff".to_owned());
+    case.expect_plan(Blocked, Some(2), "");
+    assert_eq!(case.plan().status.message, case.prior.message);
 }
 
 #[test]
 fn reverted_spec_restarts_only_the_broken_pod_at_once() {
     let broken = |waiting_reason, seconds| {
-        let mut scene = running(["new", "new", "broken"]).unready(2, seconds, waiting_reason);
-        scene.prior.phase = Blocked;
-        scene.prior.current = Some("demo-2".to_owned());
-        scene.prior.step = Some(Restarting);
-        scene
+        let mut case = running(["new", "new", "broken"]).unready(2, seconds, waiting_reason);
+        case.prior.phase = Blocked;
+        case.prior.current = Some("demo-2".to_owned());
+        case.prior.step = Some(Restarting);
+        case
     };
     broken(Some("ImagePullBackOff"), 1).expect_plan(Rolling, Some(2), "delete demo-2");
     broken(Some("CrashLoopBackOff"), 1).expect_plan(Rolling, Some(2), "delete demo-2");
     broken(None, 61).expect_plan(Rolling, Some(2), "delete demo-2");
-    // It may still be starting.
+    // The pod may still be starting.
     broken(None, 10).expect_plan(Rolling, Some(2), "");
 }
 
 #[test]
 fn unready_node_is_not_restarted_while_others_are_missing() {
-    let scene = running(["old"; 3]).unready(2, 100, None).with(|report| {
+    let case = running(["old"; 3]).unready(2, 100, None).with(|report| {
         report.members[2].alive = true;
         report.members[0].alive = false;
     });
-    scene.expect_plan(Rolling, None, "");
+    case.expect_plan(Rolling, None, "");
 }
 
 #[test]
 fn starting_nodes_without_a_report_are_not_restarted() {
-    let mut scene = running(["old"; 3]);
+    let mut case = running(["old"; 3]);
     for ordinal in 0..3 {
-        scene = scene.unready(ordinal, 400, None);
+        case = case.unready(ordinal, 400, None);
     }
-    Case { report: None, ..scene }.expect_plan(Rolling, None, "");
+    Case { report: None, ..case }.expect_plan(Rolling, None, "");
 }
 
 #[test]
 fn pods_beyond_the_desired_number_are_ignored() {
-    let mut scene = running(["new"; 3]);
-    scene.pods.push(pod(3, "old"));
-    scene.expect_plan(Idle, None, "");
+    let mut case = running(["new"; 3]);
+    case.pods.push(pod(3, "old"));
+    case.expect_plan(Idle, None, "");
     running(["new"; 3]).restarting(3, Restarting).expect_plan(Idle, None, "");
 }
 

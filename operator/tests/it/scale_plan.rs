@@ -1,4 +1,4 @@
-//! Tests the plan for the number of nodes and replicas.
+//! Tests for the scale planner, which changes the number of nodes and the replication factor.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use flin_proto::admin::{Member, Rebalance, Transfer};
 
 use State::{Draining, Lost, Replaced, Serving};
 
-/// The input of the plan.
+/// The input to the planner.
 struct Case {
     spec_replicas: u32,
     replication_factor: u32,
@@ -33,7 +33,7 @@ fn member(ordinal: u32, state: State, holds: u32) -> Member {
     }
 }
 
-/// `count` nodes, with no change in progress.
+/// Returns a case with `count` nodes and no change in progress.
 fn idle(count: u32) -> Case {
     Case {
         spec_replicas: count,
@@ -53,7 +53,8 @@ fn idle(count: u32) -> Case {
     }
 }
 
-/// `count` nodes with this `spec.replicas`, in this phase of a change from `from` to `to`.
+/// Returns a case with `count` nodes and this `spec.replicas`, in the given phase of scaling from
+/// `from` to `to` nodes.
 fn in_progress(count: u32, spec_replicas: u32, phase: ScalePhase, from: i32, to: i32) -> Case {
     let prior = ScaleStatus { phase, from: Some(from), to: Some(to), ..ScaleStatus::default() };
     Case { spec_replicas, prior, ..idle(count) }
@@ -93,7 +94,7 @@ impl Case {
         })
     }
 
-    /// Checks the size of the StatefulSet, the phase and the commands.
+    /// Checks the planned StatefulSet size, phase and commands.
     #[track_caller]
     fn expect_plan(&self, replicas: u32, phase: ScalePhase, commands: &[AdminCommand]) {
         let scale = self.plan();
@@ -105,7 +106,7 @@ impl Case {
         );
     }
 
-    /// Checks that nothing is changed, with a message that contains this text.
+    /// Checks that the plan changes nothing and that its message contains `expected`.
     #[track_caller]
     fn expect_waiting(&self, expected: &str) {
         let scale = self.plan();
@@ -135,12 +136,14 @@ fn scale_up_joins_rebalances_and_ends() {
     let three_of_five =
         || Case { statefulset_replicas: Some(5), ..in_progress(3, 5, Joining, 3, 5) };
     three_of_five().expect_plan(5, Joining, &[]);
+
     let joined = |phase| in_progress(5, 5, phase, 3, 5);
     let mut starting = joined(Joining).with(|report| report.members[4].alive = false);
     starting.prior.joining = vec!["demo-4".to_owned()];
     starting.expect_plan(5, Joining, &[]);
-    let unequal = |report: &mut Report| report.rebalance.balanced = false;
-    joined(Joining).with(unequal).expect_plan(5, Rebalancing, &[]);
+
+    let unbalanced = |report: &mut Report| report.rebalance.balanced = false;
+    joined(Joining).with(unbalanced).expect_plan(5, Rebalancing, &[]);
     joined(Rebalancing).with(|report| report.rebalance.replicas_left = 1).expect_plan(
         5,
         Rebalancing,
@@ -155,18 +158,20 @@ fn scale_down_drains_removes_shrinks_and_ends() {
     Case { spec_replicas: 3, ..idle(5) }.expect_plan(5, Drains, &[]);
     in_progress(5, 3, Drains, 5, 3).expect_plan(5, Drains, &[drain(&[4, 5])]);
     let stay = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65)];
-    let with = |phase, go: &[(u32, State, u32)]| {
-        in_progress(5, 3, phase, 5, 3).members(&[&stay, go].concat())
+    let with = |phase, leaving: &[(u32, State, u32)]| {
+        in_progress(5, 3, phase, 5, 3).members(&[&stay, leaving].concat())
     };
+
     with(Drains, &[(3, Draining, 0), (4, Draining, 1)]).expect_plan(5, Drains, &[]);
     with(Drains, &[(3, Draining, 0), (4, Draining, 0)]).expect_plan(5, Removing, &[]);
     let remove = [AdminCommand::RemoveMember(4), AdminCommand::RemoveMember(5)];
     with(Removing, &[(3, Draining, 0), (4, Draining, 0)]).expect_plan(5, Removing, &remove);
     with(Removing, &[(3, Draining, 0)]).expect_plan(4, Removing, &[AdminCommand::RemoveMember(4)]);
     with(Removing, &[]).expect_plan(3, Shrinking, &[]);
+
     Case { statefulset_replicas: Some(3), ..with(Shrinking, &[]) }.expect_plan(3, Idle, &[]);
-    let unequal = |report: &mut Report| report.rebalance.balanced = false;
-    Case { statefulset_replicas: Some(3), ..with(Shrinking, &[]) }.with(unequal).expect_plan(
+    let unbalanced = |report: &mut Report| report.rebalance.balanced = false;
+    Case { statefulset_replicas: Some(3), ..with(Shrinking, &[]) }.with(unbalanced).expect_plan(
         3,
         Rebalancing,
         &[],
@@ -182,7 +187,7 @@ fn from_feature_level_4_on_a_drain_names_only_the_nodes_that_change() {
     let commands = |spec_replicas, to| {
         let case = in_progress(6, spec_replicas, ScalePhase::Draining, 6, to).with(|report| {
             report.feature_level = 4;
-            // A user drains the first node, and the operator the last one.
+            // A user is draining the first node, and the operator is draining the last node.
             report.members[0].set_state(Draining);
             report.members[5].set_state(Draining);
         });
@@ -196,13 +201,13 @@ fn from_feature_level_4_on_a_drain_names_only_the_nodes_that_change() {
 fn statefulset_is_never_smaller_than_the_membership() {
     for phase in [ScalePhase::Draining, ScalePhase::Removing, ScalePhase::Shrinking] {
         for state in [Serving, Draining, Lost, Replaced] {
-            let scene = in_progress(5, 3, phase, 5, 3).members(&[
+            let case = in_progress(5, 3, phase, 5, 3).members(&[
                 (0, Serving, 65),
                 (1, Serving, 65),
                 (2, Serving, 65),
                 (4, state, 7),
             ]);
-            assert_eq!(scene.plan().replicas, 5, "{phase:?} {state:?}");
+            assert_eq!(case.plan().replicas, 5, "{phase:?} {state:?}");
         }
     }
 }
@@ -212,8 +217,8 @@ fn member_without_a_pod_is_drained_and_removed() {
     use ScalePhase::{Draining as Drains, Removing};
     let with = |phase, state, holds| {
         let members = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65), (3, state, holds)];
-        let scene = in_progress(3, 3, phase, 4, 3).members(&members);
-        scene.with(|report| report.members[3].alive = false)
+        let case = in_progress(3, 3, phase, 4, 3).members(&members);
+        case.with(|report| report.members[3].alive = false)
     };
     with(Drains, Serving, 2).expect_plan(3, Drains, &[drain(&[4])]);
     with(Removing, Draining, 0).expect_plan(3, Removing, &[AdminCommand::RemoveMember(4)]);
@@ -224,14 +229,15 @@ fn reverted_change_is_applied_at_once() {
     use ScalePhase::{Draining as Drains, Idle, Joining, Rebalancing, Removing, Shrinking};
     let stay = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65)];
     let drained = [(3, Draining, 9), (4, Draining, 0)];
-    let down = |spec_replicas, phase, go: &[(u32, State, u32)]| {
-        in_progress(5, spec_replicas, phase, 5, 3).members(&[&stay, go].concat())
+    let down = |spec_replicas, phase, leaving: &[(u32, State, u32)]| {
+        in_progress(5, spec_replicas, phase, 5, 3).members(&[&stay, leaving].concat())
     };
-    let unequal = |report: &mut Report| report.rebalance.balanced = false;
+    let unbalanced = |report: &mut Report| report.rebalance.balanced = false;
+
     for phase in [Drains, Removing] {
-        down(5, phase, &drained).with(unequal).expect_plan(5, Rebalancing, &[drain(&[])]);
+        down(5, phase, &drained).with(unbalanced).expect_plan(5, Rebalancing, &[drain(&[])]);
     }
-    // Partly reverted: one of the two nodes stays.
+    // The scale-down is partly reverted, so one of the two nodes stays.
     down(4, Drains, &drained).expect_plan(5, Removing, &[drain(&[5])]);
     // Nodes that were already removed join again.
     down(5, Shrinking, &[]).expect_plan(5, Joining, &[]);
@@ -271,14 +277,17 @@ fn no_change_starts_while_another_one_or_a_node_is_missing() {
     let rolling = Some("1 of 3 nodes are left to restart");
     let up = || Case { spec_replicas: 5, ..idle(3) };
     Case { rollout: rolling, ..up() }.expect_waiting("waiting for the rollout: 1 of 3 nodes");
-    // More nodes may have to make up for the missing one.
+    // Scaling up does not wait for a missing node, because the new nodes may be needed to replace
+    // it.
     up().with(|report| report.members[1].alive = false).expect_plan(5, ScalePhase::Joining, &[]);
     up().with(|report| report.meta_led = false).expect_waiting("the meta group");
+
     let down = || Case { spec_replicas: 3, ..idle(5) };
     Case { rollout: rolling, ..down() }.expect_waiting("waiting for the rollout");
     down().with(|report| report.members[1].alive = false).expect_waiting("waiting for demo-1");
     down().with(|report| report.leaderless = 2).expect_waiting("2 of 64 without a leader");
     down().with(|report| report.under_replicated = 7).expect_waiting("7 without all replicas");
+
     let asked = |replication_factor| Case { replication_factor, ..idle(5) };
     asked(5).with(|report| report.members[1].alive = false).expect_waiting("waiting for demo-1");
     Case { replication_factor: 5, spec_replicas: 5, ..idle(3) }.expect_plan(
@@ -297,15 +306,15 @@ fn leaving_node_may_be_missing() {
 
 #[test]
 fn scale_down_without_capacity_is_rejected_before_it_starts() {
-    let scene = Case { spec_replicas: 3, ..idle(4) }.with(|report| {
+    let case = Case { spec_replicas: 3, ..idle(4) }.with(|report| {
         for member in &mut report.members {
             member.data_bytes = 3 << 30;
             member.disk_total_bytes = 10 << 30;
             member.disk_free_bytes = 3 << 29;
         }
     });
-    scene.expect_plan(4, ScalePhase::Idle, &[]);
-    let rejection = scene.plan().rejection.expect("it is refused");
+    case.expect_plan(4, ScalePhase::Idle, &[]);
+    let rejection = case.plan().rejection.expect("it is refused");
     assert_eq!(rejection.reason(), "InsufficientCapacity");
     let begun = in_progress(4, 3, ScalePhase::Draining, 4, 3).members(&[
         (0, Serving, 65),
@@ -318,16 +327,16 @@ fn scale_down_without_capacity_is_rejected_before_it_starts() {
 
 #[test]
 fn nothing_changes_without_a_report() {
-    let silent = |scene: Case| Case { report: None, ..scene };
+    let silent = |case: Case| Case { report: None, ..case };
     silent(Case { spec_replicas: 5, ..idle(3) }).expect_waiting("waiting for a node that answers");
     silent(Case { spec_replicas: 3, ..idle(5) }).expect_waiting("waiting for a node that answers");
     use ScalePhase::{Draining as Drains, Joining, Shrinking};
     silent(in_progress(5, 3, Drains, 5, 3)).expect_plan(5, Drains, &[]);
     silent(in_progress(5, 5, Joining, 3, 5)).expect_plan(5, Joining, &[]);
-    // The operator exited before it recorded that it had scaled the StatefulSet down.
+    // The operator scaled the StatefulSet down and exited before recording that in the status.
     let shrunk = Case { statefulset_replicas: Some(3), ..in_progress(5, 3, Shrinking, 5, 3) };
     silent(shrunk).expect_plan(3, Shrinking, &[]);
-    // The StatefulSet was deleted or scaled by hand.
+    // The StatefulSet was deleted or scaled manually.
     silent(Case { statefulset_replicas: None, ..idle(5) }).expect_plan(5, ScalePhase::Idle, &[]);
     silent(Case { statefulset_replicas: Some(1), ..idle(5) }).expect_plan(5, ScalePhase::Idle, &[]);
 }
@@ -344,7 +353,7 @@ fn unrecorded_scale_up_is_reported_from_its_first_size() {
 
 #[test]
 fn unrecorded_scale_up_is_kept() {
-    // The StatefulSet was scaled up and two nodes joined, and the status was not updated.
+    // The StatefulSet was scaled up and two nodes joined, but the status was not updated.
     let grown = || Case { recorded_replicas: 3, spec_replicas: 5, ..idle(5) };
     grown().expect_plan(5, ScalePhase::Idle, &[]);
     grown().with(|report| report.members[0].alive = false).expect_plan(5, ScalePhase::Idle, &[]);
@@ -352,7 +361,7 @@ fn unrecorded_scale_up_is_kept() {
 
 #[test]
 fn stale_report_only_repeats_the_command() {
-    // The reporting node does not know yet that demo-3 is drained, or that it was removed.
+    // The reporting node has not yet learned that demo-3 is draining, or that it was removed.
     in_progress(4, 3, ScalePhase::Draining, 4, 3).expect_plan(
         4,
         ScalePhase::Draining,
@@ -383,19 +392,19 @@ fn replication_factor_changes_after_it_is_recorded_and_with_enough_nodes() {
 
 #[test]
 fn message_says_that_moves_are_paused() {
-    let scene = in_progress(5, 5, ScalePhase::Rebalancing, 3, 5).with(|report| {
+    let case = in_progress(5, 5, ScalePhase::Rebalancing, 3, 5).with(|report| {
         report.rebalance.balanced = false;
         report.rebalance.replicas_left = 9;
         report.rebalance.settings.get_or_insert_default().paused = true;
     });
-    let message = scene.plan().status.message.expect("it waits");
+    let message = case.plan().status.message.expect("it waits");
     assert_eq!(message, "9 replicas left to move; moves are paused by spec.rebalance.paused");
 }
 
 #[test]
 fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
     let members = [(0, Serving, 9), (1, Serving, 9), (2, Serving, 9), (3, Draining, 9)];
-    let scene = in_progress(4, 3, ScalePhase::Draining, 4, 3).members(&members).with(|report| {
+    let case = in_progress(4, 3, ScalePhase::Draining, 4, 3).members(&members).with(|report| {
         report.members[3].data_bytes = 4 << 30;
         report.rebalance.transfers = vec![Transfer {
             to: 2,
@@ -407,7 +416,7 @@ fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
             ..Transfer::default()
         }];
     });
-    let status = scene.plan().status;
+    let status = case.plan().status;
     assert_eq!(status.bytes_left, Some(3 << 30));
     assert_eq!(
         status.message.expect("it drains"),

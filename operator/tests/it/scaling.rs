@@ -16,7 +16,7 @@ fn drain(nodes: &[u64]) -> AdminCommand {
     AdminCommand::SetDraining(nodes.iter().copied().collect::<BTreeSet<_>>())
 }
 
-/// A cluster after a scale-up from three nodes to five.
+/// Returns a cluster that has been scaled up from three nodes to five.
 async fn scaled_to_five() -> TestCluster {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["replicas"] = json!(5));
@@ -81,7 +81,8 @@ async fn node_that_starts_for_the_first_time_is_not_missing() {
         test.put_pod(ordinal, json!({"ready": false}));
     }
     test.passes(1).await;
-    // They are members before their pods are ready. In one pass no node responds.
+
+    // The new nodes become members before their pods are ready. During one pass, no node responds.
     test.nodes_join();
     test.passes(1).await;
     let report = test.nodes.report.lock().expect("not poisoned").take();
@@ -92,6 +93,7 @@ async fn node_that_starts_for_the_first_time_is_not_missing() {
     assert_eq!(test.condition_summary("Degraded"), "False AllNodesHealthy");
     let message = test.condition("Degraded").message;
     assert!(message.ends_with("starting for the first time: demo-3, demo-4"), "{message}");
+
     test.moves_finish();
     test.passes(1).await;
     assert_eq!(test.scale_phase(), ScalePhase::Rebalancing);
@@ -101,8 +103,8 @@ async fn node_that_starts_for_the_first_time_is_not_missing() {
     let is_missed = |note: &String| note.contains("NodesMissing");
     assert!(!notes.iter().any(is_missed), "{notes:?}");
 
-    // Once they have been healthy, they can be missing like any other node, also before the change
-    // has ended.
+    // Once the new nodes have been healthy, they are reported as missing like any other node, even
+    // before the scale-up has finished.
     test.change_report(|report| report.rebalance.replicas_left = 1);
     for ordinal in [3, 4] {
         test.put_pod(ordinal, json!({}));
@@ -152,8 +154,8 @@ async fn events_are_in_order_if_several_steps_happen_between_passes() {
     test.passes(1).await;
     test.sync_pods();
     test.passes(1).await;
-    let story = ["Drained", "NodeRemoved demo-3", "NodeRemoved demo-4", "ScaleDownFinished"];
-    assert_eq!(test.api.events(), story);
+    let expected = ["Drained", "NodeRemoved demo-3", "NodeRemoved demo-4", "ScaleDownFinished"];
+    assert_eq!(test.api.events(), expected);
 }
 
 #[tokio::test]
@@ -266,8 +268,10 @@ async fn scale_down_without_capacity_is_rejected_with_numbers() {
             member.disk_free_bytes = 2 << 30;
         }
     });
+
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(3).await;
+
     assert_eq!(test.condition_summary("Progressing"), "False InsufficientCapacity");
     let message = test.condition("Progressing").message;
     assert!(
@@ -304,6 +308,7 @@ async fn replication_factor_and_rebalance_settings_are_applied() {
         spec["rebalance"] =
             json!({"maxMoves": 2, "bytesPerSecond": "1Mi", "replaceAfterSeconds": 0});
     });
+
     test.passes(2).await;
     let commands = test.commands();
     assert!(matches!(
@@ -315,6 +320,7 @@ async fn replication_factor_and_rebalance_settings_are_applied() {
         (pace.max_moves, pace.bytes_per_second, pace.replace_after_seconds),
         (2, 1 << 20, 0)
     );
+
     assert_eq!(test.scale_phase(), ScalePhase::Rebalancing);
     test.moves_finish();
     test.passes(1).await;
@@ -378,6 +384,7 @@ async fn node_with_an_empty_disk_replaces_the_old_one() {
             Member { name: "demo-1".to_owned(), node_id: 4, alive: true, ..Default::default() };
         report.members.push(fresh);
     });
+
     test.passes(2).await;
     let members = test.status().members;
     assert_eq!(members.len(), 3);

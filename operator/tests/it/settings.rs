@@ -1,4 +1,4 @@
-//! Settings in `spec.config` with which no node would start.
+//! Tests for `spec.config` values that would prevent a node from starting.
 
 use flin_crds::FlinCluster;
 use flin_operator::platform::Platform;
@@ -7,7 +7,8 @@ use flin_settings::{Setting, Settings, field_name, in_spec, least_in_spec};
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
-/// What a node says that has this setting, and the default of every other one.
+/// Returns the error that a node reports when `given` is set to `text` and all other settings have
+/// their defaults.
 fn refusal_of_the_node(given: &Setting, text: &str) -> Option<String> {
     let value = |setting: &'static Setting| {
         let text =
@@ -37,11 +38,11 @@ fn schema_allows(schema: &Value, value: &Value) -> bool {
     match (schema["type"].as_str(), value) {
         (Some("integer"), Value::Number(number)) => {
             let number = number.as_f64().expect("it is finite");
-            bound("minimum").is_none_or(|least| number >= least)
-                && bound("maximum").is_none_or(|most| number <= most)
+            bound("minimum").is_none_or(|min| number >= min)
+                && bound("maximum").is_none_or(|max| number <= max)
         }
         (Some("string"), Value::String(_)) => {
-            schema["enum"].as_array().is_none_or(|message| message.contains(value))
+            schema["enum"].as_array().is_none_or(|allowed| allowed.contains(value))
         }
         _ => false,
     }
@@ -53,6 +54,7 @@ fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
     let fields =
         "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/config/properties";
     let fields = definition.pointer(fields).expect("config has fields");
+
     for setting in in_spec() {
         let field = field_name(setting.key);
         let mut values = vec![json!("loud"), json!("")];
@@ -61,6 +63,7 @@ fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
                 .map(|n| json!(n))
                 .into();
         }
+
         let mut refused = 0;
         for value in values {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

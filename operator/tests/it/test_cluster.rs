@@ -1,5 +1,5 @@
-//! The FlinCluster `demo`, with an API server and nodes in memory, and an operator that can be
-//! restarted.
+//! A test fixture for the FlinCluster `demo`, with an in-memory API server, in-memory nodes and an
+//! operator that can be restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,17 +31,17 @@ pub const BUDGET: &str = "/apis/policy/v1/namespaces/flin/poddisruptionbudgets/d
 pub struct TestCluster {
     pub api: FakeApiServer,
     pub nodes: Arc<FakeNodes>,
-    /// The default image of nodes of an operator that starts from now on.
+    /// The default node image. A change takes effect when the operator is restarted.
     pub node_image: String,
-    /// Its DNS domain.
+    /// The cluster DNS domain that the operator starts with.
     pub cluster_domain: String,
-    /// The platform that it finds.
+    /// The platform that the operator detects when it starts.
     pub platform: Platform,
     pub context: Arc<Context>,
 }
 
 impl TestCluster {
-    /// The FlinCluster was just created.
+    /// Returns a FlinCluster that has just been created.
     pub fn new() -> Self {
         Self::with_spec(json!({"storage": {"size": "2Gi"}}))
     }
@@ -61,7 +61,7 @@ impl TestCluster {
         Self { api, nodes, node_image, cluster_domain, platform, context }
     }
 
-    /// The cluster is formed and runs, and the operator has nothing to do.
+    /// Returns a cluster that is formed and running, so the operator has nothing to do.
     pub async fn running() -> Self {
         Self::new().started().await
     }
@@ -76,7 +76,7 @@ impl TestCluster {
         self
     }
 
-    /// Changes the spec, as a user does.
+    /// Changes the spec and increments the generation, as an edit by a user would.
     pub fn change_spec(&self, change: impl FnOnce(&mut Value)) {
         self.api.change(DEMO, |demo| {
             change(&mut demo["spec"]);
@@ -85,27 +85,27 @@ impl TestCluster {
         });
     }
 
-    /// `spec.replicas` of the StatefulSet.
+    /// Returns the StatefulSet's `spec.replicas`.
     pub fn set_replicas(&self) -> u64 {
         let set = self.api.get(STATEFULSET).expect("it is there");
         set["spec"]["replicas"].as_u64().expect("it is a number")
     }
 
-    /// Does what the StatefulSet controller and the kubelets do: creates missing pods, and deletes
-    /// those beyond the desired number.
+    /// Simulates the StatefulSet controller and the kubelets by creating missing pods and deleting
+    /// surplus pods.
     pub fn sync_pods(&self) {
         let replicas = usize::try_from(self.set_replicas()).expect("it is small");
         for ordinal in 0..20 {
-            let is_there = self.api.get(&pod_path(ordinal)).is_some();
-            if ordinal < replicas && !is_there {
+            let exists = self.api.get(&pod_path(ordinal)).is_some();
+            if ordinal < replicas && !exists {
                 self.put_pod(ordinal, json!({}));
-            } else if ordinal >= replicas && is_there {
+            } else if ordinal >= replicas && exists {
                 self.api.remove(&pod_path(ordinal));
             }
         }
     }
 
-    /// Nodes with a pod that are not members join, with new ids.
+    /// Adds every node that has a pod but is not a member to the cluster, with a new id.
     pub fn nodes_join(&self) {
         let replicas = self.set_replicas();
         self.change_report(|report| {
@@ -123,7 +123,7 @@ impl TestCluster {
         });
     }
 
-    /// All moves finish.
+    /// Completes all replica moves.
     pub fn moves_finish(&self) {
         self.change_report(|report| {
             report.rebalance = Rebalance {
@@ -138,17 +138,17 @@ impl TestCluster {
         });
     }
 
-    /// `status.scale.phase`.
+    /// Returns `status.scale.phase`.
     pub fn scale_phase(&self) -> flin_crds::ScalePhase {
         self.status().scale.expect("it is recorded").phase
     }
 
-    /// The commands that the nodes accepted since the last call.
+    /// Returns the commands that the nodes have accepted since the last call.
     pub fn commands(&self) -> Vec<AdminCommand> {
         std::mem::take(&mut self.nodes.commands.lock().expect("not poisoned"))
     }
 
-    /// Restarts the operator, without its state in memory.
+    /// Restarts the operator, which discards its in-memory state.
     pub fn restart_operator(&mut self) {
         self.context =
             operator(&self.api, &self.nodes, &self.node_image, &self.cluster_domain, self.platform);
@@ -162,7 +162,7 @@ impl TestCluster {
         self.reconcile_object(self.demo()).await
     }
 
-    /// A pass that starts with this, possibly stale, object.
+    /// Runs a reconcile pass that starts from `view`, which may be stale.
     pub async fn reconcile_object(&self, view: FlinCluster) -> Result<Action, Error> {
         reconcile(Arc::new(view), Arc::clone(&self.context)).await
     }
@@ -187,7 +187,7 @@ impl TestCluster {
         conditions.into_iter().find(|condition| condition.type_ == type_).expect("it is there")
     }
 
-    /// Status and reason of a condition, as in `True AllPartitionsLed`.
+    /// Returns a condition's status and reason, as in `True AllPartitionsLed`.
     pub fn condition_summary(&self, type_: &str) -> String {
         let condition = self.condition(type_);
         format!("{} {}", condition.status, condition.reason)
@@ -201,7 +201,7 @@ impl TestCluster {
         self.status().bootstrap.expect("its birth is recorded").cluster_id
     }
 
-    /// The phase in the bootstrap file.
+    /// Returns the phase recorded in the bootstrap file.
     pub fn published_phase(&self) -> String {
         let config = self.api.get(BOOTSTRAP).expect("it is there");
         let record = config["data"]["cluster.json"].as_str().expect("it is text");
@@ -221,6 +221,7 @@ impl TestCluster {
         let owner = set["metadata"]["uid"].clone();
         let annotations = set["spec"]["template"]["metadata"]["annotations"].clone();
         let is_ready = if container == json!({}) { "True" } else { "False" };
+
         self.api.put(
             &pod_path(ordinal),
             json!({
@@ -243,7 +244,7 @@ impl TestCluster {
         );
     }
 
-    /// Creates the volume claim of a pod as the StatefulSet does, with a volume of class `fast`.
+    /// Creates a pod's volume claim as the StatefulSet controller would, with storage class `fast`.
     pub fn put_claim(&self, ordinal: usize) {
         let set = self.api.get(STATEFULSET).expect("it is there");
         let mut claim = set["spec"]["volumeClaimTemplates"][0].clone();
@@ -253,12 +254,12 @@ impl TestCluster {
         self.api.put(&claim_path(ordinal), claim);
     }
 
-    /// A field of an object; null if either does not exist.
+    /// Returns a field of an object, or null if the object or the field does not exist.
     pub fn field(&self, path: &str, pointer: &str) -> Value {
         self.api.get(path).and_then(|object| object.pointer(pointer).cloned()).unwrap_or_default()
     }
 
-    /// The ordinals of the pods that exist.
+    /// Returns the ordinals of the existing pods.
     pub fn pods(&self) -> Vec<usize> {
         (0..20).filter(|ordinal| self.api.get(&pod_path(*ordinal)).is_some()).collect()
     }
@@ -270,13 +271,14 @@ impl TestCluster {
         assert_eq!(self.api.writes(), Vec::<String>::new());
     }
 
-    /// From now on the nodes report a healthy cluster.
+    /// Makes the nodes report a healthy cluster.
     pub fn respond(&self) {
         let id = self.cluster_id();
         *self.nodes.report.lock().expect("not poisoned") = Some(healthy(&id));
     }
 
-    /// The nodes report that they have these versions. Unlisted ones know feature level 2.
+    /// Makes the nodes report these versions. Version 0.1.0 supports feature level 1, 0.3.0
+    /// supports level 3, and any other version supports level 2.
     pub fn run_versions(&self, versions: [&str; 3]) {
         self.change_report(|report| {
             for (member, version) in report.members.iter_mut().zip(versions) {
@@ -295,7 +297,8 @@ impl TestCluster {
         });
     }
 
-    /// The nodes have feature level 3 and one Raft group, led by the pod with this ordinal.
+    /// Makes the nodes report feature level 3 and a single Raft group, led by the pod with this
+    /// ordinal.
     pub fn one_group_led_by(&self, ordinal: usize) {
         self.change_report(|report| {
             report.feature_level = 3;
@@ -306,14 +309,14 @@ impl TestCluster {
         });
     }
 
-    /// Changes the report of the nodes.
+    /// Modifies the report that the nodes return.
     pub fn change_report(&self, change: impl FnOnce(&mut Report)) {
         let mut report = self.nodes.report.lock().expect("not poisoned");
         change(report.as_mut().expect("the nodes answer"));
     }
 }
 
-/// The status of a container that does not run for this reason.
+/// Returns the status of a container that is waiting for the given reason.
 pub fn waiting(reason: &str) -> Value {
     json!({"ready": false, "state": {"waiting": {"reason": reason}}})
 }
@@ -326,7 +329,7 @@ pub fn pod_path(ordinal: usize) -> String {
     format!("/api/v1/namespaces/flin/pods/demo-{ordinal}")
 }
 
-/// The default settings of `spec.rebalance`.
+/// Returns the default `spec.rebalance` settings.
 pub fn default_rebalance() -> RebalanceSettings {
     RebalanceSettings {
         paused: false,
@@ -346,6 +349,7 @@ pub fn healthy(cluster_id: &str) -> Report {
         holds: 65,
         ..Member::default()
     };
+
     Report {
         address: "10.0.0.1:6381".to_owned(),
         cluster_id: cluster_id.to_owned(),
@@ -391,7 +395,7 @@ fn operator(
     Arc::new(Context::new(api.client(), nodes, defaults, metrics, name, failpoint))
 }
 
-/// The result of a pass that is followed by the next one after so many seconds.
+/// Returns the result of a pass that schedules the next pass after `seconds` seconds.
 pub fn requeued(seconds: u64) -> Action {
     Action::requeue(Duration::from_secs(seconds))
 }

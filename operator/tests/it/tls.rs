@@ -1,4 +1,5 @@
-//! The steps of TLS. The fake nodes load the Secret only when a test lets them.
+//! Tests for the steps of TLS reconciliation. The fake nodes load the Secret only when a test tells
+//! them to.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,7 +31,8 @@ impl TestCluster {
         Self::with_spec(json!({"storage": {"size": "2Gi"}, "tls": tls}))
     }
 
-    /// A running cluster that requires TLS, and gives clients no time for a new CA.
+    /// Returns a running cluster that requires TLS and gives clients no grace period to trust a new
+    /// CA.
     pub async fn closed() -> Self {
         let test = Self::with_tls(json!({"mode": "Required", "caGraceSeconds": 0})).started().await;
         test.load(&[0, 1, 2]).await;
@@ -54,7 +56,8 @@ impl TestCluster {
         self.secret_text("demo-internal", "mode")
     }
 
-    /// These nodes load the Secret, and the operator does all that it can.
+    /// Makes these nodes load the Secret, then reconciles until the operator can make no more
+    /// progress.
     async fn load(&self, ordinals: &[usize]) {
         ordinals.iter().for_each(|ordinal| self.load_node(*ordinal, 0));
         self.passes(3).await;
@@ -144,7 +147,8 @@ async fn tls_is_switched_off_only_when_no_node_requires_it() {
 
 #[tokio::test]
 async fn nodes_and_clients_trust_all_nodes_throughout_a_change_of_the_ca_although_writes_fail() {
-    // A step writes at most two Secrets. Every other pass fails between them, or after them.
+    // A step writes at most two Secrets. Every second pass fails, either between the two writes or
+    // after them.
     for (after_writes, takes_effect) in [(0, true), (1, true)] {
         let mut test = TestCluster::closed().await;
         let old = test.node_files();
@@ -202,6 +206,7 @@ async fn given_certificate_reaches_the_nodes_only_if_they_can_work_with_it() {
     let [first, renewed] = [(); 2].map(|()| ca.issue(&NAMES, valid_for(DAY)).unwrap());
     test.give(&first);
     let test = test.started().await;
+
     let yesterday = SystemTime::now() - 2 * DAY..SystemTime::now() - DAY;
     let foreign = authority("other").issue(&NAMES, valid_for(DAY)).unwrap();
     for (bad, advice) in [
@@ -217,6 +222,7 @@ async fn given_certificate_reaches_the_nodes_only_if_they_can_work_with_it() {
         assert!(message.contains(advice), "{message}");
         assert_eq!(test.node_files(), first);
     }
+
     test.give(&renewed);
     test.passes(1).await;
     assert_eq!(test.node_files(), renewed);
@@ -239,11 +245,12 @@ async fn changed_passwords_reach_the_pods_and_leave_that_of_the_operator() {
     assert_ne!(test.api.get(&pod_path(2)), pod);
 }
 
-/// Plans for every fifth day of eleven years, and returns the last state.
+/// Runs the planner for every fifth day over eleven years, and returns the final state.
 fn after_eleven_years(nodes_respond: bool) -> TlsState {
     let spec = Tls { mode: TlsMode::Required, ..Tls::default() };
     let mut state = TlsState::default();
     let names = NAMES.map(str::to_owned);
+
     for day in (0..11 * 365).step_by(5) {
         let now = Timestamp::now() + day * DAY;
         let input = Input {

@@ -1,4 +1,4 @@
-//! Tests the plan of an upgrade.
+//! Tests for the upgrade planner.
 
 use flin_crds::{Upgrade as Settings, UpgradeStatus};
 use flin_operator::nodes::Report;
@@ -15,7 +15,7 @@ struct Case {
     report: Option<Report>,
     is_settled: bool,
     prior: UpgradeStatus,
-    /// Seconds since 1970.
+    /// The current time, in seconds since the Unix epoch.
     now: i64,
 }
 
@@ -23,8 +23,9 @@ fn time(seconds: i64) -> Time {
     Time(Timestamp::from_second(seconds).expect("it is in range"))
 }
 
-/// Three healthy nodes of these versions in a cluster of level 1. 0.1.0 knows level 1, others level
-/// 2; an empty version is unknown.
+/// Returns a case with three healthy nodes that run these versions in a cluster at feature level 1.
+/// Version 0.1.0 supports level 1, and other versions support level 2. An empty string means that
+/// the version is unknown.
 fn nodes(versions: [&str; 3]) -> Case {
     let member = |version: &str| Member {
         version: version.to_owned(),
@@ -51,7 +52,7 @@ fn nodes(versions: [&str; 3]) -> Case {
 }
 
 impl Case {
-    /// The upgrade to 0.2.0 went well at second 0.
+    /// Records that the upgrade to 0.2.0 succeeded at second 0.
     fn upgraded(mut self) -> Self {
         self.prior = nodes(["0.2.0"; 3]).plan().status;
         assert_eq!(self.prior.upgraded_at, Some(time(0)));
@@ -104,7 +105,7 @@ fn upgrade_is_finalized_when_its_time_has_come_and_all_is_well() {
         ("a node is older", nodes(["0.1.0", "0.2.0", "0.2.0"]).upgraded().after(DAY), false),
         ("a node is unknown", nodes(["", "0.2.0", "0.2.0"]).upgraded().after(DAY), false),
         ("no node is newer", nodes(["0.1.0"; 3]).with_settings(60, Some("0.1.0")).after(60), false),
-        ("it is final", all().upgraded().after(DAY).with(|r| r.feature_level = 2), false),
+        ("it is final", all().upgraded().after(DAY).with(|report| report.feature_level = 2), false),
         ("no node answers", Case { report: None, ..all().upgraded().after(DAY) }, false),
     ];
     for (what, case, finalizes) in rows {

@@ -1,4 +1,4 @@
-//! Upgrades of the nodes to another version, and the way back.
+//! Tests for upgrading the nodes to another version, and for rolling an upgrade back.
 
 use flin_crds::{RolloutPhase, UpgradeStatus};
 use flin_operator::nodes::AdminCommand;
@@ -20,12 +20,14 @@ fn set_image(test: &TestCluster, image: &str) {
     test.change_spec(|spec| spec["image"] = json!(image));
 }
 
-/// Restarts the nodes with these ordinals, after which the cluster has these versions.
+/// Restarts one node per step. A step gives the node's ordinal and the versions that the cluster
+/// runs after the restart.
 async fn restart(test: &TestCluster, steps: &[(usize, [&str; 3])]) {
     for (ordinal, versions) in steps {
         expect_restart(test, *ordinal).await;
         test.sync_pods();
         test.run_versions(*versions);
+
         // Each restart waits until the replicas of the previous node have caught up.
         test.change_report(|report| report.under_replicated = 1);
         test.passes(3).await;
@@ -34,7 +36,7 @@ async fn restart(test: &TestCluster, steps: &[(usize, [&str; 3])]) {
     }
 }
 
-/// All nodes were upgraded, and the upgrade is not final.
+/// Returns a cluster whose nodes have all been upgraded, but whose upgrade has not been finalized.
 async fn upgraded() -> TestCluster {
     let test = TestCluster::running().await;
     set_image(&test, NEW);
@@ -63,7 +65,8 @@ fn refusing(exit_code: i32, message: &str) -> Value {
            "lastState": {"terminated": {"exitCode": exit_code, "message": message}}})
 }
 
-/// The pod with the highest ordinal does not start after its restart.
+/// Makes the pod with the highest ordinal fail to start after its restart, and checks that this
+/// blocks the rollout.
 async fn expect_blocked(test: &TestCluster, exit_code: i32, message: &str) {
     expect_restart(test, 2).await;
     test.put_pod(2, refusing(exit_code, message));
@@ -144,10 +147,12 @@ async fn half_of_an_upgrade_is_undone_through_the_same_gates() {
     restart(&test, &forward[..1]).await;
     assert_eq!(upgrade(&test).versions, ["0.1.0", "0.2.0"]);
     restart(&test, &forward[1..]).await;
+
     let untouched = test.api.get(&pod_path(0));
     set_image(&test, OLD);
     restart(&test, &[(2, ["0.1.0", "0.2.0", "0.1.0"]), (1, ["0.1.0"; 3])]).await;
     test.passes(2).await;
+
     assert_eq!(rollout(&test).phase, RolloutPhase::Idle);
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
     assert_eq!(test.api.get(&pod_path(0)), untouched, "it was never upgraded");
@@ -177,6 +182,7 @@ async fn version_that_cannot_read_the_data_touches_no_pod() {
     let test = finalized().await;
     let pods = || (0..3).map(|ordinal| test.api.get(&pod_path(ordinal))).collect::<Vec<_>>();
     let before = pods();
+
     set_image(&test, "localhost:5000/flin-node:v0.1.0-alpine");
     test.passes(3).await;
     assert_eq!((image_of_the_template(&test), pods()), (json!(NEW), before));
@@ -184,6 +190,7 @@ async fn version_that_cannot_read_the_data_touches_no_pod() {
     let message = test.condition("Progressing").message;
     assert!(message.contains("Set spec.image to version 0.2.0 or newer"), "{message}");
     assert_eq!(test.api.events(), ["VersionTooOld"]);
+
     test.respond();
     test.change_report(|report| report.formed = true);
     set_image(&test, NEW);
@@ -204,7 +211,7 @@ async fn upgrade_that_skips_0_3_0_touches_no_pod() {
     assert!(message.contains("version 0.3.0 and spec.upgrade.finalizeVersion"), "{message}");
     assert_eq!(test.api.events(), ["VersionTooNew"]);
 
-    // Nodes that do not respond for a moment keep their image, too.
+    // The nodes also keep their image while they are briefly unresponsive.
     *test.nodes.report.lock().expect("not poisoned") = None;
     test.passes(2).await;
     assert_eq!(image_of_the_template(&test), NEW);
@@ -213,7 +220,8 @@ async fn upgrade_that_skips_0_3_0_touches_no_pod() {
 #[tokio::test(start_paused = true)]
 async fn default_image_of_a_new_operator_does_not_skip_0_3_0() {
     let mut test = TestCluster::running().await;
-    // With this annotation the cluster would keep its earlier default anyway.
+    // Remove the annotation, because it would make the cluster keep its previous default image
+    // anyway.
     test.api.change(STATEFULSET, |set| {
         let annotations = set["metadata"]["annotations"].as_object_mut().expect("it has some");
         annotations.remove("flin.io/default-image");
@@ -242,7 +250,7 @@ async fn refused_image_is_taken_once_0_3_0_is_finalized() {
     assert_eq!(image_of_the_template(&test), INTERMEDIATE);
     assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
 
-    // Nodes that do not respond for a moment keep their image, too.
+    // The nodes also keep their image while they are briefly unresponsive.
     let report = test.nodes.report.lock().expect("not poisoned").take();
     test.passes(2).await;
     assert_eq!(image_of_the_template(&test), INTERMEDIATE);
@@ -254,7 +262,7 @@ async fn refused_image_is_taken_once_0_3_0_is_finalized() {
     assert_eq!(image_of_the_template(&test), TOO_NEW);
 }
 
-/// A cluster at feature level 3 whose nodes all run `version`.
+/// Returns a cluster at feature level 3 whose nodes all run `version`.
 async fn at_level_3(version: &str) -> TestCluster {
     let test = TestCluster::running().await;
     test.run_versions([version; 3]);
@@ -313,7 +321,7 @@ async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
     set_image(&test, TOO_NEW);
     test.passes(2).await;
 
-    // Its pods stay, as with `kubectl delete --cascade=orphan`.
+    // The StatefulSet's pods remain, as with `kubectl delete --cascade=orphan`.
     test.api.remove(STATEFULSET);
     test.restart_operator();
     test.passes(3).await;
@@ -333,7 +341,7 @@ async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
 
 #[tokio::test(start_paused = true)]
 async fn deleted_statefulset_is_not_created_with_a_default_image_that_skips_0_3_0() {
-    // The default is used if the spec names no image, or one that cannot read the data.
+    // The default image is used if the spec has no image, or if its image cannot read the data.
     let too_old = finalized().await;
     set_image(&too_old, OLD);
     for mut test in [TestCluster::running().await, too_old] {
@@ -348,7 +356,7 @@ async fn deleted_statefulset_is_not_created_with_a_default_image_that_skips_0_3_
 
 #[tokio::test(start_paused = true)]
 async fn deleted_statefulset_is_created_with_an_image_that_the_nodes_may_run() {
-    // Nodes that all run 0.4.0 on old volumes raise the level by themselves.
+    // If all nodes run 0.4.0 on old volumes, they raise the feature level automatically.
     for (version, feature_level) in [("0.3.0", 3), ("0.4.0", 2)] {
         let test = TestCluster::running().await;
         test.run_versions([version; 3]);

@@ -1,4 +1,4 @@
-//! Passes over the FlinUser `shop`.
+//! Tests for reconciling the FlinUser `shop`.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,7 +18,7 @@ use crate::tls::secret_path;
 
 const SHOP: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinusers/shop";
 
-/// A cluster with at most one user.
+/// A fake cluster that stores at most one user.
 #[derive(Default)]
 struct FakeUsers(Mutex<State>);
 
@@ -48,7 +48,7 @@ impl Users for FakeUsers {
     async fn list(&self, _: &ClusterEndpoint) -> Result<Vec<User>, NodeError> {
         let user = self.state().user.clone();
         let listed =
-            user.map(|it| User { name: it.name, managed_by: it.managed_by, ..User::default() });
+            user.map(|put| User { name: put.name, managed_by: put.managed_by, ..User::default() });
         Ok(listed.into_iter().collect::<Vec<_>>())
     }
 
@@ -83,12 +83,13 @@ impl TestUser {
         test
     }
 
-    /// Returns the reason of the condition Ready after the pass; null if the resource is gone.
+    /// Runs a reconcile pass and returns the reason of the Ready condition, or null if the resource
+    /// is gone.
     async fn pass(&self) -> Value {
         self.pass_over(self.cluster.api.get(SHOP).expect("it is there")).await
     }
 
-    /// The same for a pass that has begun with this `user`.
+    /// Runs a reconcile pass like `pass`, but starts from this copy of `user`, which may be stale.
     async fn pass_over(&self, user: Value) -> Value {
         let api = &self.cluster.api;
         let context = Context {
@@ -115,7 +116,8 @@ impl TestUser {
         self.pass().await
     }
 
-    /// Returns whether the comparison has succeeded, and whether the cluster still has its user.
+    /// Deletes orphaned users. Returns whether that succeeded, and whether the cluster still has
+    /// its user.
     async fn delete_orphans(&self) -> (bool, bool) {
         let result = delete_orphans(&self.cluster.api.client(), &*self.users, "flin", "demo").await;
         (result.is_ok(), self.users.state().user.is_some())
@@ -127,7 +129,8 @@ impl TestUser {
         self.users.state().user = Some(PutUserRequest { name, managed_by, ..Default::default() });
     }
 
-    /// Creates the Secret `name` with a password in base64, and has the user take it from there.
+    /// Creates the Secret `name` with a base64-encoded password, and makes the user read its
+    /// password from that Secret.
     async fn give_password(&self, name: &str, password: &str) -> Value {
         self.cluster.api.put(&secret_path(name), json!({"data": {"password": password}}));
         self.rotate(json!({"secretKeyRef": {"name": name}})).await
@@ -282,6 +285,7 @@ async fn orphans_are_deleted_once_a_node_is_ready_and_later_again() {
         assert!(timeout(Duration::from_secs(seconds), &mut running).await.is_err());
         test.users.state().user.is_some()
     };
+
     let mut starting = test.cluster.demo();
     starting.status.as_mut().expect("it has run").ready_replicas = 0;
     writer.apply_watcher_event(&watcher::Event::Apply(starting));
@@ -342,7 +346,10 @@ async fn given_password_is_followed_and_its_secret_is_never_written() {
         assert_eq!(test.cluster.field(SHOP, "/status/secretName"), own);
         assert_eq!(test.delete().await, Value::Null);
         let writes = test.cluster.api.writes();
-        assert!(!writes.iter().any(|it| it.ends_with(&format!("secrets/{given}"))), "{writes:?}");
+        assert!(
+            !writes.iter().any(|request| request.ends_with(&format!("secrets/{given}"))),
+            "{writes:?}"
+        );
     }
 }
 

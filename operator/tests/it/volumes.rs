@@ -1,4 +1,4 @@
-//! The size and the lifetime of volume claims.
+//! Tests for the size and lifetime of volume claims.
 
 use serde_json::{Value, json};
 
@@ -99,8 +99,10 @@ async fn claims_are_deleted_with_the_flincluster_and_never_by_the_statefulset() 
     let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "demo", "uid": "x"});
     test.api.change(&claim_path(0), |claim| claim["metadata"]["ownerReferences"] = json!([set]));
     test.api.change(&claim_path(2), |claim| claim["metadata"]["annotations"] = json!({}));
+
     set_storage(&test, "onScaleDown", "Delete").await;
     set_storage(&test, "retain", "Delete").await;
+
     let policy = test.field(STATEFULSET, "/spec/persistentVolumeClaimRetentionPolicy");
     assert_eq!(policy, json!({"whenDeleted": "Retain", "whenScaled": "Retain"}));
     let owners = test.field(&claim_path(0), OWNERS);
@@ -108,6 +110,7 @@ async fn claims_are_deleted_with_the_flincluster_and_never_by_the_statefulset() 
     assert_eq!(owners[1], Value::Null);
     assert_eq!(test.field(&claim_path(2), OWNERS), Value::Null, "it may have other data");
     test.assert_at_rest().await;
+
     test.change_spec(|spec| spec["paused"] = json!(true));
     set_storage(&test, "retain", "Retain").await;
     assert_eq!(test.field(&claim_path(0), OWNERS), json!([]));
@@ -133,6 +136,7 @@ async fn scale_down_deletes_only_the_claims_of_the_nodes_that_it_removed() {
         test.change_spec(|spec| {
             (spec["replicas"], spec["replicationFactor"]) = (json!(2), json!(1))
         });
+
         set_storage(&test, "onScaleDown", policy).await;
         assert_eq!(claims(), [0, 1, 2, 7], "demo-2 still has replicas");
         test.moves_finish();

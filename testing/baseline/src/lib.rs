@@ -7,7 +7,7 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
-/// A RocksDB database with the memory of an embedded database.
+/// A RocksDB database with the same memory budget as an embedded Flin database.
 pub struct RocksBaseline {
     db: DB,
     /// Whether each write is synced to the disk.
@@ -15,12 +15,12 @@ pub struct RocksBaseline {
 }
 
 impl RocksBaseline {
-    /// Opens the database in `path`, or creates it.
+    /// Opens the database at `path`, creating it if it does not exist.
     pub fn open(path: &Path, sync: bool) -> Result<Self, Error> {
         Ok(RocksBaseline { db: DB::open(&frozen_options(), path)?, sync })
     }
 
-    /// The value of `key`.
+    /// Returns the value of `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         self.db.get(key)
     }
@@ -43,7 +43,8 @@ impl RocksBaseline {
     }
 }
 
-/// They never follow those of Flin's engine, so that a ratio changes only if Flin does.
+/// Returns the baseline's RocksDB options. They deliberately do not track the options of Flin's
+/// engine, so that a benchmark ratio changes only when Flin does.
 fn frozen_options() -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(128 << 20));

@@ -1,12 +1,12 @@
-//! Prints histories with the result of our checker, one JSON object per line, for comparison with
+//! Prints histories along with our checker's verdict, one JSON object per line, for comparison with
 //! Porcupine:
 //!
 //! ```text
 //! cargo run --release -p flin-check --example histories -- --seed 1 --count 5000 |
 //!     (cd testing/check/porcupine && go run .)
 //! ```
-//! The histories have no TTLs and every operation has a client of its own, because Porcupine knows
-//! neither TTLs nor the order of one client's requests.
+//! The histories have no TTLs, and every operation has its own client, because Porcupine models
+//! neither TTLs nor the order of a client's requests.
 
 mod store;
 
@@ -48,7 +48,8 @@ fn main() {
     }
 }
 
-/// Two in three are corrupted, which may or may not make them non-linearizable.
+/// Generates a random history. Two out of three histories are corrupted, which may or may not make
+/// them non-linearizable.
 fn history(id: u64, prng: &mut Prng) -> Vec<Operation> {
     let workload = Workload {
         operations: 8 + prng.below(30) as usize,
@@ -64,12 +65,14 @@ fn history(id: u64, prng: &mut Prng) -> Vec<Operation> {
         latency_us: 100,
         pause_us: 1 + prng.below(100),
     };
+
     let mut history = record(&workload, prng);
     if !id.is_multiple_of(3) {
         for _ in 0..=prng.below(2) {
             corrupt(&mut history, prng);
         }
     }
+
     for (client, operation) in (0..).zip(&mut history) {
         operation.client = client;
     }

@@ -1,4 +1,4 @@
-//! Measures the linearizability checker on long histories, correct and corrupted.
+//! Measures the speed of the linearizability checker on long histories, both correct and corrupted.
 
 mod store;
 
@@ -53,11 +53,13 @@ fn measure(name: &str, workload: &Workload) {
             if corrupted {
                 corrupt(&mut history, &mut prng);
             }
+
             let limits = Limits { clock_error_us: workload.clock_error_us, steps_max: 1_000_000 };
             let begin = Instant::now();
             let failures = check(&history, &limits).expect("a valid history");
             let took = begin.elapsed();
             (sum, longest) = (sum + took, longest.max(took));
+
             let is = |kind| u64::from(failures.iter().any(|failure| failure.kind == kind));
             not += is(FailureKind::NotLinearizable);
             undecided += is(FailureKind::Undecided);
@@ -66,6 +68,7 @@ fn measure(name: &str, workload: &Workload) {
                 return;
             }
         }
+
         let mean = sum / SEEDS as u32;
         let kind = if corrupted { "spoilt" } else { "correct" };
         println!(

@@ -1,32 +1,33 @@
-//! Recorded histories of reads and writes: JSON lines, one operation each, in any order.
+//! Recorded histories of reads and writes, stored as JSON lines with one operation per line, in any
+//! order.
 //!
 //! ```text
 //! {"write":"k17","value":"17.0","from":120,"to":310,"outcome":"acknowledged"}
 //! {"write":"k17","value":null,"from":400,"to":5400,"outcome":"maybe"}
 //! {"read":"k17","value":"17.0","from":9000,"to":9100}
 //! ```
-//! `from` is when the client invoked the operation, `to` when it completed or timed out, both from
-//! one clock in any unit. `value` is what was written or read; `null` is a delete or an absent key.
-//! Recorders may round times down: that only makes operations overlap more, which can hide an
-//! anomaly but never invent one.
+//! `from` is when the client invoked the operation, and `to` is when the operation completed or
+//! timed out. Both come from the same clock, in any unit. `value` is the value that was written or
+//! read, and `null` stands for a delete or an absent key. Recorders may round times down. That only
+//! makes operations overlap more, which can hide an anomaly but never create one.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The longest line that [`History::parse`] accepts, in bytes.
+/// The maximum length of a line that [`History::parse`] accepts, in bytes.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// One operation of a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Record {
-    /// A write, whatever its outcome.
+    /// A write, regardless of its outcome.
     Write(Write),
     /// A completed read. Reads without a response carry no information and are not recorded.
     Read(Read),
 }
 
-/// A write of one key. Values are unique among the writes of a key, so that a read identifies the
+/// A write to one key. Every write to a key uses a unique value, so that a read identifies the
 /// write that it saw.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,20 +40,20 @@ pub struct Write {
     pub value: Option<String>,
     /// When the write was invoked.
     pub from: u64,
-    /// When it completed, or the client timed out.
+    /// When the write completed or the client timed out.
     pub to: u64,
     /// What the client knows about the outcome.
     pub outcome: Outcome,
 }
 
-/// The outcome of a write as its client knows it.
+/// The outcome of a write from the client's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     /// The cluster acknowledged the write (`ok` in Jepsen).
     Acknowledged,
-    /// No response, or the response that the outcome is unknown (`info` in Jepsen): the write may
-    /// take effect at any later time, or never.
+    /// The client got no response, or a response saying that the outcome is unknown (`info` in
+    /// Jepsen). The write may take effect at any later time, or never.
     #[serde(rename = "maybe")]
     Unknown,
     /// The cluster guaranteed that the write had no effect (`fail` in Jepsen).
@@ -71,7 +72,7 @@ pub struct Read {
     pub value: Option<String>,
     /// When the read was invoked.
     pub from: u64,
-    /// When it completed.
+    /// When the read completed.
     pub to: u64,
 }
 
@@ -88,17 +89,17 @@ pub enum HistoryError {
     /// A line that is not a valid record.
     #[error("line {line} is not a valid record: {reason}")]
     InvalidLine {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// The error of the JSON parser.
+        /// The JSON parser's error message.
         reason: String,
     },
     /// A line longer than [`LINE_BYTES_MAX`].
     #[error("line {line} has {bytes} bytes, more than {LINE_BYTES_MAX}")]
     LineTooLong {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// Its length.
+        /// The length of the line.
         bytes: usize,
     },
     /// An operation that completes before it is invoked.
@@ -106,12 +107,12 @@ pub enum HistoryError {
     Backwards {
         /// The key.
         key: String,
-        /// When it was invoked.
+        /// When the operation was invoked.
         from: u64,
-        /// When it completed.
+        /// When the operation completed.
         to: u64,
     },
-    /// Two writes of one key with the same value: a read could not tell them apart.
+    /// Two writes of the same value to the same key, which a read could not tell apart.
     #[error("two writes of the same value {value:?} to {key:?}")]
     Ambiguous {
         /// The key.
@@ -122,7 +123,7 @@ pub enum HistoryError {
 }
 
 impl History {
-    /// Parses JSON lines; empty lines are skipped.
+    /// Parses JSON lines, skipping empty lines.
     ///
     /// # Errors
     /// [`HistoryError::InvalidLine`] or [`HistoryError::LineTooLong`] for the first invalid line.
@@ -139,7 +140,7 @@ impl History {
         self.records.push(record.into());
     }
 
-    /// The history as JSON lines, the inverse of [`History::parse`].
+    /// Serializes the history as JSON lines. This is the inverse of [`History::parse`].
     pub fn to_lines(&self) -> String {
         self.records.iter().map(|record| record.to_line() + "\n").collect()
     }
@@ -164,7 +165,7 @@ impl Record {
             .map_err(|source| HistoryError::InvalidLine { line: 1, reason: source.to_string() })
     }
 
-    /// The record as one line, without the newline.
+    /// Serializes the record as one line, without a trailing newline.
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).expect("strings and numbers always serialize")
     }
@@ -192,8 +193,8 @@ impl From<Read> for Record {
     }
 }
 
-/// Deserializes a field that may be `null` but must be present: a missing value is a bug of the
-/// recorder.
+/// Deserializes a field that may be `null` but must be present, because a missing value indicates a
+/// bug in the recorder.
 fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(from)
 }

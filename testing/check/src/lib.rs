@@ -2,23 +2,24 @@
 //!
 //! Clients record every write with its outcome and every read with its result ([`history`], one
 //! JSON object per line). [`register::check`] reports each read that a linearizable register could
-//! not have returned (a lost, stale, corrupted or unexpected value) and each acknowledged key that
-//! was never read afterwards. It handles millions of operations. A write of unknown outcome may or
-//! may not be visible until the first read that returns it; from then on it counts as acknowledged.
+//! not have returned (a lost, stale, corrupted or unexpected value), and each key that was never
+//! read after its last acknowledged write. It scales to millions of operations. A write with an
+//! unknown outcome may or may not be visible until a read returns its value. From then on, it
+//! counts as acknowledged.
 //!
-//! [`linear::check`] is exact and for smaller histories: it searches for one order of all
-//! operations on an object (reads, batches, counters, compare-and-set, deletes, values with a TTL)
-//! that explains every response, as Knossos and Porcupine do.
+//! [`linear::check`] is an exact checker for smaller histories. Like Knossos and Porcupine, it
+//! searches for an order of all operations on an object (reads, batches, counters, compare-and-set,
+//! deletes, values with a TTL) that explains every response.
 //!
-//! [`list_append::check`] checks that transactions over several keys are strictly serializable, as
-//! Elle does.
+//! [`list_append::check`] checks that multi-key transactions are strictly serializable, as Elle
+//! does.
 //!
-//! [`queue::check`] checks message queues: every message is acknowledged once or is a dead letter,
-//! no message is leased to two workers at a time, and none is redelivered after its
-//! acknowledgement.
+//! [`queue::check`] checks message queues: every message is either acknowledged once or becomes a
+//! dead letter, no message is leased to two workers at the same time, and no message is redelivered
+//! after it was acknowledged.
 //!
-//! The checkers are pure: no clock, no randomness, no I/O. Times are those that the recorder wrote
-//! down, all from one clock.
+//! The checkers are pure functions that use no clock, randomness or I/O. All timestamps come from
+//! the recorder, which takes them from a single clock.
 
 pub mod history;
 pub mod linear;

@@ -1,18 +1,19 @@
-//! Checks that each key behaves like a linearizable register that starts absent.
+//! Checks that each key behaves like a linearizable register that is initially absent.
 //!
 //! A write is *settled* once it is known to have taken effect: when it is acknowledged, or when the
-//! first read that returns its value completes. A settled write is *superseded* when another
-//! settled write was invoked after it had ended. A read may return
-//! - the value of a settled write that was invoked before the read completed, unless it was
-//!   superseded by a write that was settled before the read was invoked,
-//! - the value of a write of unknown outcome that was invoked before the read completed, since it
-//!   may take effect at any time,
-//! - nothing, if no write was settled before the read was invoked or a delete fits the rules above.
+//! first read that returns its value completes. A settled write is *superseded* if another settled
+//! write was invoked after the first one had settled. A read may return:
+//! - the value of a settled write that was invoked before the read completed, unless that write was
+//!   superseded by a write that settled before the read was invoked,
+//! - the value of a write with an unknown outcome that was invoked before the read completed, since
+//!   such a write may take effect at any time,
+//! - nothing, if no write settled before the read was invoked, or if a delete satisfies the rules
+//!   above.
 //!
-//! For a single read this is exact (a test compares it with a search over all orders). Several
-//! reads are checked one by one and share only the settled writes. So every reported anomaly is
-//! real, but two reads that contradict each other about overlapping writes can pass;
-//! [`linear`](crate::linear) finds those.
+//! These rules are exact for a single read (a test compares them with a search over all orders).
+//! Multiple reads are checked independently and share only the set of settled writes. Every
+//! reported anomaly is therefore real, but two reads that disagree about overlapping writes can go
+//! undetected. [`linear`](crate::linear) catches those cases.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +45,7 @@ pub fn check(history: &History) -> Result<Verdict, HistoryError> {
             }
         }
     }
+
     counts.keys = keys.len() as u64;
     let mut anomalies = Vec::new();
     for (name, key) in keys {
@@ -73,6 +75,7 @@ impl<'a> Key<'a> {
     fn anomalies(mut self, name: &str) -> Result<Vec<Anomaly>, HistoryError> {
         self.reads.sort_by_key(|read| (read.from, read.to));
         let register = Register::new(name, &self.writes, &self.reads)?;
+
         let mut anomalies: Vec<_> = self
             .reads
             .iter()
@@ -85,6 +88,7 @@ impl<'a> Key<'a> {
                 allowed: register.allowed(read),
             })
             .collect();
+
         if self.is_never_read() {
             anomalies.push(Anomaly {
                 key: name.to_owned(),
@@ -104,15 +108,16 @@ impl<'a> Key<'a> {
     }
 }
 
-/// The writes of one key that can have taken effect, with the times at which they were settled.
+/// The writes to one key that may have taken effect, along with the times at which they settled.
 struct Register<'a> {
     puts: BTreeMap<&'a str, VisibleWrite>,
     deletes: Vec<VisibleWrite>,
-    /// (end, latest invocation among the writes settled up to this end), ascending by end.
+    /// Pairs of a settle time and the latest invocation among the writes that had settled by then,
+    /// sorted by settle time.
     settled: Vec<(u64, u64)>,
 }
 
-/// A write as reads may see it. `end` is when it was settled; `None` if it never was.
+/// A write as seen by reads. `end` is when the write settled, or `None` if it never did.
 #[derive(Clone, Copy)]
 struct VisibleWrite {
     from: u64,
@@ -141,6 +146,9 @@ impl<'a> Register<'a> {
                 }
             }
         }
+
+        // A read that returns a value proves that its write had taken effect by the end of the
+        // read.
         for read in reads {
             let Some(put) = read.value.as_deref().and_then(|value| puts.get_mut(value)) else {
                 continue;
@@ -149,11 +157,12 @@ impl<'a> Register<'a> {
                 put.end = Some(put.end.map_or(read.to, |end| end.min(read.to)));
             }
         }
+
         let settled = settled(puts.values().chain(&deletes));
         Ok(Self { puts, deletes, settled })
     }
 
-    /// The anomaly that `read` shows, if any.
+    /// Returns the anomaly that `read` reveals, if any.
     fn anomaly(&self, read: &Read) -> Option<AnomalyKind> {
         let Some(value) = read.value.as_deref() else {
             return (!self.may_be_absent(read)).then_some(AnomalyKind::Lost);
@@ -168,7 +177,7 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// Every value that `read` could have returned.
+    /// Returns every value that `read` could have returned.
     fn allowed(&self, read: &Read) -> Vec<Option<String>> {
         let puts = self.puts.iter().filter(|(_, put)| self.may_be_read(put, read));
         let absent = self.may_be_absent(read).then_some(None);
@@ -189,7 +198,7 @@ impl<'a> Register<'a> {
         begun && !superseded
     }
 
-    /// The latest invocation among the writes that were settled before `read` was invoked.
+    /// Returns the latest invocation time among the writes that settled before `read` was invoked.
     fn latest_invocation_before(&self, read: &Read) -> Option<u64> {
         let before = self.settled.partition_point(|(end, _)| *end < read.from);
         before.checked_sub(1).map(|last| self.settled[last].1)

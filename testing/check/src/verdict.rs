@@ -3,77 +3,77 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How many anomalies the [`fmt::Display`] of a verdict lists; [`Verdict::anomalies`] has all of
-/// them.
+/// The maximum number of anomalies that a verdict's [`fmt::Display`] output lists.
+/// [`Verdict::anomalies`] contains all of them.
 pub const ANOMALIES_SHOWN: usize = 20;
 
-/// What is wrong with a key.
+/// The kinds of anomaly that a key can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
-    /// The key is absent, although a write of a value is settled and no delete can explain the
+    /// The key is absent, although a write of a value has settled and no delete can explain the
     /// absence.
     Lost,
     /// A read returned a value that a later settled write had replaced or deleted.
     Stale,
     /// A read returned a value that was never written to this key, though other values were.
     Corrupted,
-    /// A read returned a value where none can be: its write failed or was invoked later, or the key
-    /// was never written.
+    /// A read returned a value that cannot exist: the value's write failed or was invoked after the
+    /// read, or the key was never written.
     Unexpected,
-    /// The key has an acknowledged write and was never read afterwards, so nothing is proven about
-    /// it.
+    /// The key was never read after its last acknowledged write, so the history proves nothing
+    /// about it.
     NeverRead,
 }
 
-/// One anomaly.
+/// An anomaly found on one key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Anomaly {
     /// The key.
     pub key: String,
-    /// What is wrong.
+    /// The kind of anomaly.
     pub kind: AnomalyKind,
-    /// The value that was read; `None` for an absent key, and for [`AnomalyKind::NeverRead`].
+    /// The value that was read. It is `None` for an absent key and for [`AnomalyKind::NeverRead`].
     pub value: Option<String>,
-    /// When the read was invoked; 0 for [`AnomalyKind::NeverRead`].
+    /// When the read was invoked, or 0 for [`AnomalyKind::NeverRead`].
     pub at: u64,
-    /// The values that a linearizable register could have returned; `None` is an absent key. Empty
-    /// for [`AnomalyKind::NeverRead`].
+    /// The values that a linearizable register could have returned, where `None` stands for an
+    /// absent key. The list is empty for [`AnomalyKind::NeverRead`].
     pub allowed: Vec<Option<String>>,
 }
 
-/// How much was checked.
+/// Statistics about the checked history.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Distinct keys in the history.
+    /// The number of distinct keys in the history.
     pub keys: u64,
-    /// Keys with at least one acknowledged write of a value.
+    /// The number of keys with at least one acknowledged write of a value.
     pub keys_acknowledged: u64,
-    /// Acknowledged writes.
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
-    /// Writes of unknown outcome.
+    /// The number of writes with an unknown outcome.
     pub unknown: u64,
-    /// Writes that failed.
+    /// The number of failed writes.
     pub failed: u64,
-    /// Completed reads.
+    /// The number of completed reads.
     pub reads: u64,
 }
 
 /// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// How much was checked.
+    /// Statistics about the checked history.
     pub counts: Counts,
     /// Every anomaly, ordered by key and then by time.
     pub anomalies: Vec<Anomaly>,
 }
 
 impl Verdict {
-    /// Whether there is no anomaly.
+    /// Returns whether the check found no anomalies.
     pub fn is_clean(&self) -> bool {
         self.anomalies.is_empty()
     }
 
-    /// The number of anomalies of each kind.
+    /// Returns the number of anomalies of each kind.
     pub fn counts_by_kind(&self) -> BTreeMap<AnomalyKind, usize> {
         self.anomalies.iter().fold(BTreeMap::new(), |mut counts, anomaly| {
             *counts.entry(anomaly.kind).or_default() += 1;
@@ -126,6 +126,7 @@ impl fmt::Display for Verdict {
         if self.is_clean() {
             return f.write_str("no anomalies");
         }
+
         let counts: Vec<_> =
             self.counts_by_kind().iter().map(|(kind, n)| format!("{n} {kind}")).collect();
         write!(f, "ANOMALIES: {}", counts.join(", "))?;

@@ -1,4 +1,4 @@
-//! An engine in memory that can lose what was not flushed, for tests and simulations.
+//! An in-memory engine that can lose unflushed writes, for tests and simulations.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,20 +12,20 @@ use flin_storage::engine::{
     Visit, WriteBatch,
 };
 
-/// Above so many unflushed batches a write flushes, as a real engine does when its memtable is
-/// full.
+/// The maximum number of unflushed batches. A write that exceeds it triggers a flush, just as a
+/// full memtable does in a real engine.
 const UNFLUSHED_BATCHES_MAX: usize = 4_096;
 
 type Pairs = BTreeMap<Bytes, Bytes>;
 
-/// An [`Engine`] in memory. Clones share their content, so that one can outlive a crashed node.
+/// An in-memory [`Engine`]. Clones share the same data, so that a clone can outlive a crashed node.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryEngine(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     pairs: Arc<Pairs>,
-    /// The pairs without the batches in `unflushed`: what a crash leaves.
+    /// The pairs without the batches in `unflushed`, which is the data that survives a crash.
     flushed: Pairs,
     unflushed: Vec<WriteBatch>,
     stages: BTreeMap<String, StagedPairs>,
@@ -47,13 +47,14 @@ struct MemoryStage {
 struct Snapshot(Arc<Pairs>);
 
 impl MemoryEngine {
-    /// An empty engine.
+    /// Creates an empty engine.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Loses all unflushed batches but the first `batches`, and all unfinished stages. The engine
-    /// can be used again at once, as after a restart.
+    /// Simulates a crash that keeps the first `batches` unflushed batches and loses the rest, along
+    /// with all unfinished stages. The engine is usable again immediately, as if it had been
+    /// restarted.
     pub fn crash(&self, batches: usize) {
         let mut state = self.state();
         state.flush_first(batches);
@@ -63,7 +64,8 @@ impl MemoryEngine {
         state.failing = false;
     }
 
-    /// Another engine with the flushed content of this one, as a snapshot of a volume has it.
+    /// Returns an independent engine with a copy of this engine's flushed data, like a volume
+    /// snapshot.
     pub fn image(&self) -> Self {
         let state = self.state();
         let image = State {
@@ -77,12 +79,13 @@ impl MemoryEngine {
         image
     }
 
-    /// The number of batches that a crash can lose.
+    /// Returns the number of batches that a crash could lose.
     pub fn unflushed_batches(&self) -> usize {
         self.state().unflushed.len()
     }
 
-    /// While the engine is failing, writes, flushes and installs return errors and change nothing.
+    /// Sets whether the engine is failing. While it is, writes, flushes and installs return errors
+    /// and change nothing.
     pub fn set_failing(&self, failing: bool) {
         self.state().failing = failing;
     }
@@ -114,7 +117,7 @@ impl State {
 
 fn apply(pairs: &mut Pairs, edit: &Edit) {
     if let Edit::Put { key, value } = edit {
-        // The copies that a crash needs share the memory.
+        // Clone the `Bytes` handles, so that the copies kept for crashes share their memory.
         return drop(pairs.insert(key.clone(), value.clone()));
     }
     indexes::for_each_row([edit], &mut |edit| match edit {
@@ -131,13 +134,13 @@ fn apply(pairs: &mut Pairs, edit: &Edit) {
     });
 }
 
-/// The pairs with `from <= key < to`; none if `from` is not below `to`.
+/// Returns the pairs with `from <= key < to`. The range is empty unless `from` is less than `to`.
 fn range<'a>(
     pairs: &'a Pairs,
     from: &[u8],
     to: &[u8],
 ) -> impl DoubleEndedIterator<Item = (&'a Bytes, &'a Bytes)> {
-    // The map panics if the start of a range is above its end.
+    // `BTreeMap::range` panics if the start is greater than the end.
     let to = to.max(from);
     pairs.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)))
 }
@@ -229,15 +232,17 @@ impl Engine for MemoryEngine {
 
     fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
         let mut state = self.state();
-        let act = format!("install the stage {name}");
-        state.check(&act)?;
+        let action = format!("install the stage {name}");
+        state.check(&action)?;
         if !state.stages.get(name).is_some_and(|stage| stage.finished) {
-            return Err(EngineError::new(act, "it is not finished"));
+            return Err(EngineError::new(action, "it is not finished"));
         }
+
         let staged = state.stages.remove(name).expect("it was just found");
         let deletions = ranges.iter().cloned().map(Edit::delete_range);
         let puts = staged.pairs.into_iter().map(|(key, value)| Edit::Put { key, value });
         let batch = WriteBatch { edits: deletions.chain(puts).collect() };
+
         let pairs = Arc::make_mut(&mut state.pairs);
         batch.edits.iter().for_each(|edit| apply(pairs, edit));
         state.unflushed.push(batch);
@@ -265,10 +270,10 @@ impl Stage for MemoryStage {
 
     fn finish(self: Box<Self>) -> Result<()> {
         let mut state = self.engine.state();
-        let act = format!("finish the stage {}", self.name);
-        state.check(&act)?;
+        let action = format!("finish the stage {}", self.name);
+        state.check(&action)?;
         let Some(stage) = state.stages.get_mut(&self.name) else {
-            return Err(EngineError::new(act, "it was discarded"));
+            return Err(EngineError::new(action, "it was discarded"));
         };
         *stage = StagedPairs { pairs: self.pairs, finished: true };
         Ok(())

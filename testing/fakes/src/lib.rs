@@ -1,7 +1,8 @@
-//! A disk and an engine in memory, for tests and simulations. Both can crash and fail on demand.
+//! An in-memory disk and engine for tests and simulations. Both can crash and fail on demand.
 //!
-//! This crate implements the traits of `flin-storage` and does not import `flin-engine`, so that
-//! the unit tests of that crate can use it without a second copy of their own types.
+//! This crate implements the `flin-storage` traits and does not depend on `flin-engine`, so that
+//! the unit tests of `flin-engine` can use it without ending up with a second copy of their own
+//! types.
 
 mod disk;
 mod engine;

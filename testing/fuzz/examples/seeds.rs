@@ -1,7 +1,7 @@
-//! Writes an initial corpus for all targets, created with the real encoders: `seeds <folder>`.
+//! Writes an initial corpus for all fuzz targets, using the real encoders. Usage: `seeds <folder>`.
 //!
-//! The files in `corpus/` were derived from these. After a change of a format, create them again
-//! and let the fuzzer continue.
+//! The files in `corpus/` were derived from these seeds. After changing a format, regenerate the
+//! seeds and let the fuzzer continue from them.
 
 use std::fs;
 use std::io::Read as _;
@@ -48,6 +48,7 @@ fn main() -> std::io::Result<()> {
         ("segment", random_bytes(24)),
         ("settings", SETTINGS.iter().map(|settings| settings.to_vec()).collect()),
     ];
+
     for (target, seeds) in seeds {
         let folder = Path::new(&folder).join(target);
         fs::create_dir_all(&folder)?;
@@ -112,7 +113,8 @@ const SETTINGS: [&[u8]; 5] = [
      2\n[tick_ms]\nvalue = 1.5",
 ];
 
-/// Random bytes, for targets that decode choices.
+/// Returns `count` pseudorandom inputs, for the targets that interpret their input as a sequence of
+/// choices.
 fn random_bytes(count: u64) -> Vec<Vec<u8>> {
     let mut seed = 0x9E37_79B9_7F4A_7C15_u64;
     let mut next = move || {
@@ -155,7 +157,7 @@ fn writes() -> Vec<Write> {
     ]
 }
 
-/// A compressed batch, and its content.
+/// Returns a compressed batch and its uncompressed content.
 fn batches() -> Vec<Vec<u8>> {
     let field = |name| Field { name: key(name), value: key("70") };
     let entry = |name| Entry { key: key(name), fields: vec![field("total"), field("")] };
@@ -181,6 +183,7 @@ fn commands() -> Vec<Vec<u8>> {
         Read::ScanByHash { position: 1 << 40, count: 10, pattern: Some(key("a*")), kind: None },
         Read::ScanRange { from: a.clone(), to: Some(b.clone()), limit: 300 },
     ];
+
     let replies = [
         Reply::Ok,
         Reply::Nil,
@@ -191,11 +194,13 @@ fn commands() -> Vec<Vec<u8>> {
         Reply::Pairs(PairPage { pairs: vec![(a.clone(), b.clone())], next: Some(b) }),
         Reply::Refused(Refusal::Overflow),
     ];
+
     let command = Command { stamp: Timestamp(1 << 40), writes: writes() };
     let sections =
         [0, 300].map(|id| Section::new(PartitionId(id), LogIndex(9), Digest(7), &writes())).into();
     let envelope =
         Envelope { level: FeatureLevel::THIRD, stamp: command.stamp, sections, step: None };
+
     vec![
         [&[0][..], &command.encode()].concat(),
         [&[0][..], &envelope.encode()].concat(),
@@ -218,11 +223,13 @@ fn keys() -> Vec<Vec<u8>> {
     .map(|key| [&[0][..], &key.to_bytes(partition)].concat())
     .collect();
     seeds.push(b"\x01\x01\x02\x07\x03abc\x01\x02\x07\x04abcd".to_vec());
+
     for expires in [None, Some(Timestamp(1 << 40))] {
         let mut record = vec![2];
         Record::string(expires, key("value")).write(&mut record);
         seeds.push(record);
     }
+
     let members = [1, 2, 300].map(|id| (ReplicaId(id), NodeId(id)));
     let state = PartitionState {
         applied: LogIndex(300),
@@ -235,6 +242,7 @@ fn keys() -> Vec<Vec<u8>> {
         ..PartitionState::blank()
     };
     seeds.push([&[3][..], &state.encode()].concat());
+
     seeds.push(b"\x04\x3F\0\0\0\0\0\0\0user:{42}:name".to_vec());
     seeds
 }
@@ -254,12 +262,14 @@ fn changes() -> Vec<Vec<u8>> {
         members: (1..4).map(member).collect(),
     };
     let state = genesis.begin().expect("a genesis within the rules");
+
     let node = NodeId(4);
     let group = GroupId(1);
     let replica = ReplicaId(4);
     let placed = Placement { replica, node: NodeId(1) };
     let as_of = Position { term: Term(2), index: LogIndex(30) };
     let begun = Move { group, add: Some(node), remove: Some(replica) };
+
     let changes = [
         Change::Form { genesis },
         Change::ConfirmFormed { cluster_id: ClusterId(7) },
@@ -289,6 +299,7 @@ fn changes() -> Vec<Vec<u8>> {
         Change::SetReplicationFactor { replication_factor: 1 },
         Change::SetRebalance { settings: RebalanceSettings::default() },
     ];
+
     let lines: Vec<_> = changes.iter().map(|change| change.encode().slice(1..)).collect();
     let mut seeds: Vec<Vec<u8>> =
         changes.iter().map(|change| [&[0][..], &change.encode()].concat()).collect();
@@ -307,6 +318,7 @@ fn messages() -> Vec<Vec<u8>> {
     let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
     let configuration = serde_json::to_vec(&configuration).expect("sets of numbers become JSON");
     let snapshot = Some((9, 6, configuration.clone()));
+
     let mut seeds = vec![[&[1], &data[..]].concat()];
     for kind in 0..kind::COUNT as u8 {
         let message = RaftMessage { kind, from: 1, to: 2, term: 6, ..RaftMessage::default() };
@@ -317,7 +329,9 @@ fn messages() -> Vec<Vec<u8>> {
         };
         seeds.push([&[0][..], &message.seal(GroupId(1)).bytes].concat());
     }
-    // The index 9 and the term 6 as small numbers of the input, then the term of the message.
+
+    // The input encodes the snapshot's index (9) and term (6) as small numbers, followed by the
+    // message's term.
     seeds.push([&[2, 9, 6, 6], &configuration[..]].concat());
     seeds
 }
@@ -335,6 +349,7 @@ fn replies() -> Vec<Vec<u8>> {
         Value::Double(f64::NEG_INFINITY),
         Value::Verbatim("text".into()),
     ];
+
     let mut seeds = Vec::new();
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut wire = BytesMut::from(&[0, 3][..]);

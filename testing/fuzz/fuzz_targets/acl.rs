@@ -1,7 +1,8 @@
-//! ACL rules: a user's own rules make the same user again, which is how users are stored, and no
-//! request breaks a check.
+//! Fuzzes ACL rules. Applying a user's own rules must reproduce the same user, because that is how
+//! users are stored, and no request may break a permission check.
 //!
-//! The first line has the rules, each further one a request; words are separated by spaces.
+//! The first line of the input contains the rules, and each following line contains a request.
+//! Words are separated by spaces.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Batches of entries: every frame and every content is either opened within the limits or
-//! rejected, and an opened batch survives being packed again.
+//! Fuzzes batches of entries. Every frame and every content must either be rejected or open within
+//! the limits, and an opened batch must survive being packed again.
 
 #![no_main]
 
@@ -12,7 +12,7 @@ use lz4_flex::frame::FrameEncoder;
 
 fuzz_target!(|data: &[u8]| {
     check(Bytes::copy_from_slice(data));
-    // Without a valid frame the checksum would reject most inputs.
+    // Also wrap the input in a valid frame, because the checksum rejects most raw inputs.
     let mut encoder = FrameEncoder::new(Vec::new());
     encoder.write_all(data).expect("memory takes it");
     check(encoder.finish().expect("memory takes it").into());

@@ -1,6 +1,7 @@
-//! The bootstrap file: it is rejected with a reason, or describes a cluster that can start.
+//! Fuzzes the bootstrap file, which must either be rejected with a reason or describe a cluster
+//! that can start.
 //!
-//! The module is included as source, because its crate links RocksDB.
+//! The `bootstrap` module is included by path, because its crate links against RocksDB.
 
 #![no_main]
 
@@ -37,7 +38,9 @@ fn check(bootstrap: &Bootstrap, file: &mut MemoryFile) {
     let others = bootstrap.other_addresses().len();
     assert_eq!(others + usize::from(node_id.is_some()), genesis.members.len());
     assert!(!bootstrap.member_names().is_empty());
-    // The cluster can start, and every reader gets the same one.
+
+    // The cluster must be able to start, and every node that reads the file must derive the same
+    // cluster.
     let state = genesis.begin().expect("it was checked");
     let first = state.first_later_replica;
     for group in state.groups() {
@@ -49,6 +52,7 @@ fn check(bootstrap: &Bootstrap, file: &mut MemoryFile) {
             assert_eq!(birth, Some(state.first_configuration(group)));
         }
     }
+
     assert_eq!(ClusterState::from_json(&state.to_json()).expect("it was just written"), state);
     file.fill(bootstrap::to_json(genesis, *phase).as_bytes());
     let again = Bootstrap::read(file.path(), "n1").expect("it was just written");

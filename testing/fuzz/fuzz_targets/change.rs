@@ -1,6 +1,7 @@
-//! Changes in the log of the meta group, and the meta state as nodes exchange it.
+//! Fuzzes the changes in the meta group's log, and the meta state in the form that nodes exchange.
 //!
-//! The first byte selects what the rest is: a change, a state, or one change per line to apply.
+//! The first byte selects how the rest is interpreted: as a change, as a state, or as a list of
+//! changes to apply, one per line.
 
 #![no_main]
 
@@ -14,7 +15,8 @@ use flin_storage::ids::{LogIndex, Term};
 use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
-/// The smallest element of a list of members or moves is some bytes of JSON.
+/// The allocation limit per input byte. Even the smallest element in a list of members or moves
+/// takes several bytes of JSON.
 const BYTES_PER_BYTE: usize = 256;
 const BYTES_ALWAYS: usize = 64 << 10;
 
@@ -39,7 +41,7 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// Applies the changes to an empty state. A change that is rejected must have no effect.
+/// Applies the changes to an empty state and checks that rejected changes have no effect.
 fn apply_changes(bytes: &[u8]) {
     let mut group = GroupState::initial(Configuration::default());
     let mut cluster = None;
@@ -50,12 +52,13 @@ fn apply_changes(bytes: &[u8]) {
         let entry = Committed { index: LogIndex(at), term: Term(6), content: command };
         let mut batch = WriteBatch::default();
         let answers = apply_cluster(&mut group, &mut cluster, &[entry], &mut batch);
+
         let revision = |state: &Option<ClusterState>| state.as_ref().map_or(0, |s| s.revision);
         let changed = cluster != before;
         assert_eq!(revision(&cluster), revision(&before) + u64::from(changed));
         assert!(answers.iter().all(Result::is_ok) || !changed);
         assert_eq!(group.applied, LogIndex(at));
-        // The state is written only if it changed, the record of the group always.
+        // The group's record is always written, but the state is written only if it changed.
         assert_eq!(batch.edits.len(), 1 + usize::from(changed));
         if let Some(state) = &cluster {
             let again = ClusterState::from_json(&Bytes::from(state.to_json()));

@@ -1,6 +1,6 @@
-//! The meta state machine under any sequence of events: a node has at most one replica of a group,
-//! no id is reused, no member is lost, each partition has one owner, and the rules accept every
-//! planned move and hand-over.
+//! Fuzzes the meta state machine with arbitrary sequences of events. A node must have at most one
+//! replica of each Raft group, no id may be reused, no member may be lost, each partition must have
+//! exactly one owner, and the rules must accept every planned move and handover.
 
 #![no_main]
 
@@ -21,9 +21,10 @@ use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const ZONES: [&str; 4] = ["", "a", "b", "c"];
-/// The levels that a cluster is formed at, or raised to. These events are the same at level 2.
+/// The feature levels that a cluster is formed at or upgraded to. Level 2 is omitted because it
+/// makes no difference to these events.
 const LEVELS: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::THIRD, FeatureLevel::NEWEST];
-/// Longer inputs take long and find nothing new.
+/// The maximum number of events per input. Longer inputs are slow and find nothing new.
 const EVENTS_MAX: usize = 40;
 
 fuzz_target!(|data: &[u8]| {
@@ -32,12 +33,14 @@ fuzz_target!(|data: &[u8]| {
     let factors: &[u8] = if members < 3 { &[1] } else { &[1, 3] };
     let genesis = genesis(&mut input, members, factors);
     let mut test = ClusterTest::begin(genesis, *input.choose(&LEVELS));
+
     let mut events = 0;
     while !input.is_empty() && events < EVENTS_MAX {
         events += 1;
         test.apply_event(&mut input);
         test.check();
     }
+
     let again = ClusterState::from_json(&test.state.to_json()).expect("it was just written");
     assert_eq!(again, test.state);
 });
@@ -59,7 +62,7 @@ fn genesis(input: &mut Input<'_>, members: usize, factors: &[u8]) -> Genesis {
 struct ClusterTest {
     group: GroupState,
     state: ClusterState,
-    /// Every replica so far, with its group and node.
+    /// Every replica seen so far, with its Raft group and node.
     replicas_seen: BTreeMap<ReplicaId, (GroupId, NodeId)>,
 }
 
@@ -73,7 +76,7 @@ impl ClusterTest {
         test
     }
 
-    /// Applies a change; returns whether it was accepted.
+    /// Applies a change and returns whether it was accepted.
     fn change(&mut self, change: Change) -> bool {
         let mut cluster = Some(self.state.clone());
         let index = LogIndex(self.group.applied.0 + 1);
@@ -81,6 +84,7 @@ impl ClusterTest {
         let batch = &mut WriteBatch::default();
         let answers = apply_cluster(&mut self.group, &mut cluster, &[entry], batch);
         let state = cluster.expect("a cluster does not vanish");
+
         let accepted = answers.iter().all(Result::is_ok);
         assert!(accepted || state == self.state, "{answers:?} left a trace");
         assert_eq!(state.revision, self.state.revision + u64::from(state != self.state));
@@ -88,6 +92,7 @@ impl ClusterTest {
         assert!(state.next_replica_id >= self.state.next_replica_id);
         assert!(state.next_group_id >= self.state.next_group_id);
         assert!(state.groups().all(|group| !self.state.is_dissolved(group)));
+
         self.state = state;
         accepted
     }
@@ -143,7 +148,8 @@ impl ClusterTest {
         assert_eq!(self.state.feature_level, level.max(before), "a level never falls");
     }
 
-    /// Begins and ends some drains. That needs level 4, and leaves all other members as they are.
+    /// Starts and cancels some drains. The change requires feature level 4 and must leave all other
+    /// members untouched.
     fn update_draining(&mut self, input: &mut Input<'_>) {
         let drain = self.nodes(input);
         let undo = self.nodes(input);
@@ -157,7 +163,8 @@ impl ClusterTest {
         }
     }
 
-    /// Changes some settings for moves. That needs level 4, and leaves the others as they are.
+    /// Changes some of the rebalancing settings. The change requires feature level 4 and must leave
+    /// the other settings untouched.
     fn update_rebalance(&mut self, input: &mut Input<'_>) {
         let paused = input.flag().then(|| input.flag());
         let max_moves = input.flag().then(|| input.below(6) as u32);
@@ -174,13 +181,13 @@ impl ClusterTest {
         assert_eq!(self.state.rebalance, expected);
     }
 
-    /// A group, mostly an existing one.
+    /// Picks a Raft group, usually one that exists.
     fn any_group(&self, input: &mut Input<'_>) -> GroupId {
-        let place = input.below(self.state.groups().count() + 1);
-        self.state.groups().nth(place).unwrap_or(self.state.next_group_id)
+        let position = input.below(self.state.groups().count() + 1);
+        self.state.groups().nth(position).unwrap_or(self.state.next_group_id)
     }
 
-    /// A random hand-over, which the rules may reject.
+    /// Starts a random handover, which the rules may reject.
     fn hand_over_randomly(&mut self, input: &mut Input<'_>) {
         let source = self.any_group(input);
         let target = input.flag().then(|| self.any_group(input));
@@ -213,12 +220,12 @@ impl ClusterTest {
         });
     }
 
-    /// A node, mostly an existing one.
+    /// Picks a node, usually one that exists.
     fn node(&self, input: &mut Input<'_>) -> NodeId {
         NodeId(1 + input.below(self.state.next_node_id.0 as usize) as u64)
     }
 
-    /// Up to three nodes, mostly existing ones.
+    /// Picks up to three nodes, usually ones that exist.
     fn nodes(&self, input: &mut Input<'_>) -> BTreeSet<NodeId> {
         (0..input.below(4)).map(|_| self.node(input)).collect()
     }
@@ -226,14 +233,15 @@ impl ClusterTest {
     fn accept_loss(&mut self, input: &mut Input<'_>) {
         let gone: BTreeSet<_> = (0..1 + input.below(3)).map(|_| self.node(input)).collect();
         let new_home = self.node(input);
-        let only_there = |group: &GroupId| {
+        let has_no_survivor = |group: &GroupId| {
             self.state.replicas_of(*group).iter().all(|placed| gone.contains(&placed.node))
         };
-        let empty = self.state.groups().filter(only_there).map(|group| (group, new_home)).collect();
+        let empty =
+            self.state.groups().filter(has_no_survivor).map(|group| (group, new_home)).collect();
         self.change(Change::AcceptLoss { gone, empty });
     }
 
-    /// A random move, which the rules may reject.
+    /// Starts a random move, which the rules may reject.
     fn move_randomly(&mut self, input: &mut Input<'_>) {
         let group = self.any_group(input);
         let add = input.flag().then(|| self.node(input));
@@ -244,19 +252,22 @@ impl ClusterTest {
         self.change(Change::StartMoves { based_on, moves });
     }
 
-    /// Executes the plan, all of which must be accepted.
+    /// Executes the planner's plan and checks that every part of it is accepted.
     fn execute_plan(&mut self) {
         let Plan { moves, handovers, undo, leaders, .. } =
             plan_moves(&self.state, &BalancerInput::default());
         let based_on = self.state.revision;
         assert!(self.change(Change::StartMoves { based_on, moves: moves.clone() }), "{moves:?}");
+
         if !handovers.is_empty() {
             let based_on = self.state.revision;
             assert!(self.change(Change::StartHandovers { based_on, handovers }));
         }
+
         for (group, job) in undo {
             assert!(self.change(Change::UndoMove { group, job }));
         }
+
         let based_on = self.state.revision;
         assert!(self.change(Change::PreferLeaders { based_on, leaders }));
     }
@@ -282,11 +293,13 @@ impl ClusterTest {
         for partition in (0..state.partitions).map(PartitionId) {
             assert!(state.partitions_of(state.group_of(partition)).contains(&partition));
         }
+
         for open in state.handovers.values() {
             assert!(open.partitions.is_subset(state.partitions_of(open.source)), "{open:?}");
             assert_eq!(state.nodes_of(open.source), state.nodes_of(open.target));
             assert!([open.source, open.target].iter().all(|group| !state.jobs.contains_key(group)));
         }
+
         for group in state.groups() {
             let job = state.jobs.get(&group);
             let replicas = state.replicas_of(group);
@@ -296,6 +309,7 @@ impl ClusterTest {
             assert_eq!(nodes.len(), named.len(), "group {group}: {named:?}");
             assert!(!replicas.is_empty(), "group {group} has no replica");
             assert!(nodes.iter().all(|node| state.members.contains_key(node)), "{named:?}");
+
             for placed in named {
                 assert!(placed.replica < state.next_replica_id);
                 let home = (group, placed.node);
@@ -309,6 +323,7 @@ impl ClusterTest {
                 assert!(birth.is_none_or(|first| first.voters.contains(&placed.replica)));
             }
         }
+
         assert!(state.jobs.keys().all(|group| !state.replicas_of(*group).is_empty()));
     }
 }

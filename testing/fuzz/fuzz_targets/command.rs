@@ -1,4 +1,4 @@
-//! Commands in the log of a partition, and the operations and replies that nodes exchange.
+//! Fuzzes the commands in a partition's log, and the operations and replies that nodes exchange.
 //!
 //! The first byte selects the type that the rest is decoded as.
 
@@ -14,9 +14,11 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_fuzz::memory;
 use libfuzzer_sys::fuzz_target;
 
-/// The smallest operation is one byte, and the capacity of a list doubles as it grows.
+/// The allocation limit per input byte. The smallest operation takes one byte, and a list doubles
+/// its capacity as it grows.
 const BYTES_PER_BYTE: usize = 512;
-/// Lists reserve capacity for some items before the first is decoded, on every level of nesting.
+/// The fixed part of the allocation limit. At every nesting level, a list reserves capacity for
+/// some items before it decodes the first one.
 const BYTES_ALWAYS: usize = 256 << 10;
 
 fuzz_target!(|data: &[u8]| {
@@ -38,8 +40,8 @@ fuzz_target!(|data: &[u8]| {
         }
         2 => {
             let reads = round_trip(bytes, Read::decode_all, |reads| Read::encode_all(reads));
-            let refused = reads.iter().flatten().filter_map(|read| read.check().err());
-            refused.for_each(|refusal| assert!(!refusal.error_for("get").is_empty()));
+            let rejections = reads.iter().flatten().filter_map(|read| read.check().err());
+            rejections.for_each(|refusal| assert!(!refusal.error_for("get").is_empty()));
         }
         _ => drop(round_trip(bytes, Reply::decode_all, |replies| Reply::encode_all(replies))),
     }
@@ -60,8 +62,9 @@ fn round_trip<T: Debug + PartialEq>(
             return None;
         }
     };
+
     let encoded = encode(&decoded);
-    // Only numbers have several encodings, and the encoder uses the shortest.
+    // Only numbers have more than one encoding, and the encoder always uses the shortest.
     assert!(encoded.len() <= length);
     assert_eq!(decode(encoded.clone()).as_ref(), Ok(&decoded));
     assert!(decode(encoded.slice(..encoded.len() - 1)).is_err(), "cut short, it is malformed");
@@ -77,12 +80,13 @@ fn check_section(section: &Section) {
     );
 }
 
-/// Limits on proposals use the sizes of writes, which must be exact.
+/// Checks that the reported size of each write is exact, because the limits on proposals depend on
+/// it.
 fn check(writes: &[Write]) {
     for write in writes {
-        // The version and the count of the list take a byte each.
+        // The version and the list length take one byte each.
         assert_eq!(Write::encode_all(std::slice::from_ref(write)).len(), 2 + write.size_bytes());
     }
-    let refused = writes.iter().filter_map(|write| write.check().err());
-    refused.for_each(|refusal| assert!(!refusal.error_for("set").is_empty()));
+    let rejections = writes.iter().filter_map(|write| write.check().err());
+    rejections.for_each(|refusal| assert!(!refusal.error_for("set").is_empty()));
 }

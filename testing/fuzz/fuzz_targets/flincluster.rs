@@ -1,7 +1,8 @@
-//! FlinCluster specs: they survive a round trip, and the validation rules of the schema agree with
-//! the quantities that the operator parses.
+//! Fuzzes FlinCluster specs. A spec must survive a round trip, and the schema's validation rules
+//! must agree with the way the operator parses quantities.
 //!
-//! The first byte selects what the rest is: the JSON of a spec, a quantity, or a name.
+//! The first byte selects how the rest is interpreted: as the JSON of a spec, as a quantity, or as
+//! a name.
 
 #![no_main]
 
@@ -25,6 +26,7 @@ fn spec(json: &[u8]) {
     let again: FlinClusterSpec = serde_json::from_slice(&written).expect("it was just written");
     assert_eq!(again, spec);
     assert_eq!(serde_json::to_vec(&again).expect("a spec is JSON"), written);
+
     let size = Quantity::from(spec.storage.size.as_str());
     let replicas = spec.replicas;
     let replication_factor = spec.replication_factor;
@@ -32,7 +34,7 @@ fn spec(json: &[u8]) {
     let cluster = FlinCluster::new("demo", spec);
     let Ok(()) = cluster.validate_cel() else { return };
     assert!(replicas >= replication_factor);
-    // The operator and the rules must agree on the size.
+    // The operator and the validation rules must agree on the size.
     assert!(size.thousandths().is_none() || size.units() >= Some(GIBIBYTE), "{size:?}");
     if let Some(pace) = pace.filter(|pace| pace.thousandths().is_some()) {
         assert!(pace.units() >= Some(64 << 10), "{pace:?}");
@@ -48,15 +50,17 @@ fn amount(bytes: &[u8]) {
     let units = u64::try_from(thousandths / 1000).unwrap_or(u64::MAX);
     assert_eq!(amount.units(), Some(units));
     assert!(text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.'));
-    // A leading zero changes nothing; a zero appended to an integer multiplies it by ten.
-    let more = Quantity::from(format!("0{text}").as_str());
-    assert_eq!(more.thousandths(), Some(thousandths));
+
+    // A leading zero must not change the value, and appending a zero to an integer multiplies it by
+    // ten.
+    let padded = Quantity::from(format!("0{text}").as_str());
+    assert_eq!(padded.thousandths(), Some(thousandths));
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        let ten = Quantity::from(format!("{text}0").as_str()).thousandths();
+        let tenfold = Quantity::from(format!("{text}0").as_str()).thousandths();
         assert!(
-            ten == Some(thousandths.saturating_mul(10))
-                || ten.is_none()
-                || ten >= Some(thousandths)
+            tenfold == Some(thousandths.saturating_mul(10))
+                || tenfold.is_none()
+                || tenfold >= Some(thousandths)
         );
     }
 }

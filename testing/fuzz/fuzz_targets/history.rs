@@ -1,5 +1,5 @@
-//! Recorded histories of the end-to-end tests: they survive a round trip, and every valid one can
-//! be checked.
+//! Fuzzes the histories that the end-to-end tests record. A history must survive a round trip, and
+//! the checker must be able to handle every valid one.
 
 #![no_main]
 
@@ -14,9 +14,11 @@ fuzz_target!(|data: &[u8]| {
     };
     let again = History::parse(&history.to_lines());
     assert_eq!(again.as_ref(), Ok(&history));
+
     let Ok(verdict) = check(&history) else { return };
     assert_eq!(verdict.is_clean(), verdict.anomalies.is_empty());
-    // The order of the records does not matter.
+
+    // The order of the records must not matter.
     let mut records = history.records;
     records.reverse();
     let reversed = check(&History { records }).expect("the same records");

@@ -1,6 +1,7 @@
-//! Keys and records of the engine: they survive a round trip, and are ordered as scans require.
+//! Fuzzes the engine's keys and records. They must survive a round trip and sort in the order that
+//! scans require.
 //!
-//! The first byte selects what the rest is.
+//! The first byte selects how the rest is interpreted.
 
 #![no_main]
 
@@ -28,7 +29,7 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// Bytes that parse as a key are its only encoding.
+/// Checks that bytes that parse as a key are that key's only encoding.
 fn parsed_key(bytes: &[u8]) {
     let Some((partition, key)) = EngineKey::parse(bytes) else { return };
     assert_eq!(key.to_bytes(partition), bytes);
@@ -39,22 +40,23 @@ fn parsed_key(bytes: &[u8]) {
     assert!(place.0 <= u64::MAX >> 16 || space >= Space::Expiry);
 }
 
-/// Any two keys are ordered by partition, space, number and user key.
+/// Checks that any two keys sort by partition, key space, number and user key.
 fn pair_of_keys(input: &mut Input<'_>) {
-    let one = parts(input);
-    let other = parts(input);
-    let a = one.key().to_bytes(one.partition);
-    let b = other.key().to_bytes(other.partition);
+    let first = parts(input);
+    let second = parts(input);
+    let a = first.key().to_bytes(first.partition);
+    let b = second.key().to_bytes(second.partition);
     let place = |parts: &Parts| {
         let (space, place) = sort_key(&parts.key());
         (parts.partition, space, place)
     };
-    assert_eq!(a.cmp(&b), place(&one).cmp(&place(&other)), "{one:?} {other:?}");
-    assert_eq!(EngineKey::parse(&a), Some((one.partition, one.key())));
-    assert_eq!(within(&a, &partition_range(other.partition)), one.partition == other.partition);
-    let (space, _) = sort_key(&other.key());
-    let same = one.partition == other.partition && sort_key(&one.key()).0 == space;
-    assert_eq!(within(&a, &space_range(other.partition, space)), same);
+
+    assert_eq!(a.cmp(&b), place(&first).cmp(&place(&second)), "{first:?} {second:?}");
+    assert_eq!(EngineKey::parse(&a), Some((first.partition, first.key())));
+    assert_eq!(within(&a, &partition_range(second.partition)), first.partition == second.partition);
+    let (space, _) = sort_key(&second.key());
+    let same = first.partition == second.partition && sort_key(&first.key()).0 == space;
+    assert_eq!(within(&a, &space_range(second.partition, space)), same);
 }
 
 #[derive(Debug)]
@@ -90,7 +92,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// What determines the order of keys within a partition.
+/// Returns the values that determine a key's order within a partition.
 fn sort_key(key: &EngineKey<'_>) -> (Space, (u64, Vec<u8>)) {
     match key {
         EngineKey::Data(user) => (Space::Data, (0, user.to_vec())),
@@ -138,6 +140,7 @@ fn states(bytes: &[u8]) {
     {
         assert_eq!(GroupState::decode(state.encode()), Ok(state));
     }
+
     let decoded = memory::within(bytes.len() * 256 + (64 << 10), || PartitionState::decode(bytes));
     let Ok(state) = decoded else { return };
     let encoded = state.encode();
@@ -145,7 +148,7 @@ fn states(bytes: &[u8]) {
     assert!(PartitionState::decode(encoded.slice(..encoded.len() - 1)).is_err());
 }
 
-/// Every key belongs to exactly one slot and one partition, also with a hash tag.
+/// Checks that every key belongs to exactly one slot and one partition, even if it has a hash tag.
 fn partition(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let partitions = 1 + (input.word() % u64::from(PARTITIONS_MAX)) as u16;

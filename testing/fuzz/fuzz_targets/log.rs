@@ -1,6 +1,7 @@
-//! A log after writes, a power failure and damage: it either reports corruption, or holds its
-//! content after one of the writes, which is not older than the last sync unless the disk was
-//! damaged. It never holds an entry that was not written.
+//! Fuzzes log recovery after writes, a power failure and disk corruption. The log must either
+//! report corruption or contain exactly what it held after one of the writes. Unless the disk was
+//! corrupted, that state must not be older than the last sync. The log must never contain an entry
+//! that was not written.
 
 #![no_main]
 
@@ -13,11 +14,12 @@ use flin_storage::disk::Disk;
 use flin_storage::log::{Log, LogError};
 use libfuzzer_sys::fuzz_target;
 
-/// The unit that a disk writes atomically.
+/// The size of a sector, which is the unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
-/// CRC-32 detects every three flipped bits in records of this length.
+/// The maximum number of flipped bits. CRC-32 is guaranteed to detect up to three flipped bits in
+/// records of this length.
 const FLIPS_MAX: usize = 3;
-/// Longer inputs take long and find nothing new.
+/// The maximum number of steps per input. Longer inputs are slow and find nothing new.
 const STEPS_MAX: usize = 48;
 
 fuzz_target!(|data: &[u8]| {
@@ -29,6 +31,7 @@ fuzz_target!(|data: &[u8]| {
     };
     let damage_count = input.below(5);
     let damage_input = input.bytes(32);
+
     let disk = MemoryDisk::new();
     let history = write(&disk, &mut input);
     disk.crash(crash);
@@ -36,10 +39,11 @@ fuzz_target!(|data: &[u8]| {
     let mut flips = 0;
     let damaged =
         (0..damage_count).filter(|_| damage(&disk, &mut damage_input, &mut flips)).count() > 0;
+
     check_recovered(&disk, &history, damaged);
 });
 
-/// The content of the log after each write, and the index of the last one that was synced.
+/// The log's contents after each write, and the index of the last state that was synced.
 struct WriteHistory {
     states: Vec<Model>,
     synced: usize,
@@ -66,7 +70,7 @@ fn write(disk: &MemoryDisk, input: &mut Input<'_>) -> WriteHistory {
                 drop(log);
                 disk.crash(Crash::Kill);
                 log = open(disk).expect("nothing is lost");
-                // Whatever can be read after opening is durable.
+                // Everything that is readable after opening the log is durable.
                 history.synced = last;
                 assert_eq!(Model::of(&log).expect("nothing is damaged"), model);
             }
@@ -80,7 +84,7 @@ fn write(disk: &MemoryDisk, input: &mut Input<'_>) -> WriteHistory {
     history
 }
 
-/// Damages the disk; returns false if it has no segment.
+/// Corrupts a random segment. Returns false if the disk has no segments.
 fn damage(disk: &MemoryDisk, input: &mut Input<'_>, flips: &mut usize) -> bool {
     let names = disk.list(&log_dir()).expect("the directory is there");
     let segments: Vec<u64> =
@@ -88,6 +92,7 @@ fn damage(disk: &MemoryDisk, input: &mut Input<'_>, flips: &mut usize) -> bool {
     if segments.is_empty() {
         return false;
     }
+
     let path = segment_path(*input.choose(&segments));
     let at = input.word() as usize % SEGMENT_BYTES;
     let kind = input.below(5);
@@ -109,7 +114,8 @@ fn damage(disk: &MemoryDisk, input: &mut Input<'_>, flips: &mut usize) -> bool {
         2 => disk.damage(&path, |bytes| bytes.truncate(at)),
         3 => disk.remove(&path).expect("the file is there"),
         _ => {
-            // The content of another segment at this place: a misdirected write or a stale read.
+            // Overwrite the sector with the same sector of another segment, to simulate a
+            // misdirected write or a stale read.
             let other = disk.contents(&segment_path(*input.choose(&segments)));
             let other = other.unwrap_or_default();
             let stale = other.get(sector..other.len().min(sector + SECTOR_BYTES));
@@ -132,20 +138,22 @@ fn check_recovered(disk: &MemoryDisk, history: &WriteHistory, damaged: bool) {
             assert!(place.contains("/data/log") || place == "the log", "{place}");
             return;
         }
-        // The header contains the version of the format, so damage there looks like a newer
+        // The header contains the format version, so a corrupted header can look like a newer
         // version.
         Err(LogError::Disk { source, .. }) if damaged => {
             return assert_eq!(source.kind(), std::io::ErrorKind::Unsupported, "{source}");
         }
         Err(error) => panic!("{error}"),
     };
+
     let held = Model::of(&log).expect("what was opened can be read");
-    // If whole files are lost, nothing shows that they ever existed.
+    // If entire files are lost, there is no evidence that they ever existed.
     let least = if damaged { 0 } else { history.synced };
     let moment = history.states.iter().rposition(|moment| *moment == held);
     let moment = moment.unwrap_or_else(|| panic!("nobody wrote this: {held:?}"));
     assert!(moment >= least || history.states[least] == held, "{moment} of {least} synced");
-    // The log can be reopened and has the same content.
+
+    // Reopening the log must succeed and yield the same contents.
     drop(log);
     disk.crash(Crash::LoseUnsynced);
     let log = open(disk).expect("it was just opened");

@@ -1,7 +1,7 @@
-//! Raft messages, snapshot heads and configuration changes: all bytes are decoded or rejected, and
-//! a head survives a round trip.
+//! Fuzzes Raft messages, snapshot heads and configuration changes. Any input must be either decoded
+//! or rejected, and a snapshot head must survive a round trip.
 //!
-//! The first byte selects what the rest is.
+//! The first byte selects how the rest is interpreted.
 
 #![no_main]
 
@@ -15,7 +15,8 @@ use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const GROUP: GroupId = GroupId(1);
-/// The capacity of a list doubles as it grows, and an empty entry takes two bytes on the wire.
+/// The allocation limit per input byte. A list doubles its capacity as it grows, and an empty entry
+/// takes two bytes on the wire.
 const BYTES_PER_BYTE: usize = 256;
 const BYTES_ALWAYS: usize = 64 << 10;
 
@@ -28,7 +29,7 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// An envelope with arbitrary content.
+/// Checks a message envelope with arbitrary content.
 fn raw(bytes: &[u8]) {
     let from = ReplicaId(1);
     let to = ReplicaId(2);
@@ -42,7 +43,7 @@ fn raw(bytes: &[u8]) {
     }
 }
 
-/// A snapshot message with arbitrary configuration data.
+/// Checks a snapshot message with arbitrary configuration data.
 fn head(input: &mut Input<'_>) {
     let index = input.number();
     let term = input.number();
@@ -59,7 +60,8 @@ fn head(input: &mut Input<'_>) {
     }
 }
 
-/// A message with a replaced head returns that head; an older head is rejected.
+/// Checks that replacing a message's head yields a message with the new head, and that an older
+/// head is rejected.
 fn rewritten(message: &Message, head: &SnapshotHead) {
     let again = snapshot_message(message, head).expect("its own head");
     assert_eq!(again.snapshot_head().as_ref(), Ok(head));
@@ -72,7 +74,7 @@ fn rewritten(message: &Message, head: &SnapshotHead) {
     assert!(snapshot_message(message, &other(LogIndex(head.index.0 - 1))).is_err());
 }
 
-/// The configuration change of an entry, as the applier decodes it.
+/// Decodes an entry's configuration change the way the applier does, and applies it.
 fn change(bytes: &[u8]) {
     let data = Bytes::copy_from_slice(bytes);
     let bound = bytes.len() * BYTES_PER_BYTE + BYTES_ALWAYS;

@@ -1,5 +1,6 @@
-//! Commands applied to a partition: state and replies do not depend on how the entries are batched,
-//! keys and indexes of the engine agree, and reads return exactly what is there.
+//! Fuzzes applying commands to a partition. The state and the replies must not depend on how the
+//! entries are batched, the engine's keys and indexes must agree, and reads must return exactly
+//! what is stored.
 
 #![no_main]
 
@@ -22,7 +23,7 @@ use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 use libfuzzer_sys::fuzz_target;
 
 const PARTITION: PartitionId = PartitionId(7);
-/// Longer inputs take long and find nothing new.
+/// The maximum number of commands per input. Longer inputs are slow and find nothing new.
 const COMMANDS_MAX: usize = 32;
 
 const KEYS: [&[u8]; 8] = [b"", b"a", b"b", b"b\0", b"c", b"\xFF\xFF", b"{a}", b"\0"];
@@ -32,17 +33,21 @@ const VALUES: [&[u8]; 8] =
 fuzz_target!(|data: &[u8]| {
     let mut input = Input::new(data);
     let commands = commands(&mut input);
+
+    // Apply the commands one at a time, and then all together, and compare the results.
     let alone = Partition::default();
-    let (alone, replies) = commands.iter().fold((alone, Vec::new()), |(mut one, mut all), it| {
-        all.extend(one.apply_all(std::slice::from_ref(it)));
-        (one, all)
-    });
+    let (alone, replies) =
+        commands.iter().fold((alone, Vec::new()), |(mut partition, mut all), command| {
+            all.extend(partition.apply_all(std::slice::from_ref(command)));
+            (partition, all)
+        });
     let mut together = Partition::default();
     assert_eq!(together.apply_all(&commands), replies);
     assert_eq!(together.state, alone.state);
     assert_eq!(together.pairs(), alone.pairs());
-    let there = alone.check();
-    read(together, there, Timestamp(input.word() % 512));
+
+    let records = alone.check();
+    read(together, records, Timestamp(input.word() % 512));
 });
 
 #[derive(Debug)]
@@ -94,7 +99,7 @@ impl Partition {
         pairs
     }
 
-    /// Checks every pair against the layout, and returns the records.
+    /// Checks every key-value pair against the storage layout, and returns the records.
     fn check(&self) -> BTreeMap<Bytes, Record> {
         let mut records = BTreeMap::new();
         let mut hashes = BTreeMap::new();
@@ -127,38 +132,45 @@ impl Partition {
                 EngineKey::Expiry(moment, user) => {
                     let without_value = Record::parse(&value);
                     assert!(
-                        value.is_empty() || without_value.is_some_and(|it| it.kind.is_collection())
+                        value.is_empty()
+                            || without_value.is_some_and(|record| record.kind.is_collection())
                     );
                     moments.push((Bytes::copy_from_slice(user), moment));
                 }
             }
         }
+
+        // The hash and expiry indexes must match the records exactly.
         moments.sort_unstable();
         let outlines = records.iter().map(|(key, record)| (key.clone(), record.without_value()));
         assert!(outlines.eq(hashes));
-        let expiring = records.iter().filter_map(|(key, it)| Some((key.clone(), it.expires?)));
+        let expiring =
+            records.iter().filter_map(|(key, record)| Some((key.clone(), record.expires?)));
         assert!(expiring.eq(moments));
         assert_eq!(self.state.keys, records.len() as u64);
+
+        // Each collection's extent must match its stored elements.
         for (key, record) in records.iter().filter(|(_, record)| record.kind.is_collection()) {
             let (extent, _) = Extent::decode(record.value.clone()).expect("only extents");
-            let told = extents.remove(key).unwrap_or_default();
-            assert_eq!(told, (extent.count, extent.bytes), "{key:?}");
+            let actual = extents.remove(key).unwrap_or_default();
+            assert_eq!(actual, (extent.count, extent.bytes), "{key:?}");
         }
         assert!(extents.is_empty(), "elements without a record");
         records
     }
 }
 
-/// Executes every kind of read at a time that is `later` than that of the partition, and compares
-/// the results with `records`.
+/// Executes every kind of read at the partition's time plus `later`, and compares the results with
+/// `records`.
 fn read(mut partition: Partition, records: BTreeMap<Bytes, Record>, later: Timestamp) {
     let now = partition.state.last_time.plus_ms(later.0);
-    let there: BTreeMap<Bytes, Record> =
+    let live: BTreeMap<Bytes, Record> =
         records.into_iter().filter(|(_, record)| !record.is_due(now)).collect();
     let execute_read = &mut |read: Read| partition.execute_read(now, &read);
-    assert_eq!(execute_read(Read::Count), Reply::Int(there.len() as i64));
+    assert_eq!(execute_read(Read::Count), Reply::Int(live.len() as i64));
+
     for key in KEYS.map(Bytes::from_static) {
-        let record = there.get(&key);
+        let record = live.get(&key);
         let expected = match record {
             Some(record) if record.kind.is_collection() => Reply::Refused(Refusal::WrongType),
             record => Reply::of_value(record.map(|record| record.value.clone())),
@@ -173,16 +185,18 @@ fn read(mut partition: Partition, records: BTreeMap<Bytes, Record>, later: Times
         let exists = Read::Exists { keys: vec![key.clone(), key] };
         assert_eq!(execute_read(exists), Reply::Int(2 * i64::from(record.is_some())));
     }
+
     for count in [1, 3] {
-        assert_eq!(scan_by_hash(execute_read, count), there.keys().cloned().collect::<Vec<_>>());
-        let strings = there.iter().filter(|(_, record)| !record.kind.is_collection());
+        assert_eq!(scan_by_hash(execute_read, count), live.keys().cloned().collect::<Vec<_>>());
+        let strings = live.iter().filter(|(_, record)| !record.kind.is_collection());
         let pairs = strings.map(|(key, record)| (key.clone(), record.value.clone()));
         assert_eq!(scan_in_order(execute_read, count), pairs.collect::<Vec<_>>());
     }
 }
 
 impl Partition {
-    /// The reply to a read, after the due keys have been removed if it requires that.
+    /// Executes a read and returns its reply. If the read requires it, expired keys are removed
+    /// first.
     fn execute_read(&mut self, now: Timestamp, read: &Read) -> Reply {
         let answer = |it: &Partition| {
             let outcome = read_partition(&it.engine, PARTITION, &it.state, now, read);
@@ -191,6 +205,7 @@ impl Partition {
         if let ReadOutcome::Reply(reply) = answer(self) {
             return reply;
         }
+
         let writes = vec![Write::ExpireDue { limit: 1_000 }];
         self.apply_all(&[Command { stamp: now, writes }]);
         match answer(self) {
@@ -233,7 +248,8 @@ fn scan_in_order(execute_read: &mut impl FnMut(Read) -> Reply, limit: u32) -> Ve
     pairs
 }
 
-/// Commands on few keys, so that they conflict; time stamps mostly increase and sometimes go back.
+/// Generates commands on a small set of keys, so that they conflict. Timestamps usually increase
+/// but sometimes go backwards.
 fn commands(input: &mut Input<'_>) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut now = 100_u64;
@@ -254,7 +270,7 @@ fn write(input: &mut Input<'_>) -> Write {
     }
 }
 
-/// A write to a collection, as a command has it in the log.
+/// Generates a write to a collection, in the form that it takes in a logged command.
 fn collection(input: &mut Input<'_>) -> Write {
     let end = *input.choose(&[End::Front, End::Back]);
     let kind = *input.choose(&[Kind::Hash, Kind::Set]);
@@ -264,6 +280,7 @@ fn collection(input: &mut Input<'_>) -> Write {
     let members = |write| Write::Members { key: key.clone(), kind, write };
     let list = |write| Write::List { key: key.clone(), write };
     let queue = |write| Write::Queue { key: key.clone(), write };
+
     match input.below(12) {
         0 | 1 => {
             let pairs = values(input).into_iter().map(|member| (member, value(input))).collect();
@@ -311,7 +328,7 @@ fn single_write(input: &mut Input<'_>) -> Write {
         8 => Write::Increment { key: key(input), by: input.signed() },
         9 => Write::Append { key: key(input), value: value(input) },
         10 => {
-            // Beyond every limit, or small enough to be fast.
+            // Use offsets that are either beyond every limit or small enough to be fast.
             let far = [i64::MIN, -1, i64::MAX, 1 << 40];
             let offset = match input.byte() {
                 near @ 0..=250 => i64::from(near % 16),

@@ -1,6 +1,7 @@
-//! Glob patterns of SCAN: the matcher agrees with a trivial one, and never takes long.
+//! Fuzzes the glob patterns of SCAN. The matcher must agree with a naive implementation and must
+//! never be slow.
 //!
-//! The first byte is the length of the pattern; the rest is the text.
+//! The first byte is the length of the pattern, which follows it. The remaining bytes are the text.
 
 #![no_main]
 
@@ -8,7 +9,8 @@ use flin_data::read::matches;
 use flin_fuzz::input::Input;
 use libfuzzer_sys::fuzz_target;
 
-/// The trivial matcher is exponential in the number of stars.
+/// The maximum pattern length for the naive matcher, whose running time is exponential in the
+/// number of stars.
 const SIMPLE_PATTERN_BYTES_MAX: usize = 12;
 const SIMPLE_TEXT_BYTES_MAX: usize = 16;
 
@@ -25,7 +27,7 @@ fuzz_target!(|data: &[u8]| {
     assert!(matches(b"*", text));
 });
 
-/// Redis's `stringmatchlen` by backtracking.
+/// Implements Redis's `stringmatchlen` with naive backtracking.
 fn simple(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
         ([], text) => text.is_empty(),
@@ -43,12 +45,14 @@ fn simple(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Whether `byte` is in the character class after `[`, and the pattern after the class.
+/// Parses the character class that follows a `[`. Returns whether `byte` matches it, and the rest
+/// of the pattern.
 fn class(pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     let (negated, mut rest) = match pattern {
         [b'^', rest @ ..] => (true, rest),
         rest => (false, rest),
     };
+
     let mut within = false;
     loop {
         rest = match rest {

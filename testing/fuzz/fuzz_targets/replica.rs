@@ -1,7 +1,8 @@
-//! A replica whose peers send anything: it never panics or contradicts its log, returns each entry
-//! once and in order, and has the same state after a restart.
+//! Fuzzes a replica whose peers send arbitrary messages. The replica must never panic or contradict
+//! its log, must return each entry exactly once and in order, and must have the same state after a
+//! restart.
 //!
-//! The surrounding code does what a node does, with the real log on a disk in memory.
+//! The harness drives the replica the way a node does, using the real log on an in-memory disk.
 
 #![no_main]
 
@@ -20,9 +21,9 @@ use libfuzzer_sys::fuzz_target;
 
 const GROUP: GroupId = GroupId(1);
 const OWN: ReplicaId = ReplicaId(2);
-/// Longer inputs take long and find nothing new.
+/// The maximum number of events per input. Longer inputs are slow and find nothing new.
 const EVENTS_MAX: usize = 96;
-/// The number of sent messages that are kept for responses.
+/// The number of sent messages that are kept so that the harness can respond to them.
 const SENT_MAX: usize = 64;
 
 fuzz_target!(|data: &[u8]| {
@@ -38,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
     host.handle_ready();
 });
 
-/// The applied state, as far as raft depends on it.
+/// The parts of the applied state that Raft depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct State {
     index: LogIndex,
@@ -51,7 +52,7 @@ struct Host {
     log: Arc<dyn Log>,
     replica: Replica,
     state: State,
-    /// The state after a crash.
+    /// The state that survives a crash.
     durable: State,
     staged: Option<State>,
     sent: Vec<Message>,
@@ -60,7 +61,8 @@ struct Host {
 }
 
 impl Host {
-    /// A voter of three, the only voter, or a new replica without state.
+    /// Creates a replica that is one of three voters, the only voter, or a new replica without any
+    /// state.
     fn begin(input: &mut Input<'_>) -> Self {
         let nodes =
             |ids: &[u64]| ids.iter().map(|id| (ReplicaId(*id), NodeId(*id))).collect::<Vec<_>>();
@@ -69,11 +71,13 @@ impl Host {
             1 => (Configuration::of_voters(nodes(&[2])), INITIAL_INDEX, INITIAL_TERM),
             _ => (Configuration::default(), LogIndex(0), Term(0)),
         };
+
         let disk = MemoryDisk::new();
         let log: Arc<dyn Log> = Arc::new(open(&disk).expect("an empty disk"));
         log.write(&[LogEdit::Create { group: GROUP, replica: OWN, index, term }])
             .expect("it is new");
         log.sync().expect("the disk works");
+
         let state = State { index, term, configuration };
         let replica = restore(&log, &state, 1);
         let durable = state.clone();
@@ -86,17 +90,20 @@ impl Host {
 
     fn restart(&mut self) {
         let before = self.replica.status();
-        // A log can be open only once, so the old replica is gone after this.
+
+        // A log can only be opened once, so the old replica is unusable after the crash.
         self.disk.crash(Crash::LoseUnsynced);
         self.log = Arc::new(open(&self.disk).expect("everything was synced"));
         self.state = self.durable.clone();
         self.staged = None;
         self.starts += 1;
+
         let edit = repair_log(&*self.log, GROUP, self.state.index, self.state.term);
         if let Some(edit) = edit.expect("log and state fit") {
             self.log.write(&[edit]).expect("it fits the log");
             self.log.sync().expect("the disk works");
         }
+
         self.replica = restore(&self.log, &self.state, self.starts);
         let after = self.replica.status();
         assert_eq!((after.term, after.last), (before.term, before.last));
@@ -140,12 +147,12 @@ impl Host {
         }
     }
 
-    /// Steps a message as a node does: the data of a snapshot is staged first.
+    /// Steps a message the way a node does, which includes staging a snapshot's data first.
     fn step(&mut self, message: Message) {
         if let Ok(SnapshotHead { index, term, configuration }) = message.snapshot_head() {
             self.staged = Some(State { index, term, configuration });
         }
-        // An invalid message is dropped with a reason.
+        // An invalid message must be dropped with a reason.
         if let Err(error) = self.replica.step(message) {
             assert!(!error.to_string().is_empty());
         }
@@ -158,12 +165,14 @@ impl Host {
         if self.sent.is_empty() {
             return;
         }
+
         let at = self.sent.len() - 1 - input.below(self.sent.len().min(8));
-        let asked = RaftMessage::open(&self.sent.remove(at));
-        let RaftMessage { to: from, from: to, term, context, commit, .. } = asked.clone();
+        let request = RaftMessage::open(&self.sent.remove(at));
+        let RaftMessage { to: from, from: to, term, context, commit, .. } = request.clone();
         let respond = RaftMessage { from, to, term, context, commit, ..Default::default() };
-        let last = asked.entries.last().map_or(asked.index, |entry| entry.index);
-        let respond = match asked.kind {
+        let last = request.entries.last().map_or(request.index, |entry| entry.index);
+
+        let respond = match request.kind {
             kind::APPEND => RaftMessage { kind: kind::APPEND_RESPONSE, index: last, ..respond },
             kind::HEARTBEAT => RaftMessage { kind: kind::HEARTBEAT_RESPONSE, ..respond },
             kind::REQUEST_VOTE => {
@@ -185,7 +194,7 @@ impl Host {
         }
     }
 
-    /// Handles everything in the replica's `Ready`.
+    /// Processes the replica's `Ready` batches until none remain.
     fn handle_ready(&mut self) {
         while let Some(ready) = self.replica.ready().expect("the log can be read") {
             assert_eq!(ready.must_sync, !ready.edits.is_empty());
@@ -199,16 +208,19 @@ impl Host {
                 self.state = State { index, term, configuration };
                 self.durable = self.state.clone();
             }
+
             if ready.must_sync {
                 self.log.write(&ready.edits).expect("a replica does not contradict its log");
                 self.log.sync().expect("the disk works");
             }
             self.send(ready.messages_after_sync);
+
             let advanced = self.replica.advance(ready.number).expect("the log can be read");
             self.send(advanced.messages);
             self.apply(ready.committed);
             self.apply(advanced.committed);
         }
+
         let status = self.replica.status();
         assert!(status.term >= self.term, "a term is never forgotten");
         assert!(status.commit <= status.last && status.applied_to <= status.commit);
@@ -236,7 +248,8 @@ impl Host {
         for message in messages {
             assert_eq!((message.group, message.from), (GROUP, OWN));
             if message.is_snapshot() {
-                // The node takes its own snapshot, which may be newer than requested.
+                // A node takes a fresh snapshot, which may be newer than the one that Raft
+                // requested.
                 let State { index, term, configuration } = self.state.clone();
                 let head = SnapshotHead { index, term, configuration };
                 snapshot_message(&message, &head).expect("it is not older than announced");
@@ -260,7 +273,8 @@ fn restore(log: &Arc<dyn Log>, state: &State, start: u64) -> Replica {
     Replica::restore(options, log.clone(), configuration, state.index).expect("log and state fit")
 }
 
-/// A number close to those that the replica knows, or an arbitrary one.
+/// Returns a number that is usually close to `near`, a value that the replica knows, and sometimes
+/// arbitrary.
 fn number(input: &mut Input<'_>, near: u64) -> u64 {
     match input.byte() {
         below @ 0..=15 => near.saturating_sub(u64::from(below % 4)),
@@ -288,6 +302,7 @@ fn any_message(input: &mut Input<'_>, status: &Status) -> RaftMessage {
         reject: input.below(4) == 3,
         ..RaftMessage::default()
     };
+
     if message.reject {
         message.reject_hint = number(input, last);
     }
@@ -306,9 +321,10 @@ fn any_message(input: &mut Input<'_>, status: &Status) -> RaftMessage {
     message
 }
 
-/// Consecutive entries reach more code than arbitrary ones.
+/// Generates the entries for `message`. They are usually consecutive, because such entries exercise
+/// more code than arbitrary ones.
 fn any_entries(input: &mut Input<'_>, message: &RaftMessage) -> Vec<RaftEntry> {
-    let straight = input.below(8) != 7;
+    let is_consecutive = input.below(8) != 7;
     let entries = (1..=input.below(4) as u64).map(|n| {
         let (kind, data) = match input.below(8) {
             0..4 => (0, input.bytes(8).to_vec()),
@@ -316,7 +332,7 @@ fn any_entries(input: &mut Input<'_>, message: &RaftMessage) -> Vec<RaftEntry> {
             6 => (0, vec![3; 24]),
             _ => (u64::from(input.byte() % 4), input.bytes(24).to_vec()),
         };
-        let (index, term) = match straight {
+        let (index, term) = match is_consecutive {
             true => (message.index.wrapping_add(n), message.term),
             false => (number(input, message.index), number(input, message.term)),
         };
@@ -325,7 +341,7 @@ fn any_entries(input: &mut Input<'_>, message: &RaftMessage) -> Vec<RaftEntry> {
     entries.collect()
 }
 
-/// A configuration change, mostly a valid one.
+/// Generates an encoded configuration change, usually a valid one.
 fn change_data(input: &mut Input<'_>) -> Vec<u8> {
     let numbers =
         |numbers: &[u64]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<_>>();
@@ -339,10 +355,11 @@ fn change_data(input: &mut Input<'_>) -> Vec<u8> {
             let add = input.flag();
             let remove = input.flag();
             let promote = if add { vec![promoted] } else { Vec::new() };
-            let going = if remove { vec![removed] } else { Vec::new() };
-            let changes = promote.iter().map(|id| (0, *id)).chain(going.iter().map(|id| (1, *id)));
-            let counts = (numbers(&[promote.len() as u64]), numbers(&[going.len() as u64]));
-            let lists = [counts.0, numbers(&promote), counts.1, numbers(&going)].concat();
+            let remove_ids = if remove { vec![removed] } else { Vec::new() };
+            let changes =
+                promote.iter().map(|id| (0, *id)).chain(remove_ids.iter().map(|id| (1, *id)));
+            let counts = (numbers(&[promote.len() as u64]), numbers(&[remove_ids.len() as u64]));
+            let lists = [counts.0, numbers(&promote), counts.1, numbers(&remove_ids)].concat();
             (2, changes.collect(), [&[1, 3][..], &lists].concat())
         }
     };
@@ -362,13 +379,14 @@ fn any_change(input: &mut Input<'_>) -> ConfigurationChange {
     }
 }
 
-/// The configuration of a snapshot, mostly a valid one.
+/// Generates a snapshot's encoded configuration, usually a valid one.
 fn any_configuration(input: &mut Input<'_>) -> Vec<u8> {
     let ids = |input: &mut Input<'_>, most| -> Vec<usize> {
         let bits = if input.below(4) == 0 { 0 } else { input.byte() };
         let ids = (0..7).filter(|id| bits >> id & 1 == 1).take(most);
         ids.collect()
     };
+
     let mut voters = ids(input, 5);
     if voters.is_empty() {
         voters = vec![1, 2, 3];
@@ -376,12 +394,14 @@ fn any_configuration(input: &mut Input<'_>) -> Vec<u8> {
     let learners = ids(input, 1);
     let outgoing = ids(input, 3);
     let next = ids(input, 1);
+
     let mut nodes: Vec<usize> =
         [&voters, &learners, &outgoing, &next].into_iter().flatten().copied().collect();
     nodes.sort_unstable();
     nodes.dedup();
     let nodes: Vec<String> = nodes.iter().map(|id| format!("\"{id}\":{id}")).collect();
     let nodes = nodes.join(",");
+
     let leave = input.below(16) == 15;
     let text = format!(
         "{{\"voters\":{voters:?},\"learners\":{learners:?},\"voters_outgoing\":{outgoing:?},\

@@ -1,7 +1,7 @@
-//! Replies as our clients decode them: the chunks make no difference, and a decoded reply can be
-//! encoded again.
+//! Fuzzes the reply decoder that our clients use. The result must not depend on how the input is
+//! split into chunks, and every decoded reply must be encodable again.
 //!
-//! The first byte selects the limits, the second how the rest is split.
+//! The first byte selects the limits, and the second selects how the rest is split.
 
 #![no_main]
 
@@ -19,8 +19,8 @@ const SMALL: Limits = Limits {
     inline_bytes_max: 40,
 };
 
-/// Larger than what our encoder makes of any decoded reply: invalid UTF-8 grows, and a double is
-/// written with all its digits.
+/// Limits that are large enough for any decoded reply after it has been re-encoded. Re-encoding can
+/// grow a reply, because invalid UTF-8 expands and a double is written with all of its digits.
 const LARGE: Limits = Limits {
     request_bytes_max: 1 << 30,
     bulk_bytes_max: 1 << 30,
@@ -29,7 +29,8 @@ const LARGE: Limits = Limits {
     inline_bytes_max: 1 << 30,
 };
 
-/// `_\r\n` is a whole value, and the capacity of a list doubles as it grows.
+/// The allocation limit per input byte. `_\r\n` is a complete value, and a list doubles its
+/// capacity as it grows.
 const BYTES_PER_BYTE: usize = 128;
 const BYTES_ALWAYS: usize = 64 << 10;
 
@@ -43,7 +44,7 @@ fuzz_target!(|data: &[u8]| {
     values.iter().for_each(check);
 });
 
-/// Decodes a stream that arrives in these chunks.
+/// Decodes a stream that arrives in the given chunks.
 fn decode(limits: Limits, chunks: &[&[u8]]) -> (Vec<Value>, Option<ReplyError>) {
     let decoder = ReplyDecoder::new(limits);
     let mut input = BytesMut::new();
@@ -61,7 +62,7 @@ fn decode(limits: Limits, chunks: &[&[u8]]) -> (Vec<Value>, Option<ReplyError>) 
     (values, None)
 }
 
-/// Values as text, in which a NaN equals itself.
+/// Formats values as text, so that a NaN compares equal to itself.
 fn as_text(values: &[Value]) -> String {
     format!("{values:?}")
 }
@@ -78,15 +79,17 @@ fn round_trip(value: &Value, protocol: Protocol) -> (BytesMut, Value) {
 
 fn check(value: &Value) {
     assert!(value.approximate_bytes() > 0);
-    // The first round trip replaces line breaks in simple strings by spaces.
+    // The first round trip replaces line breaks in simple strings with spaces.
     let (wire, once) = round_trip(value, Protocol::Resp3);
     let (wire_again, twice) = round_trip(&once, Protocol::Resp3);
     assert_eq!((&wire, format!("{once:?}")), (&wire_again, format!("{twice:?}")));
-    // RESP3 has only one null.
+
+    // RESP3 has only one kind of null.
     let text = |value: &Value| format!("{value:?}").replace("NullArray", "Null");
     if !text(value).contains("\\r") {
         assert_eq!(text(value), text(&once));
     }
-    let (plain, heard) = round_trip(value, Protocol::Resp2);
-    assert_eq!(plain, round_trip(&heard, Protocol::Resp2).0);
+
+    let (plain, decoded) = round_trip(value, Protocol::Resp2);
+    assert_eq!(plain, round_trip(&decoded, Protocol::Resp2).0);
 }

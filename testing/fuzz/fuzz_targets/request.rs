@@ -1,6 +1,7 @@
-//! Requests of RESP clients: decoded within the limits, whatever the chunks, or rejected for good.
+//! Fuzzes the RESP request decoder. However the input is split into chunks, requests must either be
+//! decoded within the limits or be rejected with a permanent error.
 //!
-//! The first byte selects the limits, the second how the rest is split.
+//! The first byte selects the limits, and the second selects how the rest is split.
 
 #![no_main]
 
@@ -29,8 +30,8 @@ const LIMITS: [Limits; 3] = [
     },
 ];
 
-/// The memory for one byte of input: a word of one letter in an inline request is an allocation and
-/// a handle.
+/// The allocation limit per input byte. In an inline request, even a one-letter word needs an
+/// allocation and a handle.
 const BYTES_PER_BYTE: usize = 128;
 const BYTES_ALWAYS: usize = 64 << 10;
 
@@ -48,7 +49,7 @@ fuzz_target!(|data: &[u8]| {
     assert_eq!((again, error), (whole.0, None));
 });
 
-/// Decodes a stream that arrives in these chunks.
+/// Decodes a stream that arrives in the given chunks.
 fn decode(limits: Limits, chunks: &[&[u8]]) -> Decoded {
     let mut decoder = RequestDecoder::new(limits);
     let mut input = BytesMut::new();
@@ -76,7 +77,9 @@ fn check(limits: Limits, request: &[Bytes]) {
     assert!(request.iter().all(|argument| argument.len() <= longest));
     let bytes: usize = request.iter().map(Bytes::len).sum();
     assert!(bytes <= limits.request_bytes_max.max(limits.inline_bytes_max));
-    // The command table is used before the arguments are validated.
+
+    // The command table is consulted before the arguments are validated, so it must cope with any
+    // request.
     for command in Command::find(&request[0]).into_iter().chain(Command::all()) {
         let keys = command.keys(request).inspect(|key| assert!(request[1..].contains(key)));
         assert!(keys.count() < request.len());

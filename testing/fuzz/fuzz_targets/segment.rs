@@ -1,5 +1,5 @@
-//! Segments of the log with valid checksums and arbitrary content: they are opened or rejected,
-//! without large allocations, and have the same content when they are opened again.
+//! Fuzzes log segments that have valid checksums but arbitrary content. They must be opened or
+//! rejected without large allocations, and must have the same content when they are reopened.
 
 #![no_main]
 
@@ -15,11 +15,12 @@ use flin_storage::ids::{LogIndex, Term};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogEdit, LogError};
 use libfuzzer_sys::fuzz_target;
 
-/// Larger indexes do not occur, and cannot be continued.
+/// The upper bound on log indexes. Larger indexes never occur in practice, and a log cannot
+/// continue from them.
 const INDEX_END: LogIndex = LogIndex(1 << 56);
 
-/// The memory for opening two small segments: they are read as a whole, and each entry takes 24
-/// bytes in the index.
+/// The allocation limit for opening two small segments. Each segment is read in full, and each
+/// entry takes 24 bytes in the index.
 const BYTES_MAX: usize = 4 << 20;
 
 fuzz_target!(|data: &[u8]| {
@@ -31,6 +32,7 @@ fuzz_target!(|data: &[u8]| {
         segment(&disk, &mut input, 2, end);
     }
     disk.sync_dir(&log_dir()).expect("the disk works");
+
     let log = match memory::within(BYTES_MAX, || open(&disk)) {
         Ok(log) => log,
         Err(LogError::Corrupt { place, what }) => {
@@ -38,6 +40,7 @@ fuzz_target!(|data: &[u8]| {
         }
         Err(error) => panic!("{error}"),
     };
+
     let Ok(held) = Model::of(&log) else { return };
     drop(log);
     disk.crash(Crash::LoseUnsynced);
@@ -46,7 +49,7 @@ fuzz_target!(|data: &[u8]| {
     continue_log(&disk, &log, held);
 });
 
-/// An opened log can be continued, and every segment can be removed.
+/// Checks that an opened log accepts new entries, and that every segment can be removed.
 fn continue_log(disk: &MemoryDisk, log: &dyn Log, mut held: Model) {
     let hosted: Vec<_> = log.groups().into_iter().filter(|(_, record)| is_hosted(record)).collect();
     for (group, _) in hosted {
@@ -65,6 +68,7 @@ fn continue_log(disk: &MemoryDisk, log: &dyn Log, mut held: Model) {
         log.write(&edits).expect("an entry follows the last one");
         edits.iter().for_each(|edit| held.apply(edit));
     }
+
     log.sync().expect("the disk works");
     log.reclaim().expect("the disk works");
     disk.crash(Crash::LoseUnsynced);
@@ -76,13 +80,14 @@ fn is_hosted(record: &GroupRecord) -> bool {
     matches!(record, GroupRecord::Hosted(_))
 }
 
-/// Writes a segment to the disk, and returns the end of its records.
+/// Writes a segment to the disk, and returns the offset at which its records end.
 fn segment(disk: &MemoryDisk, input: &mut Input<'_>, sequence: u64, previous_end: usize) -> usize {
-    // Mostly correct, because later parts are not read otherwise.
+    // Keep the header valid most of the time, or the rest of the segment would never be read.
     let is_wrong = input.below(16) == 15;
     let previous = if is_wrong { input.number() } else { sequence - 1 };
     let previous_end = if is_wrong { input.number() as u32 } else { previous_end as u32 };
     let mut bytes = header(sequence, previous, previous_end);
+
     loop {
         let synced = input.number() as u32;
         put_record(&mut bytes, sequence, synced, &payload(input));
@@ -90,6 +95,7 @@ fn segment(disk: &MemoryDisk, input: &mut Input<'_>, sequence: u64, previous_end
             break;
         }
     }
+
     let end = bytes.len();
     bytes.resize(end.max(SEGMENT_BYTES), 0);
     let file = disk.create(&segment_path(sequence)).expect("an empty disk");
@@ -97,7 +103,7 @@ fn segment(disk: &MemoryDisk, input: &mut Input<'_>, sequence: u64, previous_end
     end
 }
 
-/// The format is defined in `crates/engine/src/log/format.rs`.
+/// Encodes a segment header. The format is defined in `crates/engine/src/log/format.rs`.
 fn header(sequence: u64, previous: u64, previous_end: u32) -> Vec<u8> {
     let mut rest = Vec::new();
     rest.put_u64_le(sequence);
@@ -126,7 +132,7 @@ fn put_record(segment: &mut Vec<u8>, sequence: u64, synced: u32, payload: &[u8])
     segment.resize(segment.len().next_multiple_of(8), 0);
 }
 
-/// The format is defined in `crates/engine/src/log/payload.rs`.
+/// Generates a record payload. The format is defined in `crates/engine/src/log/payload.rs`.
 fn payload(input: &mut Input<'_>) -> Vec<u8> {
     const CHECKPOINT_END: u8 = 9;
     let mut out = Vec::new();
@@ -143,6 +149,7 @@ fn operation(input: &mut Input<'_>, out: &mut Vec<u8>) {
     const NUMBERS: [(u8, usize); 6] = [(1, 3), (3, 3), (4, 2), (5, 2), (6, 1), (8, 9)];
     const APPEND: u8 = 2;
     const MOVED: u8 = 7;
+
     let group = input.below(3) as u16;
     match input.below(12) {
         kind @ 0..6 => {
@@ -177,6 +184,7 @@ fn entries(input: &mut Input<'_>, out: &mut Vec<u8>, tag: u8, group: u16) {
     let count = input.below(4) as u64;
     let claimed = if input.below(16) == 15 { input.number() } else { count };
     put(out, tag, group, &[first, claimed]);
+
     for index in (0..count).map(|n| first.wrapping_add(n)) {
         let term = input.number();
         let kind = input.byte() & 1;
@@ -186,6 +194,7 @@ fn entries(input: &mut Input<'_>, out: &mut Vec<u8>, tag: u8, group: u16) {
         entry.put_u8(kind);
         entry.put_u32_le(data.len() as u32);
         entry.put_slice(data);
+
         let mut crc = crc32fast::Hasher::new();
         crc.update(&group.to_le_bytes());
         crc.update(&index.to_le_bytes());

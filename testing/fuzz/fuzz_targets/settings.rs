@@ -1,9 +1,11 @@
-//! Settings from the configuration file, the environment and the flags: they are accepted, or
-//! rejected with a reason, and the printed effective settings can be read back.
+//! Fuzzes the settings from the configuration file, the environment and the flags. They must be
+//! either accepted or rejected with a reason, and it must be possible to read the printed effective
+//! settings back.
 //!
-//! The input is split at zero bytes: first the file, then flags and variables (`NAME=value`).
+//! The input is split at zero bytes. The first part is the file, and the remaining parts are flags
+//! and environment variables (`NAME=value`).
 //!
-//! The module is included as source, because its crate links RocksDB.
+//! The `settings` module is included by path, because its crate links against RocksDB.
 
 #![no_main]
 
@@ -18,8 +20,8 @@ use settings::{Given, Settings, SettingsError, effective, flags};
 #[path = "../../../node/src/settings/mod.rs"]
 mod settings;
 
-/// The settings whose files are read. They are emptied: a path could be a device without an end,
-/// and a default one is optional only until it is named.
+/// The settings that name files to read. The target clears them, because a path could point to an
+/// endless device, and because a default path is optional only as long as it is not set explicitly.
 const FILES_READ: [&str; 5] = [
     "client_password_file",
     "peer_secret_file",
@@ -44,6 +46,7 @@ fuzz_target!(|data: &[u8]| {
             None => arguments.push(part.to_owned()),
         }
     }
+
     FILES.with_borrow_mut(|[first, second]| {
         first.fill(file);
         let Some(matches) = matches(first, &arguments) else { return };
@@ -55,6 +58,7 @@ fuzz_target!(|data: &[u8]| {
             Ok(text) => read_back(&given, &text, second),
             Err(error) => assert_has_message(&error),
         }
+
         let mut given = given;
         FILES_READ.iter().for_each(|key| given.flag(key, ""));
         given.flag("allow_no_auth", "true");
@@ -75,7 +79,8 @@ fn assert_has_message(error: &SettingsError) {
     assert!(!error.to_string().is_empty());
 }
 
-/// The printed effective settings, used as a file, have the same effect.
+/// Checks that the printed effective settings produce the same settings when they are used as a
+/// configuration file.
 fn read_back(given: &Given, text: &str, file: &mut MemoryFile) {
     file.fill(text.as_bytes());
     let matches = matches(file, &[]).expect("the file alone");
@@ -85,7 +90,7 @@ fn read_back(given: &Given, text: &str, file: &mut MemoryFile) {
     assert_eq!(values(&text_again), values(text), "{given:?}");
 }
 
-/// Every listed setting can be given as it is listed.
+/// Checks that every listed setting is accepted in the form in which it is listed.
 fn check_listing(settings: &Settings) {
     let listing = settings.listing();
     let mut given = Given::default();

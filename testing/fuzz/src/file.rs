@@ -1,4 +1,4 @@
-//! Files that exist in memory only, for code that reads files by path.
+//! In-memory files, for code that reads files by path.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-/// An anonymous file, which is gone with the process.
+/// An anonymous in-memory file that disappears when the process exits.
 #[derive(Debug)]
 pub struct MemoryFile {
     file: File,
@@ -15,10 +15,10 @@ pub struct MemoryFile {
 }
 
 impl MemoryFile {
-    /// An empty file.
+    /// Creates an empty file.
     ///
     /// # Panics
-    /// If the kernel cannot create it.
+    /// Panics if the kernel cannot create the file.
     pub fn new() -> Self {
         let file = memfd_create(c"fuzz", MemfdFlags::CLOEXEC).expect("a file in memory");
         let file = File::from(file);
@@ -26,15 +26,15 @@ impl MemoryFile {
         MemoryFile { file, path }
     }
 
-    /// A path under which this process can open it.
+    /// Returns a path at which this process can open the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Replaces the content.
+    /// Replaces the file's contents.
     ///
     /// # Panics
-    /// If the kernel has no memory for it.
+    /// Panics if the kernel is out of memory.
     pub fn fill(&mut self, bytes: &[u8]) {
         self.file.set_len(0).expect("a file in memory can be cut");
         self.file.rewind().expect("a file in memory has positions");

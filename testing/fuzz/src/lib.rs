@@ -1,9 +1,9 @@
-//! Shared parts of the fuzz targets: decoding of choices from the input, a limit on allocations,
-//! and models of a log and of raft messages.
+//! Helpers shared by the fuzz targets: decoding choices from the input, limiting allocations, and
+//! models of the log and of Raft messages.
 //!
-//! A target checks more than the absence of panics: what is decoded survives another round trip,
-//! the chunks in which bytes arrive make no difference, no length field of a peer causes a large
-//! allocation, and nothing is read that was never written.
+//! The targets check more than the absence of panics. Decoded values must survive another round
+//! trip, results must not depend on how the input is split into chunks, a length field sent by a
+//! peer must not cause a large allocation, and nothing may be read that was never written.
 
 pub mod file;
 pub mod input;

@@ -1,4 +1,4 @@
-//! A model of the log in plain maps, and random edits that the log accepts.
+//! A model of the log built from plain maps, and a generator of random valid edits.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,20 +14,20 @@ use crate::input::Input;
 /// The smallest segment size.
 pub const SEGMENT_BYTES: usize = 4_096;
 
-/// The directory of the log.
+/// Returns the log's directory.
 pub fn log_dir() -> PathBuf {
     PathBuf::from("/data/log")
 }
 
-/// The file of a segment.
+/// Returns the path of a segment file.
 pub fn segment_path(sequence: u64) -> PathBuf {
     log_dir().join(format!("{sequence:016}.log"))
 }
 
-/// Opens the log with small segments and hardly any cache, so that entries are read from the disk.
+/// Opens the log with small segments and a tiny cache, so that entries are read from the disk.
 ///
 /// # Errors
-/// Those of the log.
+/// Returns any error from opening the log.
 pub fn open(disk: &MemoryDisk) -> Result<SharedLog<MemoryDisk>, LogError> {
     let segment_bytes = SEGMENT_BYTES as u64;
     let options = LogOptions {
@@ -39,11 +39,11 @@ pub fn open(disk: &MemoryDisk) -> Result<SharedLog<MemoryDisk>, LogError> {
     SharedLog::open(disk.clone(), Path::new("/data/log"), options)
 }
 
-/// The content of a log.
+/// The contents of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model(pub BTreeMap<GroupId, Group>);
 
-/// The content of a log for one group.
+/// The contents of the log for one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// Whether the group is hosted or removed.
@@ -70,10 +70,10 @@ impl Group {
 }
 
 impl Model {
-    /// Reads everything from `log`.
+    /// Builds a model by reading everything from `log`.
     ///
     /// # Errors
-    /// Those of the log.
+    /// Returns any error from reading the log.
     pub fn of(log: &dyn Log) -> Result<Model, LogError> {
         let mut model = Model::default();
         for (id, record) in log.groups() {
@@ -84,6 +84,7 @@ impl Model {
             for (entry, index) in entries.iter().zip(first.0..) {
                 assert_eq!((entry.index.0, log.term(id, entry.index)?), (index, entry.term));
             }
+
             let base = LogIndex(first.0 - 1);
             let base = (base, log.term(id, base)?);
             let hard_state = log.hard_state(id);
@@ -92,7 +93,7 @@ impl Model {
         Ok(model)
     }
 
-    /// Applies an edit that the log accepts.
+    /// Applies an edit, which must be one that the log would accept.
     pub fn apply(&mut self, edit: &LogEdit) {
         match edit {
             LogEdit::Create { group, replica, index, term } => {
@@ -134,7 +135,7 @@ impl Model {
         self.0.get_mut(id).expect("edits name groups that are there")
     }
 
-    /// Random edits for one write, which are also applied to the model.
+    /// Generates random edits for one write, and applies them to the model.
     pub fn edits(&mut self, input: &mut Input<'_>) -> Vec<LogEdit> {
         let mut edits = Vec::new();
         for _ in 0..=input.below(3) {
@@ -168,7 +169,7 @@ fn change(group: GroupId, present: &Group, replica: ReplicaId, input: &mut Input
     let within = |input: &mut Input<'_>| LogIndex(last.0 - input.below(span) as u64);
     match input.below(20) {
         0..12 => {
-            // Mostly appends, sometimes replaces the end.
+            // Usually append, but sometimes overwrite the tail of the log.
             let before = if input.below(4) == 3 { within(input) } else { last };
             let mut term = present.term(before).0.max(1);
             let entries = (1..=1 + input.below(4) as u64).map(|n| {

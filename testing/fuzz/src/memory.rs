@@ -1,11 +1,12 @@
-//! Limits the memory that a decoder may use: it must not allocate as much as a peer's length field
-//! claims.
+//! Limits the memory that a decoder may use, to verify that it does not allocate whatever a peer's
+//! length field claims.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// A larger allocation fails the target before the machine runs out of memory. It is four times the
-/// longest record of the log, which is the largest thing that any target may hold.
+/// The maximum size of a single allocation. A larger one fails the target before the host runs out
+/// of memory. The limit is four times the size of the longest log record, which is the largest
+/// object that any target may hold.
 pub const ALLOCATION_BYTES_MAX: usize = 1 << 30;
 
 struct Meter;
@@ -21,15 +22,15 @@ fn grown(bytes: usize) {
     PEAK.fetch_max(held, Relaxed);
 }
 
-// SAFETY: every call is passed to the system's allocator unchanged; the accounting only touches two
-// counters.
+// SAFETY: Every call is forwarded unchanged to the system allocator, and the accounting only
+// updates two counters.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.size() > ALLOCATION_BYTES_MAX {
             return std::ptr::null_mut();
         }
         grown(layout.size());
-        // SAFETY: the caller keeps to the same contract.
+        // SAFETY: The caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
@@ -59,11 +60,11 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// Runs `task` and checks that it never held more than `bytes_max` beyond what was allocated
-/// before.
+/// Runs `task` and checks that its peak memory usage is at most `bytes_max` above what was already
+/// allocated.
 ///
 /// # Panics
-/// If it did.
+/// Panics if the task exceeds the limit.
 pub fn within<T>(bytes_max: usize, task: impl FnOnce() -> T) -> T {
     let before = HELD.load(Relaxed);
     PEAK.store(before, Relaxed);

@@ -1,7 +1,8 @@
-//! Raft messages encoded field by field, so that a target can send what no correct replica would.
+//! Raft messages that are encoded field by field, so that a target can send messages that no
+//! correct replica would.
 //!
-//! The envelope is that of `crates/replica/src/message.rs`, and contains a message of raft-rs's
-//! `eraftpb.proto`.
+//! The envelope format is defined in `crates/replica/src/message.rs`. It wraps a message from
+//! raft-rs's `eraftpb.proto`.
 
 use bytes::Bytes;
 use flin_replica::Message;
@@ -10,34 +11,34 @@ use flin_storage::ids::{GroupId, ReplicaId};
 /// The version of the envelope.
 const ENVELOPE: u8 = 1;
 
-/// Message types of raft-rs.
+/// The message types of raft-rs.
 pub mod kind {
-    /// Entries for a follower.
+    /// A request to append entries to a follower's log.
     pub const APPEND: u8 = 3;
-    /// The response of a follower.
+    /// A follower's response to an append.
     pub const APPEND_RESPONSE: u8 = 4;
-    /// The request of a candidate.
+    /// A candidate's request for a vote.
     pub const REQUEST_VOTE: u8 = 5;
-    /// The response to it.
+    /// The response to a vote request.
     pub const REQUEST_VOTE_RESPONSE: u8 = 6;
     /// A snapshot.
     pub const SNAPSHOT: u8 = 7;
-    /// A heartbeat of the leader.
+    /// A heartbeat from the leader.
     pub const HEARTBEAT: u8 = 8;
-    /// The response of a follower.
+    /// A follower's response to a heartbeat.
     pub const HEARTBEAT_RESPONSE: u8 = 9;
-    /// Asks whether an election could succeed, without a new term.
+    /// A request that asks whether an election could succeed, without starting a new term.
     pub const REQUEST_PRE_VOTE: u8 = 17;
-    /// The response to it.
+    /// The response to a pre-vote request.
     pub const REQUEST_PRE_VOTE_RESPONSE: u8 = 18;
-    /// The number of types.
+    /// The number of message types.
     pub const COUNT: usize = 19;
 }
 
-/// A raft message with arbitrary fields.
+/// A Raft message with arbitrary field values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftMessage {
-    /// See [`kind`].
+    /// The message type. See [`kind`].
     pub kind: u8,
     /// The receiver.
     pub to: u64,
@@ -47,11 +48,11 @@ pub struct RaftMessage {
     pub term: u64,
     /// The term of the entry at `index`.
     pub log_term: u64,
-    /// The index before the entries, or the acknowledged one.
+    /// The index that precedes the entries, or the acknowledged index in a response.
     pub index: u64,
-    /// Entries.
+    /// The log entries.
     pub entries: Vec<RaftEntry>,
-    /// The commit index of the sender.
+    /// The sender's commit index.
     pub commit: u64,
     /// The term of the entry at the commit index.
     pub commit_term: u64,
@@ -61,7 +62,7 @@ pub struct RaftMessage {
     pub reject: bool,
     /// The index from which the leader could continue.
     pub reject_hint: u64,
-    /// Identifies a read request.
+    /// The context that identifies a read request.
     pub context: Vec<u8>,
     /// An unused field.
     pub priority: u64,
@@ -70,13 +71,13 @@ pub struct RaftMessage {
 /// An entry in a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftEntry {
-    /// 0 for a command, 1 and 2 for configuration changes.
+    /// The entry type: 0 for a command, and 1 or 2 for a configuration change.
     pub kind: u64,
-    /// Its term.
+    /// The entry's term.
     pub term: u64,
-    /// Its index.
+    /// The entry's index.
     pub index: u64,
-    /// Its content.
+    /// The entry's payload.
     pub data: Vec<u8>,
 }
 
@@ -99,6 +100,7 @@ impl RaftMessage {
         ] {
             number(&mut out, field, value);
         }
+
         for entry in &self.entries {
             let mut inner = Vec::new();
             number(&mut inner, 1, entry.kind);
@@ -107,6 +109,7 @@ impl RaftMessage {
             bytes(&mut inner, 4, &entry.data);
             bytes(&mut out, 7, &inner);
         }
+
         if let Some((index, term, data)) = &self.snapshot {
             let mut inner = Vec::new();
             let mut head = Vec::new();
@@ -116,19 +119,21 @@ impl RaftMessage {
             bytes(&mut inner, 2, &head);
             bytes(&mut out, 9, &inner);
         }
+
         if !self.context.is_empty() {
             bytes(&mut out, 12, &self.context);
         }
+
         let from = ReplicaId(self.from);
         let to = ReplicaId(self.to);
         Message { group, from, to, bytes: Bytes::from(out) }
     }
 
-    /// Decodes a message that a replica has sent: its numbers, its context and the indexes of its
-    /// entries.
+    /// Decodes a message that a replica has sent, including its numeric fields, its context and the
+    /// indexes of its entries.
     ///
     /// # Panics
-    /// If a replica would not send it.
+    /// Panics if the message is not one that a replica would send.
     pub fn open(message: &Message) -> RaftMessage {
         let mut rest = &message.bytes[2..];
         let mut opened = RaftMessage::default();
@@ -152,8 +157,8 @@ impl RaftMessage {
     }
 }
 
-/// The data of a configuration change entry: raft-rs's `ConfChangeV2` with the envelope of
-/// `crates/replica/src/conf_change.rs`.
+/// Encodes the data of a configuration change entry, which is raft-rs's `ConfChangeV2` with the
+/// envelope defined in `crates/replica/src/conf_change.rs`.
 pub fn configuration_change(transition: u64, changes: &[(u64, u64)], envelope: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     number(&mut out, 1, transition);
@@ -175,7 +180,7 @@ fn varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// A number; zero is omitted, as in proto3.
+/// Encodes a numeric field. Zero is omitted, as in proto3.
 fn number(out: &mut Vec<u8>, field: u64, value: u64) {
     if value != 0 {
         varint(out, field << 3);

@@ -1,14 +1,15 @@
-//! Splits input into chunks, as a connection delivers it.
+//! Splits input into chunks, the way a connection might deliver it.
 
-/// Splits `bytes` into chunks whose lengths depend on `seed`; 0 means a single chunk.
+/// Splits `bytes` into chunks whose lengths depend on `seed`. A seed of 0 yields a single chunk.
 pub fn chunks(bytes: &[u8], seed: u8) -> Vec<&[u8]> {
-    // A decoder may scan its whole buffer again for every chunk, so long inputs are not split into
-    // tiny ones.
+    // A decoder may rescan its whole buffer for every chunk, so avoid splitting long inputs into
+    // tiny chunks.
     let least = bytes.len() / 512;
     let most = match seed {
         0 => return vec![bytes],
         seed => usize::from(seed % 64) + 1,
     };
+
     let mut chunks = Vec::new();
     let mut rest = bytes;
     let mut state = u32::from(seed) | 0x9E37_79B9 << 8;

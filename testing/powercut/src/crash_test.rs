@@ -1,4 +1,4 @@
-//! Crash tests: a recorded program, and power failures after its changes.
+//! Crash tests that record a process and simulate a power failure after each of its changes.
 
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;
@@ -14,66 +14,68 @@ use tempfile::TempDir;
 use crate::disk::{DirContents, Disk, Persisted};
 use crate::recording::{Change, note, record};
 
-/// The environment variable with the directory of the recorded process.
+/// The environment variable that tells the recorded process which directory to use.
 const DIR_VARIABLE: &str = "FLIN_POWERCUT_FOLDER";
 
-/// The notes of the recorded process about its steps.
+/// The markers that the recorded process uses to report the progress of its steps.
 const BEGUN: &str = "begun";
 const DURABLE: &str = "durable";
 
-/// The directory for a test that runs as the recorded process. In a usual run of all tests it is
-/// `None`, and the test has nothing to do.
+/// Returns the directory that a test should use when it runs as the recorded process. Returns
+/// `None` in a normal test run, in which case the test has nothing to do.
 pub fn recorded_dir() -> Option<PathBuf> {
     std::env::var_os(DIR_VARIABLE).map(PathBuf::from)
 }
 
-/// Notes that the recorded process begins this step. From now on a power failure may leave its
-/// effect.
+/// Records that the process is starting `step`. From this point on, the step's effect may survive a
+/// power failure.
 pub fn step_begun(step: usize) {
     note(&format!("{BEGUN} {step}"));
 }
 
-/// Notes that this step was acknowledged as durable. From now on a power failure must leave it and
-/// all steps before it.
+/// Records that `step` was acknowledged as durable. From this point on, this step and all earlier
+/// ones must survive a power failure.
 pub fn step_durable(step: usize) {
     note(&format!("{DURABLE} {step}"));
 }
 
-/// A temporary directory, in memory if possible, because thousands of them are written.
+/// Creates a temporary directory, in memory if possible, because a test writes thousands of them.
 pub fn scratch_dir() -> TempDir {
     let memory = Path::new("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     dir.expect("create a temporary directory")
 }
 
-/// The recorded changes of a process, and the directory before them.
+/// The recorded changes of a process, and the directory's contents before those changes.
 #[derive(Debug)]
 pub struct CrashTest {
     initial: DirContents,
     changes: Vec<Change>,
 }
 
-/// After which changes the power fails, and which of the unsynced changes survive.
+/// The selection of crashes to simulate: after which changes the power fails, and which unsynced
+/// changes survive.
 #[derive(Clone, Copy, Debug)]
 pub enum CrashPoints {
-    /// After every change, in eight ways.
+    /// Crashes after every change, in eight different ways.
     All,
-    /// About so many crashes, spread over all changes and ways.
+    /// Crashes roughly this many times, spread evenly over the changes and the ways to crash.
     Some(usize),
 }
 
 impl CrashTest {
-    /// Runs the test `name` of this test binary as a process of its own and records its changes in
-    /// `dir`, which it gets from [`recorded_dir`].
+    /// Runs the test `name` from this test binary in a separate process and records its changes in
+    /// `dir`. The test obtains `dir` from [`recorded_dir`].
     ///
     /// # Panics
-    /// As [`record`](crate::record), and if the recorded changes do not lead to the contents of the
-    /// directory afterwards.
+    /// Panics in the same cases as [`record`](crate::record), and if replaying the recorded changes
+    /// does not reproduce the directory's final contents.
     pub fn record(name: &str, dir: &Path) -> CrashTest {
         let initial = DirContents::load(dir).expect("read the directory");
         let mut program = Command::new(std::env::current_exe().expect("this test binary"));
         program.args(["--exact", name]).env(DIR_VARIABLE, dir);
         let changes = record(dir, &program);
+
         let mut disk = Disk::new(&initial);
         changes.iter().for_each(|change| disk.apply(change));
         let last = DirContents::load(dir).expect("read the directory");
@@ -81,24 +83,28 @@ impl CrashTest {
         CrashTest { initial, changes }
     }
 
-    /// Lets the power fail at all `points`, and calls `open` with a directory that has what is
-    /// left. `open` returns the last step whose effect it finds, or what is wrong. That step must
-    /// have begun, and no later one may have been durable.
+    /// Simulates a power failure at each of the `points`, and calls `open` with a directory that
+    /// contains the surviving data. `open` returns the last step whose effect it finds, or a
+    /// description of what is wrong. That step must have started, and no later step may have been
+    /// acknowledged as durable.
     ///
     /// # Panics
-    /// If a durable step is lost, or anything is wrong. The message names a directory with what was
-    /// left.
+    /// Panics if a durable step is lost or anything else is wrong. The message names a directory
+    /// that contains the surviving data.
     pub fn check(&self, points: CrashPoints, mut open: impl FnMut(&Path) -> Result<usize, String>) {
         let mut disk = Disk::new(&self.initial);
         let mut steps = 0..=0;
-        // Most changes lead to a state that was checked before.
+        // Cache the results by content hash, because most changes lead to a state that has already
+        // been checked.
         let mut checked: HashMap<u64, usize> = HashMap::new();
+
         for (number, change) in self.changes.iter().enumerate() {
             disk.apply(change);
             if let Change::Note(text) = change {
                 steps = after_note(steps, text);
                 continue;
             }
+
             for persisted in points.at(number, self.changes.len()) {
                 let contents = disk.crash_state(persisted);
                 let mut hasher = DefaultHasher::new();
@@ -107,6 +113,7 @@ impl CrashTest {
                     .get(&hasher.finish())
                     .copied()
                     .map_or_else(|| open_copy(&contents, &mut open), Ok);
+
                 match step {
                     Ok(step) if steps.contains(&step) => {
                         checked.insert(hasher.finish(), step);
@@ -121,6 +128,7 @@ impl CrashTest {
                 }
             }
         }
+
         println!(
             "{} changes, {} different states after a crash",
             self.changes.len(),
@@ -130,7 +138,8 @@ impl CrashTest {
 }
 
 impl CrashPoints {
-    /// What survives in each crash after change `number` of `changes`.
+    /// Returns what survives in each crash to simulate after change `number`, out of `changes`
+    /// changes in total.
     fn at(self, number: usize, changes: usize) -> Vec<Persisted> {
         let seed = number as u64;
         let ways = [
@@ -143,6 +152,7 @@ impl CrashPoints {
             Persisted::Some(!seed),
             Persisted::Bytes,
         ];
+
         match self {
             CrashPoints::All => ways.to_vec(),
             CrashPoints::Some(count) => {
@@ -155,19 +165,19 @@ impl CrashPoints {
     }
 }
 
-/// The steps that may be the last one after a crash: from the last durable one to the last that has
-/// begun.
+/// Updates the range of steps that may be the last one to survive a crash. The range extends from
+/// the last durable step to the last step that has started.
 fn after_note(steps: RangeInclusive<usize>, text: &str) -> RangeInclusive<usize> {
     let (what, step) = text.split_once(' ').unwrap_or_default();
     match (what, step.parse::<usize>()) {
         (BEGUN, Ok(step)) => *steps.start()..=step,
         (DURABLE, Ok(step)) => step.max(*steps.start())..=*steps.end(),
-        // Other output on standard error.
+        // Ignore any other output on standard error.
         _ => steps,
     }
 }
 
-/// Calls `open` with a temporary directory that has these contents.
+/// Calls `open` with a temporary directory that contains `contents`.
 fn open_copy(
     contents: &DirContents,
     open: &mut impl FnMut(&Path) -> Result<usize, String>,

@@ -1,8 +1,8 @@
-//! A model of a file system that does the worst that `fsync(2)` allows.
+//! A model of a file system with the worst behavior that `fsync(2)` allows.
 //!
-//! The bytes of a file and its name become durable separately; a name is durable once its directory
-//! is synced. What was not synced survives in part: any sectors of the bytes, and the first changes
-//! of names, because file systems journal these in order.
+//! A file's contents and its name become durable separately, and a name is durable only once its
+//! directory has been synced. Unsynced changes may partly survive: arbitrary sectors of the
+//! contents, and a prefix of the name changes, because file systems journal those in order.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,39 +15,39 @@ use rand::{Rng, SeedableRng};
 
 use crate::recording::Change;
 
-/// The unit that a disk writes atomically.
+/// The size of a sector, which is the unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 /// The inode of the recorded directory.
 const ROOT: usize = 0;
 
-/// Which of the changes that were not synced are on the disk after a power failure.
+/// The unsynced changes that survive a power failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Persisted {
-    /// None.
+    /// No unsynced changes survive.
     Nothing,
-    /// All changes of names, and no bytes.
+    /// All name changes survive, but no file contents.
     Names,
-    /// All bytes, and no changes of names.
+    /// All file contents survive, but no name changes.
     Bytes,
-    /// All, as after the end of a process.
+    /// Everything survives, as it does when only the process dies.
     Everything,
-    /// All, but the last write to each file is torn: only its first sector is there, the rest is
-    /// zeros.
+    /// Everything survives, except that the last write to each file is torn. Only its first sector
+    /// is written, and the rest is zeros.
     TornEnd,
-    /// All, but the last write to each file is torn: only its last sector is there, the rest is
-    /// zeros.
+    /// Everything survives, except that the last write to each file is torn. Only its last sector
+    /// is written, and the rest is zeros.
     TornBegin,
-    /// Random ones, chosen with this seed.
+    /// A random subset survives, chosen with this seed.
     Some(u64),
 }
 
-/// The contents of a directory: the bytes of each file, and `None` for each subdirectory, which
-/// comes before its files.
+/// The contents of a directory tree. Each file maps to its bytes, and each subdirectory maps to
+/// `None` and sorts before its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct DirContents(BTreeMap<PathBuf, Option<Vec<u8>>>);
 
-/// The files in a directory, and which of their changes are durable.
+/// A model of the files in a directory that tracks which of their changes are durable.
 #[derive(Debug)]
 pub struct Disk {
     inodes: Vec<Inode>,
@@ -58,7 +58,7 @@ pub struct Disk {
     changes: usize,
 }
 
-/// The inode of each name in each directory.
+/// A map from a directory's inode and a name in that directory to the named inode.
 type Names = BTreeMap<(usize, OsString), usize>;
 
 #[derive(Debug, Default)]
@@ -69,18 +69,18 @@ struct Inode {
     edits: Vec<Edit>,
 }
 
-/// Names that change atomically.
+/// A set of names that change atomically.
 #[derive(Debug)]
 struct NameChange {
-    /// The number of the change of the disk.
+    /// The change's position in the sequence of all changes to the disk.
     number: usize,
     names: Vec<((usize, OsString), Option<usize>)>,
 }
 
-/// A change of a file's bytes.
+/// A change to a file's contents.
 #[derive(Debug)]
 struct Edit {
-    /// The number of the change of the disk.
+    /// The change's position in the sequence of all changes to the disk.
     number: usize,
     action: Action,
 }
@@ -92,7 +92,7 @@ enum Action {
 }
 
 impl Disk {
-    /// A disk with these contents, all of them durable.
+    /// Creates a disk on which all of `contents` is durable.
     pub fn new(contents: &DirContents) -> Disk {
         let mut disk = Disk {
             inodes: vec![Inode::dir()],
@@ -101,10 +101,12 @@ impl Disk {
             name_changes: Vec::new(),
             changes: 0,
         };
+
         for (path, bytes) in &contents.0 {
             let bytes = bytes.clone();
             disk.add(path, bytes.map_or_else(Inode::dir, Inode::file));
         }
+
         disk.durable_names = disk.names.clone();
         disk.name_changes.clear();
         disk
@@ -113,7 +115,8 @@ impl Disk {
     /// Applies a recorded change.
     ///
     /// # Panics
-    /// If the change does not fit the files, because an earlier one was not recorded.
+    /// Panics if the change does not match the existing files, which means that an earlier change
+    /// was not recorded.
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Note(_) => {}
@@ -145,12 +148,14 @@ impl Disk {
         self.changes += 1;
     }
 
-    /// The contents of the directory if the power fails now.
+    /// Returns what the directory would contain if the power failed now.
     pub fn crash_state(&self, persisted: Persisted) -> DirContents {
         let mut random = match persisted {
             Persisted::Some(seed) => SmallRng::seed_from_u64(seed),
             _ => SmallRng::seed_from_u64(0),
         };
+
+        // Decide which name changes survive.
         let name_changes = match persisted {
             Persisted::Nothing | Persisted::Bytes => 0,
             Persisted::Some(_) => random.random_range(0..=self.name_changes.len()),
@@ -160,6 +165,8 @@ impl Disk {
         for change in &self.name_changes[..name_changes] {
             change.apply(&mut names);
         }
+
+        // Walk the surviving directory tree and decide what survives of each file.
         let mut contents = DirContents::default();
         let mut dirs = vec![(ROOT, PathBuf::new())];
         while let Some((dir, path)) = dirs.pop() {
@@ -212,7 +219,7 @@ impl Disk {
         self.name_changes.push(change);
     }
 
-    /// The inode of a path's directory, and its name there.
+    /// Returns the inode of a path's parent directory, and the path's name within that directory.
     fn locate(&self, path: &Path) -> (usize, OsString) {
         let parent = path.parent().expect("the recorded directory itself does not change");
         let name = path.file_name().expect("a path without `..`");
@@ -248,7 +255,7 @@ impl Inode {
         Inode { is_dir: true, ..Inode::default() }
     }
 
-    /// A durable file with these bytes.
+    /// Creates a file whose `bytes` are already durable.
     fn file(bytes: Vec<u8>) -> Inode {
         Inode { durable: bytes.clone(), bytes, ..Inode::default() }
     }
@@ -264,6 +271,7 @@ impl Inode {
         if matches!(persisted, Persisted::Nothing | Persisted::Names) {
             return self.durable.clone();
         }
+
         let last = self.edits.len().saturating_sub(1);
         let mut bytes = self.durable.clone();
         for (number, edit) in self.edits.iter().enumerate() {
@@ -275,7 +283,8 @@ impl Inode {
                 _ => true,
             });
         }
-        // The length may be durable before the bytes are.
+
+        // The file's length may become durable before its contents do.
         let has_length = match persisted {
             Persisted::Some(_) => random.random(),
             _ => true,
@@ -288,7 +297,7 @@ impl Inode {
 }
 
 impl Action {
-    /// The number of sectors that it writes to.
+    /// Returns the number of sectors that the action writes to.
     fn sectors(&self) -> usize {
         match self {
             Action::Resize(_) => 1,
@@ -298,8 +307,8 @@ impl Action {
         }
     }
 
-    /// Applies the action to the sectors for which `keep` returns true. They are counted from the
-    /// first one written.
+    /// Applies the action to the sectors for which `keep` returns true. Sectors are numbered from
+    /// the first one that the action writes.
     fn apply(&self, target: &mut Vec<u8>, mut keep: impl FnMut(usize) -> bool) {
         let (offset, bytes) = match self {
             Action::Resize(len) => {
@@ -310,6 +319,7 @@ impl Action {
             }
             Action::Write(offset, bytes) => (*offset, bytes),
         };
+
         let mut start = 0;
         for sector in 0..self.sectors() {
             let end =
@@ -329,7 +339,7 @@ impl DirContents {
     /// Reads the contents of a directory.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn load(dir: &Path) -> io::Result<DirContents> {
         let mut contents = DirContents::default();
         contents.load_below(dir, Path::new(""))?;
@@ -353,7 +363,7 @@ impl DirContents {
     /// Writes the contents to an existing directory.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// Fails if the directory cannot be written to.
     pub fn restore(&self, dir: &Path) -> io::Result<()> {
         for (path, bytes) in &self.0 {
             match bytes {
@@ -397,9 +407,11 @@ mod tests {
             file(&unnamed.crash_state(Persisted::Names), "a").as_deref(),
             Some(&b"hello"[..])
         );
+
         let empty = disk(&[create.clone(), bytes.clone(), sync("", 2)]);
         assert_eq!(file(&empty.crash_state(Persisted::Nothing), "a").as_deref(), Some(&b""[..]));
         assert_eq!(file(&empty.crash_state(Persisted::Bytes), "a").as_deref(), Some(&b"hello"[..]));
+
         let whole = disk(&[create, bytes, sync("a", 2), sync("", 2)]);
         assert_eq!(
             file(&whole.crash_state(Persisted::Nothing), "a").as_deref(),

@@ -1,10 +1,11 @@
-//! Crash tests for programs that use real files: what may a power failure leave on the disk?
+//! Crash tests for applications that use real files. The tests explore what a power failure can
+//! leave on the disk.
 //!
-//! [`CrashTest::record`] runs a test as a process of its own under `strace`, which reports every
-//! change that it makes in a directory. [`CrashTest::check`] replays these changes, knows which of
-//! them were synced, and creates directories with what a power failure after any of them may leave.
-//! The test then opens each and says what it finds. The method is that of Pillai et al., *All File
-//! Systems Are Not Created Equal* (OSDI 2014).
+//! [`CrashTest::record`] runs a test in a separate process under `strace`, which reports every
+//! change that the process makes in a directory. [`CrashTest::check`] replays these changes, tracks
+//! which of them were synced, and builds directories with the states that a power failure after any
+//! change could leave behind. The test then opens each directory and reports what it finds. The
+//! method comes from Pillai et al., *All File Systems Are Not Created Equal* (OSDI 2014).
 
 mod crash_test;
 mod disk;

@@ -1,4 +1,4 @@
-//! Recording the changes that a program makes in a directory, with `strace`.
+//! Records the changes that a process makes in a directory, using `strace`.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -7,8 +7,8 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A change that a program made, in the order in which the system calls returned. Paths are
-/// relative to the recorded directory.
+/// A change that the recorded process made. Changes are ordered by when their system calls
+/// returned, and paths are relative to the recorded directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A directory was created.
@@ -19,21 +19,21 @@ pub enum Change {
     Resize {
         /// The file.
         path: PathBuf,
-        /// Its new length.
+        /// The new length.
         len: usize,
     },
-    /// A file was extended, unless it was longer.
+    /// A file was extended to a minimum length, unless it was already longer.
     Grow {
         /// The file.
         path: PathBuf,
-        /// Its minimum length.
+        /// The minimum length.
         len: usize,
     },
     /// Bytes were written.
     Write {
         /// The file.
         path: PathBuf,
-        /// The offset of the first one; `None` is the end of the file.
+        /// The offset of the first byte, or `None` to append to the file.
         offset: Option<usize>,
         /// The bytes.
         bytes: Vec<u8>,
@@ -45,7 +45,7 @@ pub enum Change {
         /// The new name.
         to: PathBuf,
     },
-    /// A file or directory was renamed, and replaced what had the new name.
+    /// A file or directory was renamed, replacing anything that already had the new name.
     Rename {
         /// The old name.
         from: PathBuf,
@@ -56,40 +56,44 @@ pub enum Change {
     Remove(PathBuf),
     /// A file or directory was synced.
     Sync {
-        /// The file.
+        /// The file or directory.
         path: PathBuf,
-        /// The number of changes before the sync began. Later ones may not be durable.
+        /// The number of changes that had been made when the sync started. Later changes may not be
+        /// durable.
         begun: usize,
     },
-    /// The program wrote a line to standard error.
+    /// The process wrote a line to standard error.
     Note(String),
 }
 
-/// The system calls that change files. Those with a question mark do not exist on all
+/// The system calls that modify files. A question mark indicates a call that does not exist on all
 /// architectures.
 const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,truncate,ftruncate,fallocate,?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,unlinkat,?rmdir,?symlink,symlinkat,fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,splice,io_uring_enter";
 
-/// The most bytes of a single write that are recorded.
+/// The maximum number of bytes that are recorded for a single write.
 const WRITE_BYTES_MAX: &str = "8388608";
 
-/// A program that runs longer is killed, and the recording fails.
+/// The time limit for the recorded process. A process that exceeds it is killed, and the recording
+/// fails.
 const SECONDS_MAX: &str = "300";
 
-/// Adds a note to the changes that are being recorded. It is written directly to standard error,
-/// which libtest does not capture.
+/// Adds a note to the changes that are being recorded. The note is written directly to standard
+/// error, which bypasses libtest's output capture.
 pub(crate) fn note(text: &str) {
-    // A single call, so that it is a single change.
+    // Use a single system call, so that the note is recorded as a single change.
     io::stderr().write_all(format!("{text}\n").as_bytes()).expect("write to standard error");
 }
 
-/// Runs `program` to its end and returns its changes in the existing directory `dir`.
+/// Runs `program` to completion and returns the changes that it made in the existing directory
+/// `dir`.
 ///
 /// # Panics
-/// If `strace` is missing or may not trace, if the program fails or runs longer than five minutes,
-/// or if it uses a system call that this module does not support.
+/// Panics if `strace` is missing or is not permitted to trace, if the process fails or runs for
+/// more than five minutes, or if it uses a system call that this module does not support.
 pub fn record(dir: &Path, program: &Command) -> Vec<Change> {
     let dir = dir.canonicalize().expect("the directory to record exists");
     let trace = tempfile::NamedTempFile::new().expect("a file for the trace");
+
     let mut strace = Command::new("strace");
     strace.args([
         "-f",
@@ -108,6 +112,7 @@ pub fn record(dir: &Path, program: &Command) -> Vec<Change> {
     for (name, value) in program.get_envs() {
         strace.env(name, value.unwrap_or_default());
     }
+
     let output = strace.output().expect("run strace (Debian's package strace)");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "the recorded program ended with {}:\n{said}", output.status);
@@ -117,7 +122,7 @@ pub fn record(dir: &Path, program: &Command) -> Vec<Change> {
 
 fn parse(dir: &Path, trace: &str) -> Vec<Change> {
     let mut changes = Vec::new();
-    // Calls that are interrupted by those of another thread take two lines.
+    // A call that is interrupted by another thread's call is split across two lines.
     let mut unfinished: HashMap<&str, (&str, usize)> = HashMap::new();
     for line in trace.lines() {
         let (thread, text) = line.split_once(' ').expect("each line begins with a thread id");
@@ -136,8 +141,8 @@ fn parse(dir: &Path, trace: &str) -> Vec<Change> {
     changes
 }
 
-/// Parses one call: `name(arguments) = result`. All bytes of strings are written as `\x` and two
-/// digits, so that they contain no punctuation.
+/// Parses one call of the form `name(arguments) = result`. `strace` prints every byte of a string
+/// as `\x` and two hex digits, so strings never contain punctuation.
 fn parse_call(dir: &Path, call: &str, begun: usize) -> Vec<Change> {
     changes_of(dir, call, begun).unwrap_or_default()
 }
@@ -148,12 +153,14 @@ fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
     if result.starts_with(['-', '?']) {
         return None;
     }
+
     let arguments: Vec<&str> = arguments.split(", ").collect();
     let inside = |path: PathBuf| path.strip_prefix(dir).map(Path::to_path_buf).ok();
     let mut names = names(&arguments).into_iter();
     let number = |text: &str| text.parse().expect("a number");
-    // The file of calls with a descriptor, unless it was removed.
+    // The file that the call's descriptor refers to, unless it has been deleted.
     let file = open_file(arguments[0]).and_then(inside);
+
     let change = match name {
         "write" if arguments[0].starts_with("2<") => {
             let text = String::from_utf8(string(arguments[1])).ok()?;
@@ -190,7 +197,7 @@ fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
         "fallocate" if arguments[1] == "0" => {
             Change::Grow { path: file?, len: number(arguments[2]) + number(arguments[3]) }
         }
-        // Space beyond the end of a file cannot be read.
+        // Space that is allocated beyond the end of a file is not visible to reads.
         "fallocate" if arguments[1].starts_with("FALLOC_FL_KEEP_SIZE") => return None,
         "fsync" | "fdatasync" => Change::Sync { path: file?, begun },
         _ => {
@@ -202,22 +209,22 @@ fn changes_of(dir: &Path, call: &str, begun: usize) -> Option<Vec<Change>> {
     Some(vec![change])
 }
 
-/// The paths in the arguments of a call. A relative one follows the descriptor of its directory:
-/// `5<\x2f\x74>, "\x61"`.
+/// Returns the paths in a call's arguments. A relative path is resolved against the directory
+/// descriptor that precedes it, as in `5<\x2f\x74>, "\x61"`.
 fn names(arguments: &[&str]) -> Vec<PathBuf> {
-    let mut below = PathBuf::new();
+    let mut base = PathBuf::new();
     let mut names = Vec::new();
     for argument in arguments {
         if argument.starts_with('"') {
-            names.push(below.join(OsString::from_vec(string(argument))));
+            names.push(base.join(OsString::from_vec(string(argument))));
         } else if let Some(dir) = open_file(argument) {
-            below = dir;
+            base = dir;
         }
     }
     names
 }
 
-/// The path of a descriptor: `3<\x2f\x74>`; `None` if the file was removed, as in
+/// Returns the path of a descriptor such as `3<\x2f\x74>`, or `None` if the file was deleted, as in
 /// `3<\x2f\x74>(deleted)`.
 fn open_file(argument: &str) -> Option<PathBuf> {
     let (_, name) = argument.strip_suffix('>')?.split_once('<')?;

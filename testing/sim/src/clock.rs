@@ -8,7 +8,7 @@ use flin_storage::ids::Timestamp;
 
 use crate::runtime::Time;
 
-/// The wall clock at the beginning, in milliseconds since the Unix epoch.
+/// The wall clock time at the start of a simulation, in milliseconds since the Unix epoch.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// The clocks of one machine.
@@ -17,42 +17,45 @@ pub struct MachineClock {
     error: Mutex<Error>,
 }
 
-/// The errors of the clocks.
+/// The current errors of a machine's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Error {
     /// The offset of the wall clock.
     wall_us: i64,
-    /// A far jump of the wall clock, which adds to its other errors.
+    /// The size of a far forward jump of the wall clock, which is added to its other errors.
     ahead_us: u64,
-    /// How long the machine was suspended, which the monotonic clock does not count.
+    /// The total time for which the machine was suspended. The monotonic clock does not count this
+    /// time.
     suspended_us: u64,
-    /// The drift of both clocks, in parts per million; positive is too fast.
+    /// The drift rate of both clocks, in parts per million. A positive rate means that they run
+    /// fast.
     drift_ppm: i64,
-    /// Since when they drift at this rate.
+    /// The time at which the clocks started drifting at the current rate.
     drift_since_us: u64,
-    /// The drift accumulated before.
+    /// The drift that had accumulated before `drift_since_us`.
     drifted_us: i64,
 }
 
 impl MachineClock {
-    /// Clocks without errors.
+    /// Creates clocks without any errors.
     pub fn new(time: Time) -> Self {
         MachineClock { time, error: Mutex::default() }
     }
 
-    /// Makes the wall clock jump, so that it is wrong by `error_us`.
+    /// Makes the wall clock jump so that it is off by `error_us`.
     pub fn jump(&self, error_us: i64) {
         let now_us = self.time.now_us();
         let mut error = self.error.lock().expect(POISON);
         error.wall_us = error_us - error.drifted_at(now_us);
     }
 
-    /// Sets the wall clock ahead by `ahead_us`, beyond its other errors; 0 takes that back.
+    /// Sets the wall clock ahead by `ahead_us`, on top of its other errors. Passing 0 reverts the
+    /// jump.
     pub fn set_ahead(&self, ahead_us: u64) {
         self.error.lock().expect(POISON).ahead_us = ahead_us;
     }
 
-    /// Whether the wall clock has been set ahead.
+    /// Returns whether the wall clock has been set ahead.
     pub fn is_ahead(&self) -> bool {
         self.error.lock().expect(POISON).ahead_us > 0
     }
@@ -65,7 +68,7 @@ impl MachineClock {
         (error.drift_ppm, error.drift_since_us) = (ppm, now_us);
     }
 
-    /// Records a suspension: the monotonic clock does not advance during it.
+    /// Records a suspension, during which the monotonic clock does not advance.
     pub fn sleep_through(&self, us: u64) {
         self.error.lock().expect(POISON).suspended_us += us;
     }
@@ -80,7 +83,7 @@ impl MachineClock {
 
 impl Error {
     fn boot_us(&self, now_us: u64) -> u64 {
-        // Processes start some time after their machine booted, so no timestamp is ever 0.
+        // Processes start some time after their machine has booted, so timestamps are never 0.
         (1_000_000_000 + now_us).saturating_add_signed(self.drifted_at(now_us))
     }
 
@@ -129,10 +132,12 @@ mod tests {
         clock.jump(-5_000_000);
         assert_eq!(clock.now().0, wall.0 - 5_000);
         assert_eq!(clock.monotonic_us(), monotonic);
+
         time.advance(1_000_000);
         clock.drift(100_000);
         time.advance(2_000_000);
         assert_eq!(clock.monotonic_us(), monotonic + 2_100_000);
+
         clock.reset();
         assert_eq!(clock.now().0, wall.0 + 2_000);
     }

@@ -1,5 +1,5 @@
-//! The state that the simulated operator and the simulator share, as operator and Kubernetes do
-//! through the API server.
+//! The state that the simulated operator shares with the simulator, much as the real operator
+//! shares state with Kubernetes through the API server.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,11 +14,11 @@ use crate::ids::MachineId;
 /// A disk as the operator sees it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskStatus {
-    /// The machine that it is in.
+    /// The machine that contains the disk.
     pub machine_id: MachineId,
-    /// The number of the disk: every disk of a run has its own.
+    /// The disk's id, which is unique within a run.
     pub disk_id: u64,
-    /// The node whose data it holds; `None` for an empty disk.
+    /// The node whose data is on the disk, or `None` if the disk is empty.
     pub node: Option<NodeId>,
 }
 
@@ -27,15 +27,16 @@ pub(crate) struct DiskStatus {
 pub(crate) struct StartRequest {
     /// The machine.
     pub machine_id: MachineId,
-    /// The disk that was empty when the operator decided.
+    /// The disk that was empty when the operator made the request.
     pub disk_id: u64,
     /// The new node.
     pub node: NodeId,
-    /// The feature level of the cluster that it joins.
+    /// The feature level of the cluster that the node joins.
     pub format: FeatureLevel,
 }
 
-/// Desired members, observed disks, and requests to start nodes. Clones share the same state.
+/// The desired members, the observed disks, and the requests to start nodes. Clones share the same
+/// state.
 #[derive(Clone, Default)]
 pub struct ControlPlane(Rc<RefCell<State>>);
 
@@ -45,7 +46,7 @@ struct State {
     regroups: bool,
     disks: Vec<DiskStatus>,
     joins: Vec<MachineId>,
-    /// The disks that are joining or being repaired.
+    /// The disks with a join or repair in progress.
     calling: BTreeSet<u64>,
     starts: Vec<StartRequest>,
     wipes: Vec<DiskStatus>,
@@ -53,12 +54,12 @@ struct State {
     violations: Vec<String>,
     marks: Vec<(MachineId, FeatureLevel)>,
     log: Vec<String>,
-    /// The last line of the log, which is not repeated.
+    /// The most recent log line, which is used to suppress repeats.
     last_line: Option<String>,
 }
 
 impl ControlPlane {
-    /// The machines whose nodes should be members of the cluster.
+    /// Returns the machines whose nodes should be members of the cluster.
     pub fn desired_members(&self) -> BTreeSet<MachineId> {
         self.0.borrow().desired_members.clone()
     }
@@ -68,17 +69,17 @@ impl ControlPlane {
         self.0.borrow_mut().desired_members = machines;
     }
 
-    /// Whether the operator keeps changing the number of raft groups.
+    /// Returns whether the operator keeps changing the number of Raft groups.
     pub(crate) fn regroups(&self) -> bool {
         self.0.borrow().regroups
     }
 
-    /// Begins or ends that.
+    /// Sets whether the operator keeps changing the number of Raft groups.
     pub(crate) fn set_regroups(&self, regroups: bool) {
         self.0.borrow_mut().regroups = regroups;
     }
 
-    /// The disks of all machines.
+    /// Returns the disks of all machines.
     pub(crate) fn disks(&self) -> Vec<DiskStatus> {
         self.0.borrow().disks.clone()
     }
@@ -88,37 +89,38 @@ impl ControlPlane {
         self.0.borrow_mut().disks = disks;
     }
 
-    /// Asks the simulator to let a machine with an empty disk join.
+    /// Asks the simulator to join a machine with an empty disk to the cluster.
     pub(crate) fn request_join(&self, machine_id: MachineId) {
         self.0.borrow_mut().joins.push(machine_id);
     }
 
-    /// Takes the requests to join.
+    /// Takes the pending join requests.
     pub(crate) fn take_joins(&self) -> Vec<MachineId> {
         std::mem::take(&mut self.0.borrow_mut().joins)
     }
 
-    /// Notes that a disk begins its join or its repair. Returns false if one is running.
+    /// Records that a join or repair has started for a disk. Returns false if one is already in
+    /// progress.
     pub(crate) fn begin_call(&self, disk_id: u64) -> bool {
         self.0.borrow_mut().calling.insert(disk_id)
     }
 
-    /// Whether a disk is joining or being repaired.
+    /// Returns whether a join or repair is in progress for a disk.
     pub(crate) fn is_calling(&self, disk_id: u64) -> bool {
         self.0.borrow().calling.contains(&disk_id)
     }
 
-    /// Notes that the join of a disk has ended.
+    /// Records that a disk's join has ended.
     pub(crate) fn end_call(&self, disk_id: u64) {
         self.0.borrow_mut().calling.remove(&disk_id);
     }
 
-    /// Asks the simulator to empty a disk for its repair.
+    /// Asks the simulator to wipe a disk as part of its repair.
     pub(crate) fn request_wipe(&self, disk: DiskStatus) {
         self.0.borrow_mut().wipes.push(disk);
     }
 
-    /// Takes the requests to empty disks.
+    /// Takes the pending wipe requests.
     pub(crate) fn take_wipes(&self) -> Vec<DiskStatus> {
         std::mem::take(&mut self.0.borrow_mut().wipes)
     }
@@ -128,7 +130,7 @@ impl ControlPlane {
         self.0.borrow_mut().orders.push((machine_id, order));
     }
 
-    /// Takes the recovery orders.
+    /// Takes the pending recovery orders.
     pub(crate) fn take_orders(&self) -> Vec<(MachineId, Order)> {
         std::mem::take(&mut self.0.borrow_mut().orders)
     }
@@ -138,7 +140,7 @@ impl ControlPlane {
         self.0.borrow_mut().violations.push(violation);
     }
 
-    /// Takes those violations.
+    /// Takes the violations that tasks have reported.
     pub(crate) fn take_violations(&self) -> Vec<String> {
         std::mem::take(&mut self.0.borrow_mut().violations)
     }
@@ -148,22 +150,22 @@ impl ControlPlane {
         self.0.borrow_mut().starts.push(start);
     }
 
-    /// Takes the requests to start nodes.
+    /// Takes the pending requests to start nodes.
     pub(crate) fn take_starts(&self) -> Vec<StartRequest> {
         std::mem::take(&mut self.0.borrow_mut().starts)
     }
 
-    /// Asks the simulator to mark the disk of a machine with a feature level.
+    /// Asks the simulator to mark a machine's disk with a feature level.
     pub(crate) fn mark_disk(&self, machine_id: MachineId, level: FeatureLevel) {
         self.0.borrow_mut().marks.push((machine_id, level));
     }
 
-    /// Takes the requests to mark disks.
+    /// Takes the pending requests to mark disks.
     pub(crate) fn take_marks(&self) -> Vec<(MachineId, FeatureLevel)> {
         std::mem::take(&mut self.0.borrow_mut().marks)
     }
 
-    /// Adds a line for the trace, unless it repeats the last one.
+    /// Adds a line to the trace, unless it repeats the previous line.
     pub(crate) fn log(&self, line: String) {
         let mut state = self.0.borrow_mut();
         if state.last_line.as_ref() != Some(&line) {
@@ -172,7 +174,7 @@ impl ControlPlane {
         }
     }
 
-    /// Takes the new lines for the trace.
+    /// Takes the new trace lines.
     pub(crate) fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut self.0.borrow_mut().log)
     }

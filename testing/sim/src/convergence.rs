@@ -19,11 +19,11 @@ use crate::older_version::drop_new_fields;
 use crate::simulator::Simulator;
 
 impl Simulator {
-    /// Why the cluster has not converged yet; `None` once it has.
+    /// Returns the reason that the cluster has not converged yet, or `None` once it has.
     ///
-    /// It has converged when its members are the desired ones, no replica moves or has to move, and
-    /// every group has a leader and exactly the replicas of its placement, all of them at the same
-    /// index.
+    /// The cluster has converged when it has exactly the desired members, no replica is moving or
+    /// needs to move, and every Raft group has a leader and exactly the replicas in its placement,
+    /// all at the same index.
     pub(crate) fn convergence_error(&self) -> Option<String> {
         let Some(state) = self.newest_state() else {
             return Some("no node knows the meta state".into());
@@ -41,6 +41,8 @@ impl Simulator {
         if let Some(error) = self.membership_error(&state) {
             return Some(error);
         }
+
+        // The balancer must have nothing left to do.
         let leader =
             self.leader_of(GroupId::META).and_then(|machine_id| self.machines.get(&machine_id));
         let process = leader.and_then(|machine| machine.process.as_ref())?;
@@ -58,8 +60,8 @@ impl Simulator {
             let views = state
                 .handovers
                 .values()
-                .flat_map(|it| [it.source, it.target])
-                .map(|it| self.replica_views(it));
+                .flat_map(|handover| [handover.source, handover.target])
+                .map(|group| self.replica_views(group));
             return Some(format!(
                 "{} hand-overs are left: {:?}\n{}",
                 plan.handovers_left,
@@ -67,20 +69,22 @@ impl Simulator {
                 views.into_iter().collect::<Vec<_>>().join("\n")
             ));
         }
+
         state
             .groups()
             .find_map(|group| self.replica_mismatch(group, &state))
             .or_else(|| self.garbage(&state))
     }
 
-    /// A replica of a dissolved group, or the rows of a partition on a node that does not hold it.
+    /// Describes any leftover data: a replica of a dissolved Raft group, or a partition's rows on a
+    /// node that does not host the partition.
     fn garbage(&self, state: &ClusterState) -> Option<String> {
         self.machines.values().filter_map(|machine| machine.process.as_ref()).find_map(|process| {
             let dissolved =
                 process.stepper.replicas().find(|(group, ..)| state.is_dissolved(*group));
             let ownership = process.stepper.ownership();
             let is_left = |partition: &PartitionId| {
-                !ownership.values().any(|it| it.lists(*partition))
+                !ownership.values().any(|owned| owned.lists(*partition))
                     && matches!(PartitionState::load(&*process.engine, *partition), Ok(Some(_)))
             };
             let left =
@@ -94,7 +98,8 @@ impl Simulator {
         (0..self.genesis.partitions).map(PartitionId)
     }
 
-    /// What transactions have left in some replica: locks, intents or, if these count, `outcomes`.
+    /// Describes anything that transactions have left behind in a replica: locks, intents and, if
+    /// `outcomes` is set, recorded outcomes.
     pub(crate) fn transaction_leftover(&self, outcomes: bool) -> Option<String> {
         let mut processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
         processes.find_map(|process| {
@@ -111,7 +116,7 @@ impl Simulator {
         })
     }
 
-    /// The state of a group as each of its replicas sees it, a line for each.
+    /// Describes a Raft group as each of its replicas sees it, with one line per replica.
     fn replica_views(&self, group: GroupId) -> String {
         let views = self.machines.iter().filter_map(|(machine_id, machine)| {
             let process = machine.process.as_ref()?;
@@ -123,6 +128,7 @@ impl Simulator {
                 known.voters, known.voters_outgoing, known.learners
             );
             let reported = process.cluster_view.leadership(group);
+
             Some(format!(
                 "  machine {} node {} replica {replica} term {term} leads {leads}: {known}; \
                  {reported:?}; {:?}; {}",
@@ -140,6 +146,7 @@ impl Simulator {
             let machine_id = self.machine_of(*node)?;
             self.machines[&machine_id].process.as_ref().map(|_| machine_id)
         };
+
         for (node, member) in &state.members {
             if member.state != MemberState::Serving {
                 return Some(format!("node {node} is {:?}", member.state));
@@ -148,12 +155,14 @@ impl Simulator {
                 return Some(format!("node {node} does not run"));
             }
         }
+
         let members: BTreeSet<MachineId> = state.members.keys().filter_map(machine_of).collect();
         let desired = self.control_plane.desired_members();
         (members != desired).then(|| format!("members are {members:?}, desired are {desired:?}"))
     }
 
-    /// How the replicas of a group differ from its placement or from each other, if they do.
+    /// Describes how a Raft group's replicas differ from its placement or from each other, if they
+    /// do.
     fn replica_mismatch(&self, group: GroupId, state: &ClusterState) -> Option<String> {
         let placed = Configuration::of_voters(
             state.replicas_of(group).iter().map(|placed| (placed.replica, placed.node)),
@@ -161,6 +170,7 @@ impl Simulator {
         if placed.voters.len() != usize::from(state.replication_factor) {
             return Some(format!("group {group} has {} replicas", placed.voters.len()));
         }
+
         let mut applied = BTreeSet::<LogIndex>::new();
         for (machine_id, machine) in &self.machines {
             let Some(process) = &machine.process else { continue };
@@ -177,6 +187,7 @@ impl Simulator {
             if !hosts {
                 continue;
             }
+
             if process.stepper.configuration(group) != Some(&placed) {
                 let views = self.replica_views(group);
                 return Some(format!(
@@ -185,6 +196,7 @@ impl Simulator {
                     machine_id.0
                 ));
             }
+
             let stored = GroupState::load(&*process.engine, group).ok().flatten()?;
             if stored.ownership.partitions != *state.partitions_of(group)
                 || stored.ownership.frozen.is_some()
@@ -196,22 +208,26 @@ impl Simulator {
             }
             applied.insert(stored.applied);
         }
+
         (applied.len() > 1)
             .then(|| format!("the replicas of group {group} have applied up to {applied:?}"))
     }
 
-    /// Checks that replicas of a group or a partition at the same index hold the same state. This
-    /// must hold at any time.
+    /// Checks that replicas of a Raft group or partition have identical state if they are at the
+    /// same index. This must hold at all times.
     pub(crate) fn compare_replicas(&mut self) {
         let mut states = BTreeMap::<(GroupId, LogIndex), (MachineId, u32)>::new();
         let mut partitions = BTreeMap::<(PartitionId, PartitionVersion), (MachineId, u32)>::new();
         let mut violations = Vec::new();
+
         for (machine_id, machine) in &self.machines {
             let Some(process) = &machine.process else { continue };
             if machine.feature_level < FeatureLevel::NEWEST {
                 drop_new_fields(&*process.engine);
             }
-            // Of the data that were discarded for a snapshot, only records are left.
+
+            // Skip the partitions whose data was discarded to make way for a snapshot, because only
+            // their state records remain.
             let mut discarded = GroupState::load_separate(&*process.engine).unwrap_or_default();
             discarded.retain(|(_, state)| state.needed_snapshot.is_some());
             let has_data = |partition: &PartitionId| {
@@ -232,6 +248,7 @@ impl Simulator {
                     ));
                 }
             }
+
             for (group, ..) in process.stepper.replicas() {
                 let Ok(Some(state)) = GroupState::load(&*process.engine, group) else { continue };
                 if state.applied == LogIndex(0) || state.needed_snapshot.is_some() {
@@ -247,6 +264,7 @@ impl Simulator {
                 }
             }
         }
+
         violations.into_iter().for_each(|violation| self.invariants.report_violation(violation));
     }
 }
@@ -273,7 +291,7 @@ fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
     found
 }
 
-/// A hash of the rows of a range.
+/// Returns a hash of the rows in a key range.
 fn fingerprint(engine: &dyn Reader, (from, to): KeyRange) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     let read = engine.scan(&from, &to, &mut |key, value| {

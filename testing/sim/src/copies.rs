@@ -1,4 +1,4 @@
-//! Starts copies of a running node, which must never get into its cluster.
+//! Starts copies of a running node, which must never be admitted to the cluster.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use crate::membership::Caller;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 
-/// The Service of the simulated cluster, which tells its nodes their namespace.
+/// The address of the simulated cluster's Service, from which the nodes derive their namespace.
 pub(crate) const JOIN_ADDRESS: &str = "db-nodes.production.svc:6383";
 
-/// How long a copy keeps trying. Other faults may stop its original meanwhile.
+/// How long a copy keeps trying to join. Other faults may stop the original node during that time.
 const LIFETIME: Duration = Duration::from_secs(6);
 
 impl Simulator {
-    /// Starts three copies of the node on a machine: a pod in another namespace, and two machines,
-    /// one with an empty disk and one with a cloned disk.
+    /// Starts three copies of the node on `machine_id`: a pod in another namespace, a machine with
+    /// an empty disk, and a machine with a cloned disk.
     pub(crate) fn start_copies(&mut self, machine_id: MachineId) -> bool {
         let Some(process) = self.running_process(machine_id) else { return false };
         let node = process.node;
@@ -69,9 +69,8 @@ async fn try_to_join(caller: &Caller, network: &impl Network, peer_address: Stri
     }
 }
 
-/// The network of a copied machine, which halts when its original does not answer.
-///
-/// Outside Kubernetes, such a copy cannot be told from a replacement.
+/// The network of a copied machine. It stalls the copy whenever the original node does not respond,
+/// because outside Kubernetes such a copy is indistinguishable from a replacement.
 #[derive(Clone)]
 struct CopyNetwork {
     caller: Caller,
@@ -99,7 +98,8 @@ impl Network for CopyNetwork {
         self.caller.seeds().await
     }
 
-    /// A seed that does not know the original as a member would admit the copy as a new node.
+    /// Sends a join request, but discards the response of a seed that does not know the original as
+    /// a member, because such a seed would admit the copy as a new node.
     async fn ask(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! Which faults were injected into nodes of which role.
+//! Tracks which faults were injected into nodes with which roles.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Damages the log of a machine: bit rot and misdirected writes.
+//! Corrupts a machine's log with bit rot and misdirected writes.
 
 use std::path::Path;
 
@@ -8,20 +8,23 @@ use flin_storage::disk::Disk;
 
 use crate::prng::Prng;
 
-/// The directory of the log.
+/// The log's directory.
 const LOG: &str = "/log";
 
-/// The last bytes of the log are not damaged: a power failure may truncate or tear them, so damage
-/// there looks like a write that was never acknowledged. A longer last record is spared completely.
+/// The number of bytes at the end of the log that are never corrupted. A power failure may truncate
+/// or tear them, so corruption there would look like a write that was never acknowledged. If the
+/// last record is longer than this, the whole record is spared.
 const END_BYTES: usize = 16 << 10;
 
-/// Flips a few bits of the log, or overwrites a sector with the content of another. Returns whether
-/// the log had anything to damage.
+/// Flips a few bits in the log, or overwrites one sector with the contents of another. Returns
+/// whether the log had anything to corrupt.
 pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
     let mut prng = Prng::new(seed);
     let names = disk.list(Path::new(LOG)).unwrap_or_default();
     let mut segments: Vec<String> = names.into_iter().filter(|n| n.ends_with(".log")).collect();
     segments.sort_unstable();
+
+    // Find the segments that can be corrupted, along with the length of their eligible part.
     let last = segments.last().cloned();
     let candidate = |name: &String| {
         let path = Path::new(LOG).join(name);
@@ -34,14 +37,16 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
     };
     let candidates: Vec<_> = segments.iter().filter_map(candidate).collect();
     let Some((path, length)) = prng.pick(&candidates) else { return false };
+
     let at = usize::try_from(prng.below(*length as u64)).unwrap_or(0);
     let misdirected = prng.percent(30);
     let bits = prng.range(1, 8);
     let source = usize::try_from(prng.below(*length as u64)).unwrap_or(0);
     let flips: Vec<u8> = (0..bits).map(|_| 1 << prng.below(8)).collect();
+
     disk.damage(path, |bytes| {
         if misdirected {
-            // A sector was written to the wrong place.
+            // Simulate a sector that was written to the wrong place.
             let sector = bytes[source..(source + 512).min(*length)].to_vec();
             let end = (at + sector.len()).min(*length);
             bytes[at..end].copy_from_slice(&sector[..end - at]);
@@ -56,9 +61,10 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
     true
 }
 
-/// The length of the last of the `records` of a segment.
+/// Returns the length of the last record in a segment's `records`.
 fn last_record_bytes(records: &[u8]) -> usize {
-    // A record is padded to eight bytes, so this cuts into its payload and makes it invalid.
+    // Records are padded to a multiple of eight bytes, so dropping eight bytes cuts into the last
+    // record's payload and invalidates it.
     records.len() - records_end(&records[..records.len().saturating_sub(8)])
 }
 

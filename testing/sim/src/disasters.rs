@@ -1,7 +1,7 @@
-//! Faults that Raft alone does not survive: a disk that is rolled back, and a lost majority.
+//! Faults that Raft cannot survive on its own: a disk rollback and the loss of a majority.
 //!
-//! Under other faults either can lose acknowledged writes, so they strike a cluster that has
-//! converged. It then has to converge again, and must have lost nothing.
+//! Combined with other faults, either one can lose acknowledged writes, so they are only injected
+//! into a cluster that has converged. The cluster must then converge again without losing any data.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::recovery::ForcedRecovery;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 
-/// How long it takes to restore a disk. The other nodes have elected their leaders by then.
+/// The time that it takes to restore a disk. By then, the other nodes have elected new leaders.
 const RESTORE_US: u64 = 5_000_000;
 
 impl Simulator {
@@ -34,7 +34,7 @@ impl Simulator {
         }
     }
 
-    /// Strikes the cluster, which has converged.
+    /// Injects `disaster` into the cluster, which must have converged.
     pub(crate) fn strike(&mut self, disaster: Disaster) {
         match disaster {
             Disaster::Rollback => self.roll_back(),
@@ -68,7 +68,8 @@ impl Simulator {
         self.schedule(RESTORE_US, Event::Restart(machine_id));
     }
 
-    /// Every group keeps one of its three replicas.
+    /// Destroys the disks of two members and starts a forced recovery. Every Raft group keeps at
+    /// least one of its three replicas.
     fn lose_quorum(&mut self) {
         let mut members: Vec<_> = self.control_plane.desired_members().into_iter().collect();
         self.prng.shuffle(&mut members);
@@ -80,7 +81,7 @@ impl Simulator {
             self.replace_disk(machine_id);
         }
 
-        // The lost leaders may have committed entries of their own, for which no client waits.
+        // The lost leaders may have committed internal entries that no client was waiting for.
         self.invariants.forget_entries();
         self.invariants.counts.recoveries += 1;
 
@@ -95,7 +96,8 @@ impl Simulator {
         self.spawner().spawn(Owner::External, recovery.run(lost));
     }
 
-    /// Restarts a node that has stored an order. The power may fail while it carries that out.
+    /// Restarts a node that has stored a recovery order. The power may fail while the node executes
+    /// the order.
     pub(crate) fn restart_for_order(&mut self, machine_id: MachineId) {
         self.crash(machine_id, Crash::Kill);
         self.log(format!("machine {} restarts for a forced recovery", machine_id.0));

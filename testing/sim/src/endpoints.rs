@@ -21,25 +21,25 @@ use crate::services::Published;
 /// A running node.
 #[derive(Clone)]
 pub struct Endpoint {
-    /// The node.
+    /// The node's id.
     pub node: NodeId,
-    /// Its router, which forwards requests to the leaders of partitions.
+    /// The node's router, which forwards requests to partition leaders.
     pub router: Router,
-    /// Answers nodes that join or want to repair themselves.
+    /// The handler for requests from nodes that are joining or repairing themselves.
     pub responder: Responder,
-    /// Its engine, for the survey of a forced recovery.
+    /// The node's engine, which a forced recovery surveys.
     pub engine: Weak<dyn Engine>,
-    /// Its log, for the same.
+    /// The node's log, which a forced recovery surveys.
     pub log: Weak<dyn Log>,
-    /// What its commands share.
+    /// The services that the node's commands share.
     pub services: Arc<Services>,
-    /// What the transactions of all nodes have published.
+    /// The messages that transactions have published, across all nodes.
     pub published: Arc<Published>,
-    /// What it knows of the cluster.
+    /// The node's view of the cluster.
     pub cluster_view: Arc<ClusterView>,
-    /// The clock of its process.
+    /// The clock of the node's process.
     pub clock: Arc<AgreedClock>,
-    /// The newest feature level that it knows.
+    /// The newest feature level that the node supports.
     pub feature_level: FeatureLevel,
 }
 
@@ -58,12 +58,12 @@ impl Endpoints {
         self.0.borrow_mut().remove(&machine_id);
     }
 
-    /// The node that runs on a machine.
+    /// Returns the node that is running on a machine.
     pub(crate) fn get(&self, machine_id: MachineId) -> Option<Endpoint> {
         self.0.borrow().get(&machine_id).cloned()
     }
 
-    /// The running nodes, by machine.
+    /// Returns all running nodes along with their machines.
     pub fn all(&self) -> Vec<(MachineId, Endpoint)> {
         self.0.borrow().iter().map(|(id, endpoint)| (*id, endpoint.clone())).collect()
     }

@@ -7,18 +7,18 @@ use crate::fault::FaultEnd;
 use crate::ids::{MachineId, ProcessId};
 use crate::network::Packet;
 
-/// Something that happens at a certain time. An event for a process that has ended by then is
-/// ignored.
+/// An event that is scheduled for a specific time. An event for a process that has stopped by then
+/// is ignored.
 pub(crate) enum Event {
     /// A packet arrives.
     Deliver { to: MachineId, packet: Packet, sender: ProcessId, sent_us: u64 },
-    /// The raft worker of a process runs one round.
+    /// A process's Raft worker runs one round.
     RunWorker(ProcessId),
-    /// The executor of a process runs.
+    /// A process's executor runs.
     RunExecutor(ProcessId),
-    /// The installer of a process does a job.
+    /// A process's installer runs one job.
     RunInstaller(ProcessId),
-    /// A node gets the meta state of another node.
+    /// A node fetches the meta state from another node.
     PullState(ProcessId),
     /// A node checks the size of its log.
     CompactLog(ProcessId),
@@ -30,19 +30,20 @@ pub(crate) enum Event {
     SendFrame(ProcessId, u64),
     /// A snapshot transfer times out at its sender.
     SnapshotTimeout(ProcessId, u64),
-    /// The node on a machine is started again.
+    /// The node on a machine is restarted.
     Restart(MachineId),
-    /// The planned fault with this index is injected. The second number is how long it has waited
-    /// for a target, in microseconds.
+    /// The planned fault with this index is injected. The second field is how long the fault has
+    /// been waiting for a target, in microseconds.
     InjectFault(usize, u64),
-    /// A fault hits a machine that has just applied a step of a hand-over.
+    /// A fault hits a machine that has just applied a handover step.
     DisturbHandover(MachineId),
-    /// An effect of a fault ends.
+    /// One of a fault's effects ends.
     EndFault(FaultEnd),
 }
 
 impl Event {
-    /// A number for the fingerprint of a run, different for different kinds and machines.
+    /// Returns the event's contribution to the run's fingerprint. The number differs between event
+    /// kinds and between machines.
     pub(crate) fn number(&self) -> u64 {
         let (kind, machine) = match self {
             Event::Deliver { to, packet, .. } => (packet.to.0 << 8, *to),
@@ -63,7 +64,8 @@ impl Event {
         (kind << 8) | u64::from(machine.0)
     }
 
-    /// The machine whose pause defers the event, if any does.
+    /// Returns the machine that the event runs on, if any. The event is deferred while that machine
+    /// is paused.
     pub(crate) fn runs_on(&self) -> Option<MachineId> {
         match self {
             Event::Deliver { to, .. } => Some(*to),

@@ -7,71 +7,73 @@ use crate::ids::MachineId;
 use crate::network::LinkFault;
 use crate::prng::Prng;
 
-/// A fault.
+/// A fault that the nemesis can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// Kills the process.
     Kill,
-    /// Cuts the power of a machine: of the writes that were not synced an arbitrary part is lost or
-    /// torn.
+    /// Cuts a machine's power. An arbitrary part of the unsynced writes is lost or torn.
     PowerLoss,
-    /// Cuts the power after this many more disk operations, so in the middle of a raft round.
+    /// Cuts the power after this many more disk operations, so that it fails in the middle of a
+    /// Raft round.
     PowerLossAfterWrites(u8),
-    /// Cuts the power of all machines at once.
+    /// Cuts the power to all machines simultaneously.
     ClusterPowerLoss,
-    /// Kills a majority of the processes at once.
+    /// Kills a majority of the processes simultaneously.
     KillMajority,
-    /// Makes a sync fail; the data that it should have saved never reaches the disk.
+    /// Makes a sync fail. The data that it should have saved never reaches the disk.
     SyncError,
     /// Makes a write fail.
     WriteError,
     /// Makes the engine fail.
     EngineError,
-    /// Fills the disk, for this many milliseconds.
+    /// Fills the disk for this many milliseconds.
     FullDisk(u16),
-    /// Makes all reads of the log fail, for this many milliseconds.
+    /// Makes all log reads fail for this many milliseconds.
     ReadErrors(u16),
-    /// Makes every sync take this many milliseconds, for two seconds.
+    /// Slows the disk down for two seconds, during which every sync takes this many milliseconds.
     SlowDisk(u16),
     /// Pauses the process for this many milliseconds (SIGSTOP).
     Pause(u16),
-    /// Suspends the machine for this many milliseconds: its monotonic clock does not advance.
+    /// Suspends the machine for this many milliseconds, during which its monotonic clock does not
+    /// advance.
     Suspend(u16),
-    /// Makes the wall clock jump, so that it is wrong by this many milliseconds.
+    /// Makes the wall clock jump so that it is off by this many milliseconds.
     ClockJump(i32),
-    /// Makes the wall clock jump far ahead, and come back. All such faults of a run hit the same
+    /// Makes the wall clock jump far ahead and later return. All such faults in a run hit the same
     /// machine.
     FarClockJump {
-        /// How far it jumps, in seconds.
+        /// How far the clock jumps, in seconds.
         ahead_s: u32,
-        /// When it comes back, in milliseconds.
+        /// How long the clock stays ahead, in milliseconds.
         for_ms: u16,
     },
     /// Makes both clocks drift by this many parts per million.
     ClockDrift(i32),
-    /// Isolates a machine, for this many milliseconds.
+    /// Isolates a machine for this many milliseconds.
     Isolate(u16),
     /// Drops everything that is sent to a machine.
     BlockInbound(u16),
     /// Drops everything that a machine sends.
     BlockOutbound(u16),
-    /// Splits the machines into two halves that only one machine can reach both of.
+    /// Splits the machines into two halves, leaving one machine that can reach both.
     Bridge(u16),
     /// Lets every machine reach only its two neighbours.
     Ring(u16),
-    /// Drops raft messages.
+    /// Drops Raft messages.
     PacketLoss(u16),
-    /// Duplicates and reorders raft messages.
+    /// Duplicates and reorders Raft messages.
     Reorder(u16),
     /// Delays all packets.
     Delay(u16),
     /// Interrupts and corrupts snapshot transfers.
     SnapshotFaults(u16),
-    /// Transfers all leaderships of a node away and back again, repeatedly.
+    /// Repeatedly transfers all of a node's leaderships away and back again.
     TransferStorm(u16),
-    /// Replaces a disk by an empty one, and the node by a new one.
+    /// Replaces a disk with an empty one, and its node with a new one.
     DiskLoss,
-    /// Damages the log while the node is down. If the node finds that, it repairs itself.
+    /// Corrupts the log while the node is down. If the node detects the corruption, it repairs
+    /// itself.
     BitRot,
     /// Starts copies of a running node, and takes a snapshot of its disk.
     Clone,
@@ -84,13 +86,13 @@ pub enum Fault {
 /// A disaster at the end of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disaster {
-    /// One machine gets back the disk that it had at the time of a [`Fault::Clone`].
+    /// One machine's disk is rolled back to its state at the time of a [`Fault::Clone`].
     Rollback,
-    /// Two machines lose their disks, and a person forces a recovery.
+    /// Two machines lose their disks, and an administrator forces a recovery.
     QuorumLoss,
 }
 
-/// The end of one effect of a fault.
+/// An action that ends one of a fault's effects.
 #[derive(Clone, Debug)]
 pub(crate) enum FaultEnd {
     /// Unblocks links.
@@ -99,32 +101,32 @@ pub(crate) enum FaultEnd {
     RestoreLinks(LinkFault),
     /// Resumes a machine.
     Resume(MachineId),
-    /// Lets reads of the log succeed again.
+    /// Lets log reads succeed again.
     RestoreReads(MachineId),
-    /// Takes a far jump of a wall clock back.
+    /// Reverts a wall clock's far jump.
     RestoreClock(MachineId),
     /// Frees space on a full disk.
     FreeDisk(MachineId),
-    /// Restores the sync latency of a slow disk, in microseconds.
+    /// Restores a slow disk's sync latency to the given number of microseconds.
     RestoreSync(MachineId, u64),
     /// Lets snapshot transfers succeed again.
     RestoreSnapshots,
-    /// Transfers the leaderships of a node `away` or back, and then `steps` times more.
+    /// Transfers a node's leaderships `away` or back, and then schedules `steps` more transfers.
     NextTransfer { machine_id: MachineId, steps: u64, away: bool },
-    /// Replaces a damaged disk, unless that has happened.
+    /// Replaces a corrupted disk, unless it has already been replaced.
     ReplaceDisk { machine_id: MachineId, disk_id: u64 },
 }
 
 /// The role of a node that a fault is injected into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Leads a partition.
+    /// The node leads a partition.
     Leader,
-    /// Follows in a partition.
+    /// The node is a follower for a partition.
     Follower,
-    /// Has a replica that is a learner.
+    /// The node hosts a learner replica.
     Learner,
-    /// Leads the meta group.
+    /// The node leads the meta group.
     MetaLeader,
 }
 
@@ -132,7 +134,7 @@ impl Role {
     /// All roles.
     pub const ALL: [Role; 4] = [Role::Leader, Role::Follower, Role::Learner, Role::MetaLeader];
 
-    /// A random role.
+    /// Returns a random role.
     pub fn random(prng: &mut Prng) -> Role {
         *prng.pick(&Role::ALL).unwrap_or(&Role::Leader)
     }
@@ -150,11 +152,11 @@ impl fmt::Display for Role {
 }
 
 impl Fault {
-    /// The number of kinds that [`Fault::random`] chooses from.
+    /// The number of fault kinds that [`Fault::random`] chooses from.
     pub const KINDS: usize = 28;
 
-    /// A random fault. It makes wall clocks wrong by at most `clock_error_ms` in either direction;
-    /// 0 means any amount.
+    /// Returns a random fault. The fault skews wall clocks by at most `clock_error_ms` in either
+    /// direction, where 0 means that there is no limit.
     pub fn random(prng: &mut Prng, clock_error_ms: u64) -> Fault {
         let ms = |prng: &mut Prng| u16::try_from(prng.range(50, 4_000)).unwrap_or(50);
         match prng.below(Fault::KINDS as u64) {
@@ -189,8 +191,8 @@ impl Fault {
         }
     }
 
-    /// A jump of 10 seconds to a day. Some end before the node gives its leaderships away, and some
-    /// after that.
+    /// Returns a clock jump of between 10 seconds and one day. Some jumps end before the node
+    /// transfers its leaderships away, and some end afterwards.
     pub fn far_jump(prng: &mut Prng) -> Fault {
         let ahead_s_max = *prng.pick(&[60, 3_600, 86_400]).unwrap_or(&60);
         Fault::FarClockJump {
@@ -199,12 +201,12 @@ impl Fault {
         }
     }
 
-    /// Whether it is a [`Fault::FarClockJump`].
+    /// Returns whether this is a [`Fault::FarClockJump`].
     pub fn is_far_jump(&self) -> bool {
         matches!(self, Fault::FarClockJump { .. })
     }
 
-    /// Whether it affects all nodes at once.
+    /// Returns whether the fault affects the whole cluster instead of a single node.
     pub fn is_global(&self) -> bool {
         matches!(
             self,
@@ -221,7 +223,7 @@ impl Fault {
         )
     }
 
-    /// The name of its kind.
+    /// Returns the name of the fault's kind.
     pub fn kind(&self) -> &'static str {
         match self {
             Fault::Kill => "kill",
@@ -266,7 +268,8 @@ fn jump_ms(prng: &mut Prng, clock_error_ms: u64) -> i32 {
 }
 
 fn drift_ppm(prng: &mut Prng, clock_error_ms: u64) -> i32 {
-    // A run lasts a few minutes at most, so this drift stays within the error.
+    // A run lasts a few minutes at most, so the accumulated drift stays within the allowed clock
+    // error.
     let max = if clock_error_ms == 0 { 100_000 } else { clock_error_ms / 2 };
     let ppm = i32::try_from(prng.below(max + 1)).unwrap_or(0);
     if prng.percent(50) { ppm } else { -ppm }

@@ -1,21 +1,22 @@
 //! The identities of simulated machines and processes.
 
-/// A machine, numbered from 0. Its disk and the node that runs on it may change.
+/// The id of a machine, starting at 0. A machine's disk and the node that runs on it may change
+/// over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MachineId(pub u8);
 
 impl MachineId {
-    /// The name of the node that runs on the machine, which is also its host name.
+    /// Returns the name of the node that runs on the machine, which is also its host name.
     pub fn node_name(self) -> String {
         format!("m{}", self.0)
     }
 }
 
-/// A process: one run of a node on a machine, until it stops or crashes.
+/// The id of a process, which is one run of a node on a machine until it stops or crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId {
-    /// The machine that it runs on.
+    /// The machine that the process runs on.
     pub machine: MachineId,
-    /// The number of the process on this machine, from 1.
+    /// The sequence number of the process on its machine, starting at 1.
     pub incarnation: u32,
 }

@@ -1,4 +1,4 @@
-//! Invariants over all nodes, checked after every event.
+//! Cluster-wide invariants that are checked after every event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,88 +13,89 @@ use crate::ids::MachineId;
 use crate::network::{Packet, Payload};
 use crate::older_version;
 
-/// Checks what no single node can check: it knows the replicas, leaders and committed entries of
-/// all of them.
+/// The checker for invariants that no single node can verify. It tracks the replicas, leaders and
+/// committed entries of all nodes.
 #[derive(Default)]
 pub struct Invariants {
     leaders: BTreeMap<(GroupId, Term), ReplicaId>,
     committed: BTreeMap<(GroupId, LogIndex), (Term, u32)>,
-    /// The disk of each replica: a replica never exists on two disks.
+    /// The disk that holds each replica. A replica must never exist on two disks.
     replica_disks: BTreeMap<(GroupId, ReplicaId), u64>,
-    /// The entry that has each section of a partition.
+    /// The log entry that contains each section of a partition.
     sections: BTreeMap<(PartitionId, LogIndex), (GroupId, LogIndex)>,
-    /// Whether the target of each hand-over has taken the partitions.
+    /// For each handover, whether its target took over the partitions.
     outcomes: BTreeMap<HandoverId, bool>,
-    /// What the replicas of each machine owned when they were last checked.
+    /// The partitions that each machine's replicas owned at the last check.
     ownership: BTreeMap<MachineId, BTreeMap<GroupId, Ownership>>,
     violations: Vec<String>,
-    /// The totals of the run.
+    /// The run's statistics.
     pub counts: Counts,
 }
 
-/// The totals of a run.
+/// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Elected leaders.
+    /// The number of leaders that were elected.
     pub elections: u64,
-    /// Committed entries, each counted once.
+    /// The number of distinct committed entries.
     pub entries: u64,
-    /// Hand-overs whose target has taken the partitions.
+    /// The number of handovers whose target took over the partitions.
     pub handovers: u64,
-    /// Hand-overs that were called off.
+    /// The number of handovers that were cancelled.
     pub handovers_called_off: u64,
-    /// Installed snapshots.
+    /// The number of installed snapshots.
     pub snapshots: u64,
-    /// Interrupted snapshot transfers.
+    /// The number of interrupted snapshot transfers.
     pub snapshots_interrupted: u64,
-    /// Transfers that their leader has cancelled, mostly because its term had ended.
+    /// The number of snapshot transfers that the leader cancelled, usually because its term had
+    /// ended.
     pub snapshots_cancelled: u64,
-    /// Snapshots that the receiver refused.
+    /// The number of snapshots that the receiver rejected.
     pub snapshots_refused: u64,
-    /// Starts of nodes.
+    /// The number of node starts.
     pub starts: u64,
-    /// Damaged disks that a node refused.
+    /// The number of corrupted disks that a node rejected.
     pub refused_disks: u64,
-    /// Damaged disks that their node has emptied.
+    /// The number of corrupted disks that their node wiped.
     pub repairs: u64,
-    /// Disks that were rolled back.
+    /// The number of disks that were rolled back.
     pub rollbacks: u64,
-    /// Forced recoveries.
+    /// The number of forced recoveries.
     pub recoveries: u64,
-    /// Sent raft messages.
+    /// The number of Raft messages sent.
     pub messages: u64,
-    /// Acknowledged transactions of several operations.
+    /// The number of acknowledged transactions with more than one operation.
     pub transactions: u64,
-    /// Acknowledged Lua scripts.
+    /// The number of acknowledged Lua scripts.
     pub scripts: u64,
-    /// Parts of pipelines that a node has got from another one.
+    /// The number of request batches that were forwarded from one node to another.
     pub forwarded: u64,
-    /// Pipelines over two partitions of one group whose order was checked.
+    /// The number of pipelines whose order was checked across two partitions of one Raft group.
     pub ordered_pipelines: u64,
-    /// Acknowledged flushes.
+    /// The number of acknowledged `FLUSHDB` commands.
     pub flushes: u64,
-    /// Acknowledged renames in pages.
+    /// The number of acknowledged paged renames.
     pub renames: u64,
-    /// Deliveries of messages from queues.
+    /// The number of messages delivered from queues.
     pub queue_messages: u64,
-    /// Delivered entries of the stream.
+    /// The number of stream entries delivered.
     pub stream_entries: u64,
-    /// Delivered entries of the topic.
+    /// The number of topic entries delivered.
     pub topic_entries: u64,
-    /// Popped members of the sorted set.
+    /// The number of members popped from the sorted set.
     pub sorted_set_members: u64,
-    /// Fields of hashes that expired or were removed.
+    /// The number of hash fields that expired or were removed.
     pub ended_fields: u64,
-    /// Blocking pops that returned a value.
+    /// The number of blocking pops that returned a value.
     pub blocking_pops: u64,
-    /// Those of them whose value was pushed while they waited.
+    /// The number of blocking pops whose value was pushed while they were waiting.
     pub woken_pops: u64,
-    /// Objects whose history the checker could not decide within its steps.
+    /// The number of objects whose history the checker could not decide within its step budget.
     pub undecided: u64,
 }
 
 impl Counts {
-    /// Every total with its name.
+    /// Returns every counter along with its name.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         [
             ("elections", self.elections),
@@ -129,13 +130,14 @@ impl Counts {
         .into_iter()
     }
 
-    /// The messages, entries, members and values that consumers have received.
+    /// Returns the total number of messages, entries, members and values that consumers have
+    /// received.
     pub fn deliveries(&self) -> u64 {
         let entries = self.stream_entries + self.topic_entries;
         self.queue_messages + entries + self.sorted_set_members + self.blocking_pops
     }
 
-    /// Adds the totals of another run.
+    /// Adds the counters of another run.
     pub fn add(&mut self, other: &Counts) {
         self.elections += other.elections;
         self.entries += other.entries;
@@ -169,28 +171,28 @@ impl Counts {
 }
 
 impl Invariants {
-    /// Whether any violation was found.
+    /// Returns whether any violation was found.
     pub fn is_violated(&self) -> bool {
         !self.violations.is_empty()
     }
 
-    /// The violations that were found.
+    /// Returns the violations that were found.
     pub fn violations(&self) -> &[String] {
         &self.violations
     }
 
-    /// Adds a violation.
+    /// Records a violation.
     pub fn report_violation(&mut self, violation: String) {
         self.violations.push(violation);
     }
 
-    /// Forgets the committed entries, because a forced recovery may use their indexes again.
+    /// Forgets the committed entries, because a forced recovery may reuse their indexes.
     pub(crate) fn forget_entries(&mut self) {
         self.committed.clear();
         self.sections.clear();
     }
 
-    /// Checks a packet that is sent: every raft message comes from a replica that exists.
+    /// Checks that every Raft message in an outgoing packet comes from a replica that exists.
     pub fn check_packet(&mut self, packet: &Packet) {
         if let Payload::Raft(messages) = &packet.payload {
             self.counts.messages += messages.len() as u64;
@@ -210,7 +212,7 @@ impl Invariants {
         }
     }
 
-    /// Checks that a replica exists on one disk only.
+    /// Checks that a replica exists on only one disk.
     pub fn check_replica(
         &mut self,
         machine_id: MachineId,
@@ -229,7 +231,7 @@ impl Invariants {
         }
     }
 
-    /// Checks that a group has one leader per term.
+    /// Checks that a Raft group has at most one leader per term.
     pub fn check_leader(&mut self, group: GroupId, term: Term, replica: ReplicaId) {
         match self.leaders.insert((group, term), replica) {
             None => self.counts.elections += 1,
@@ -242,8 +244,8 @@ impl Invariants {
         }
     }
 
-    /// Checks that a node of an earlier version, which knows levels up to `known`, can read a
-    /// committed entry.
+    /// Checks that a node running an older version, which supports feature levels up to `known`,
+    /// can read a committed entry.
     pub(crate) fn check_readable(
         &mut self,
         machine_id: MachineId,
@@ -262,9 +264,9 @@ impl Invariants {
         }
     }
 
-    /// Checks that each partition has one owner: on this machine, and by the outcomes that all
-    /// replicas have seen. Returns whether a replica of the machine has applied a step since the
-    /// last call.
+    /// Checks that each partition has only one owner, both on this machine and according to the
+    /// handover outcomes that all replicas have seen. Returns whether one of the machine's replicas
+    /// has applied a handover step since the last call.
     pub(crate) fn check_ownership(
         &mut self,
         machine_id: MachineId,
@@ -274,19 +276,25 @@ impl Invariants {
         if *before == groups {
             return false;
         }
-        let has_stepped =
-            groups.iter().any(|(group, now)| before.get(group).is_some_and(|it| it != now));
+
+        let has_stepped = groups
+            .iter()
+            .any(|(group, now)| before.get(group).is_some_and(|previous| previous != now));
         before.clone_from(&groups);
+
+        // No two Raft groups on this machine may serve the same partition.
         let mut served = BTreeSet::new();
         if let Some(twice) =
-            groups.values().flat_map(|it| &it.partitions).find(|it| !served.insert(**it))
+            groups.values().flat_map(|owned| &owned.partitions).find(|id| !served.insert(**id))
         {
             self.report_violation(format!(
                 "two groups serve partition {twice} on machine {}",
                 machine_id.0
             ));
         }
-        let outcomes = groups.values().flat_map(|it| [it.resolved, it.decided]);
+
+        // All replicas must agree on the outcome of each handover.
+        let outcomes = groups.values().flat_map(|owned| [owned.resolved, owned.decided]);
         for Outcome { id, is_taken } in outcomes.filter(|outcome| outcome.id.0 > 0) {
             match self.outcomes.insert(id, is_taken) {
                 None if is_taken => self.counts.handovers += 1,
@@ -300,7 +308,7 @@ impl Invariants {
         has_stepped
     }
 
-    /// Checks that one entry of one group has each section of a partition.
+    /// Checks that each section of a partition appears in only one entry of one Raft group.
     fn check_sections(&mut self, group: GroupId, entry: &Entry) {
         let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return };
         for section in envelope.sections {
@@ -321,6 +329,7 @@ impl Invariants {
         if entry.kind == EntryKind::Command && !self.committed.contains_key(&(group, entry.index)) {
             self.check_sections(group, &entry);
         }
+
         let found = (entry.term, crc32fast::hash(&entry.data));
         let known = self.committed.entry((group, entry.index)).or_insert_with(|| {
             self.counts.entries += 1;

@@ -1,19 +1,21 @@
-//! Deterministic simulation of whole Flin clusters under faults, in the manner of FoundationDB and
+//! Deterministic simulation of entire Flin clusters under faults, in the style of FoundationDB and
 //! TigerBeetle.
 //!
-//! The code under test is the code that ships: raft worker, executor, log, router, balancer, state
-//! machines and snapshot frames, with their dependencies replaced by simulated ones: time and tasks
-//! ([`runtime`]), disks that lose unsynced data ([`flin_fakes::MemoryDisk`]), clocks with errors
+//! The simulation runs the production code: the Raft worker, executor, log, router, balancer, state
+//! machines and snapshot frames. Only their dependencies are simulated: time and tasks
+//! ([`runtime`]), disks that lose unsynced data ([`flin_fakes::MemoryDisk`]), inaccurate clocks
 //! ([`clock`]), and a network that drops, duplicates, delays and reorders packets ([`network`]).
 //!
-//! A seed determines a [`plan::Plan`]: a cluster, its clients and the faults. [`run::run`] executes
-//! it. After every event [`invariants`] checks what no single node can: that no term has two
-//! leaders, no index two entries, and no replica two disks. At the end all faults are healed. Then
-//! the cluster has to converge to its desired state with equal replicas, and the history of the
-//! clients has to be linearizable, that of transactions strictly serializable.
+//! A seed determines a [`plan::Plan`], which describes a cluster, its clients and the faults.
+//! [`run::run`] executes the plan. After every event, [`invariants`] checks properties that no
+//! single node can check: no term has two leaders, no index has two different entries, and no
+//! replica exists on two disks. At the end, all faults are healed. The cluster must then converge
+//! to its desired state with identical replicas, the clients' history must be linearizable, and the
+//! transaction history must be strictly serializable.
 //!
-//! A run is a function of its plan: the same seed produces the same events, which a test checks.
-//! Seeds that have failed are kept in `seeds.txt` and replayed in every test.
+//! A run is a pure function of its plan, so the same seed always produces the same events. A test
+//! verifies this. Seeds that have failed in the past are stored in `seeds.txt` and replayed in
+//! every test run.
 
 pub mod clock;
 pub mod control_plane;

@@ -1,4 +1,4 @@
-//! Simulated machines: disk, clocks, and the node that runs on them.
+//! Simulated machines, each with a disk, clocks and the node that runs on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,47 +36,48 @@ use crate::ids::{MachineId, ProcessId};
 use crate::outgoing::{ObservedLog, Outgoing, Transport};
 use crate::runtime::Time;
 
-/// As in production.
+/// The Raft timing, which is the same as in production.
 pub const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
-/// Small, so that rows are drained every few writes, and records are evicted often.
+/// The row cache limits. They are small, so that rows are flushed every few writes and records are
+/// evicted often.
 const TABLE: TableOptions = TableOptions { dirty_bytes: 2 << 10, cache_bytes: 32 << 10 };
 
-/// Small, so that followers that catch up are slowed down.
+/// The flow control limit. It is small, so that followers are throttled while they catch up.
 const FLOW_CONTROL_BYTES: u64 = 4 << 10;
 
-/// A machine.
+/// A simulated machine.
 pub struct Machine {
-    /// Which machine it is.
+    /// The machine's id.
     pub id: MachineId,
-    /// The clocks.
+    /// The machine's clocks.
     pub clock: Arc<MachineClock>,
-    /// The disk with the log.
+    /// The disk that stores the log.
     pub disk: MemoryDisk,
-    /// The data of the engine, which is not on that disk.
+    /// The engine's data, which is simulated separately from `disk`.
     pub engine: MemoryEngine,
-    /// The number of the disk: every disk of a run has its own.
+    /// The disk's id, which is unique within a run.
     pub disk_id: u64,
-    /// The node whose data the disk holds.
+    /// The node whose data is on the disk.
     pub identity: Option<NodeId>,
-    /// The cached copy of the meta state, as the node keeps it in a file.
+    /// The cached copy of the meta state, which a real node stores in a file.
     pub cached_state: Option<Arc<ClusterState>>,
-    /// The recovery order that the next process has to carry out.
+    /// The recovery order that the next process must execute.
     pub order: Option<Order>,
-    /// Whether bytes of the log were damaged, or the disk was rolled back.
+    /// Whether the log was corrupted or the disk was rolled back.
     pub log_damaged: bool,
-    /// What the log held before it was damaged.
+    /// Each Raft group's record and last index before the log was corrupted.
     pub log_before_damage: BTreeMap<GroupId, (GroupRecord, LogIndex)>,
-    /// The commit index of each group before the log was damaged.
+    /// Each Raft group's commit index before the log was corrupted.
     pub committed_before_damage: BTreeMap<GroupId, LogIndex>,
-    /// The last index of each group when the process ended.
+    /// Each Raft group's last index when the process stopped.
     pub last_indexes: BTreeMap<GroupId, LogIndex>,
-    /// Since when the machine is suspended.
+    /// The time at which the machine was suspended, if it is currently suspended.
     pub suspended_since_us: Option<u64>,
-    /// Whether reads of the log fail.
+    /// Whether log reads fail.
     pub disk_unreadable: bool,
-    /// Whether a fault was injected that may end the process.
+    /// Whether a fault has been injected that may cause the process to exit.
     pub disk_faulty: bool,
     /// Whether the disk is full.
     pub disk_full: bool,
@@ -84,15 +85,16 @@ pub struct Machine {
     pub sync_us: u64,
     /// The number of processes started on this machine so far.
     pub incarnations: u32,
-    /// The feature level that the disk is marked with: older versions refuse it.
+    /// The feature level that the disk is marked with. Versions that do not support this level
+    /// reject the disk.
     pub format: FeatureLevel,
-    /// The newest feature level that the installed version knows.
+    /// The newest feature level that the installed version supports.
     pub feature_level: FeatureLevel,
     /// The running process.
     pub process: Option<Process>,
 }
 
-/// A snapshot of the disk of a machine.
+/// A snapshot of a machine's disk.
 pub(crate) struct DiskImage {
     pub machine_id: MachineId,
     pub disk_id: u64,
@@ -103,67 +105,67 @@ pub(crate) struct DiskImage {
 
 /// A running node.
 pub struct Process {
-    /// The identity of the node.
+    /// The node's id.
     pub node: NodeId,
-    /// Which process it is.
+    /// The process's id.
     pub id: ProcessId,
-    /// The clock of all its code.
+    /// The clock that all of the process's code uses.
     pub clock: Arc<AgreedClock>,
-    /// The processes that it has had a packet from.
+    /// The processes that this process has received a packet from.
     pub connected: BTreeSet<ProcessId>,
-    /// Runs its groups step by step.
+    /// The stepper that runs the node's Raft groups one step at a time.
     pub stepper: Stepper,
-    /// The mailbox of its groups.
+    /// The mailbox of the node's Raft groups.
     pub groups: Groups,
-    /// Its view of the cluster.
+    /// The node's view of the cluster.
     pub cluster_view: Arc<ClusterView>,
-    /// Routes requests to the leaders.
+    /// The router that sends requests to the leaders.
     pub router: Router,
-    /// The log, which is compacted from outside.
+    /// The log, whose compaction the simulator triggers.
     pub log: Arc<dyn Log>,
-    /// The machine's engine with the table of this process in front of it.
+    /// The machine's engine, behind this process's row cache.
     pub engine: Arc<dyn Engine>,
-    /// The metrics of its groups.
+    /// The metrics of the node's Raft groups.
     pub metrics: RaftMetrics,
-    /// What it has sent.
+    /// The output that the process has sent.
     pub outgoing: Arc<Mutex<Outgoing>>,
-    /// Changes of the meta state.
+    /// A subscription to changes in the meta state.
     pub states: watch::Receiver<Option<Arc<ClusterState>>>,
-    /// Changes of its report about the groups that it leads.
+    /// A subscription to the node's reports about the Raft groups that it leads.
     pub reports: watch::Receiver<LeaderReport>,
-    /// Incoming snapshot transfers, by group.
+    /// The incoming snapshot transfers, by Raft group.
     pub incoming_snapshots: BTreeMap<GroupId, IncomingSnapshot>,
-    /// Outgoing snapshot transfers, by transfer.
+    /// The outgoing snapshot transfers, by transfer id.
     pub outgoing_snapshots: BTreeMap<u64, OutgoingSnapshot>,
-    /// Until when the raft worker waits for the disk.
+    /// The time until which the Raft worker is blocked on the disk.
     pub busy_until_us: u64,
-    /// When the raft worker is scheduled to run next.
+    /// The time at which the Raft worker is scheduled to run next.
     pub next_round_us: Option<u64>,
     /// Whether an executor is scheduled to run.
     pub executor_scheduled: bool,
     /// Whether the installer is scheduled to run.
     pub installer_scheduled: bool,
-    /// Stops its background tasks.
+    /// The token that stops the process's background tasks.
     pub stop: CancellationToken,
 }
 
-/// A snapshot transfer at its receiver.
+/// The receiver's side of a snapshot transfer.
 pub struct IncomingSnapshot {
-    /// The number that the simulation has given the transfer, in place of a connection.
+    /// The id that the simulator assigned to the transfer. It stands in for a connection.
     pub transfer: u64,
-    /// The frames received so far; `None` once the snapshot is complete.
+    /// The frames received so far, or `None` once the snapshot is complete.
     pub staging: Option<Incoming>,
 }
 
-/// A snapshot transfer at its sender.
+/// The sender's side of a snapshot transfer.
 pub struct OutgoingSnapshot {
-    /// What the raft worker has asked for.
+    /// The transfer that the Raft worker requested.
     pub transfer: Transfer,
-    /// The frames that are left, the next one last.
+    /// The remaining frames, with the next one last.
     pub frames: Vec<SnapshotFrame>,
 }
 
-/// The limits of a log: small, so that followers often need a snapshot.
+/// The size limits of a log. They are small, so that followers often need a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct LogSize {
     /// The size of a segment.
@@ -172,19 +174,19 @@ pub struct LogSize {
     pub budget_bytes: u64,
 }
 
-/// Why a node did not start.
+/// The reason that a node failed to start.
 #[derive(Debug)]
 pub enum StartError {
     /// The log could not be opened.
     Log(LogError),
-    /// The groups could not be loaded.
+    /// The Raft groups could not be loaded.
     RaftStore(Fatal),
-    /// A recovery order could not be carried out.
+    /// A recovery order could not be executed.
     Recovery(ForceError),
 }
 
 impl Machine {
-    /// A new machine with an empty disk.
+    /// Creates a machine with an empty disk.
     pub fn new(id: MachineId, time: Time, disk_id: u64, sync_us: u64) -> Self {
         Machine {
             id,
@@ -211,7 +213,7 @@ impl Machine {
         }
     }
 
-    /// Replaces the disk by an empty one.
+    /// Replaces the disk with an empty one.
     pub fn replace_disk(&mut self, disk_id: u64) {
         self.disk = MemoryDisk::new();
         self.engine = MemoryEngine::new();
@@ -224,7 +226,7 @@ impl Machine {
         self.last_indexes.clear();
     }
 
-    /// The last index of a group in the log, whether or not the node is running.
+    /// Returns a Raft group's last log index, whether or not the node is running.
     pub fn last_index(&self, group: GroupId) -> LogIndex {
         match &self.process {
             Some(process) => process.log.last_index(group),
@@ -232,7 +234,7 @@ impl Machine {
         }
     }
 
-    /// Records what the log holds, before it is damaged.
+    /// Records the log's contents before it is corrupted.
     pub fn record_log(&mut self) {
         let Some(process) = &self.process else { return };
         let records = process.log.groups().into_iter();
@@ -253,19 +255,19 @@ impl Machine {
         };
         let (group, (record, last)) = self.log_before_damage.iter().find(lost)?;
         let now = found.get(group);
-        let ends = process.log.last_index(*group);
+        let last_now = process.log.last_index(*group);
         Some(format!(
-            "group {group} was {record:?} up to index {last}, and is {now:?} up to {ends}"
+            "group {group} was {record:?} up to index {last}, and is {now:?} up to {last_now}"
         ))
     }
 
-    /// Whether the disk holds the undamaged data of a node.
+    /// Returns whether the disk holds a node's data and is not corrupted.
     pub fn is_intact(&self) -> bool {
         self.identity.is_some() && !self.log_damaged
     }
 
-    /// Starts `node` on the data of the disk. On an empty disk an initial member creates its
-    /// replica of the meta group first.
+    /// Starts `node` from the data on the disk. If the disk is empty, an initial member first
+    /// creates its replica of the meta group.
     pub fn start(
         &mut self,
         node: NodeId,
@@ -274,13 +276,15 @@ impl Machine {
         executors: usize,
         seed: u64,
     ) -> Result<(), StartError> {
-        // Ids differ between processes, so that a response to an earlier one is ignored.
+        // Give each process its own range of request ids, so that responses meant for an earlier
+        // process are ignored.
         let next_request = u64::from(self.incarnations + 1) << 32;
         let outgoing = Arc::new(Mutex::new(Outgoing { next_request, ..Outgoing::default() }));
+
         let options = LogOptions {
             segment_bytes: log_size.segment_bytes,
             budget_bytes: log_size.budget_bytes,
-            // Small, so that entries are read from the disk.
+            // Keep the cache small, so that entries are read from the disk.
             cache_bytes: 4 << 10,
             prefill: false,
         };
@@ -324,12 +328,14 @@ impl Machine {
             build: Build { version: String::new(), feature_level: self.feature_level },
         };
         let host = RaftStore::open(deps, mailbox).map_err(StartError::RaftStore)?;
+
         let states = [host.cluster().cloned().map(Arc::new), self.cached_state.clone()];
         for state in states.into_iter().flatten() {
             cluster_view.set_cluster(state);
         }
         let mut states = cluster_view.cluster();
         states.mark_changed();
+
         self.identity = Some(node);
         self.incarnations += 1;
         self.process = Some(Process {
@@ -359,7 +365,7 @@ impl Machine {
     }
 }
 
-/// Creates the replica of the meta group that an initial member has, unless it exists.
+/// Creates an initial member's replica of the meta group, unless it already exists.
 fn create_meta_replica(
     engine: &dyn Engine,
     log: &dyn Log,
@@ -373,6 +379,7 @@ fn create_meta_replica(
     let first = genesis.begin().expect("every plan has a valid genesis");
     let configuration = first.first_configuration(group);
     let replica = configuration.replica_on(node).filter(|_| !known);
+
     if let Some(replica) = replica {
         create_replicas(
             engine,

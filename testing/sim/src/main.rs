@@ -1,4 +1,4 @@
-//! `flin-sim`: runs seeds on all cores, and prints the shrunk trace of one that fails.
+//! The `flin-sim` binary, which runs seeds on all cores and prints a shrunk trace if one fails.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write as _};
@@ -15,17 +15,17 @@ use flin_sim::run::{Outcome, run};
 use flin_sim::shrink::shrink;
 use tikv_jemallocator::Jemalloc;
 
-/// With the C library's allocator a fifth of a run is spent in it.
+/// The global allocator. With the C library's allocator, 20% of a run is spent on allocation.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// How many runs may be spent on shrinking a failure.
+/// The maximum number of runs to spend on shrinking a failure.
 const SHRINK_RUNS: u32 = 150;
-/// The command stops after this many failed seeds.
+/// The number of failed seeds after which the command stops.
 const FAILURES_MAX: usize = 5;
 
-/// `println!` that goes on when the reader has left, as `head` does: the exit code and the recorded
-/// seeds still count.
+/// A `println!` that ignores a closed pipe, such as when the output is piped to `head`. The exit
+/// code and the recorded seeds still matter in that case.
 macro_rules! print_line {
     ($($argument:tt)*) => {
         if let Err(error) = writeln!(std::io::stdout(), $($argument)*) {
@@ -46,7 +46,7 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds; exit with 1 if one fails
+    /// Run seeds and exit with status 1 if any of them fails
     Play(Play),
     /// Replay one seed and print its trace
     #[command(alias = "story")]
@@ -65,22 +65,22 @@ struct Size {
 
 #[derive(clap::Args)]
 struct Play {
-    /// Number of seeds
+    /// Number of seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// First seed [default: a new one]
+    /// First seed [default: derived from the current time]
     #[arg(long)]
     from: Option<u64>,
-    /// Run the seeds of this file first, and add those that fail
+    /// Run the seeds in this file first, and add any new failing seeds to it
     #[arg(long)]
     recorded: Option<PathBuf>,
-    /// With --recorded: only add the seeds that fail
+    /// Add failing seeds to the --recorded file, but do not run the seeds already in it
     #[arg(long, requires = "recorded")]
     skip_recorded: bool,
     /// Number of concurrent runs [default: one per core]
     #[arg(long)]
     threads: Option<usize>,
-    /// Write the report to this file, as JSON
+    /// Write the report to this file as JSON
     #[arg(long)]
     json: Option<PathBuf>,
     #[command(flatten)]
@@ -89,9 +89,9 @@ struct Play {
 
 #[derive(clap::Args)]
 struct Replay {
-    /// The seed
+    /// The seed to replay
     seed: u64,
-    /// Shrink the plan first, if the seed fails
+    /// If the seed fails, shrink its plan before printing the trace
     #[arg(long)]
     shrink: bool,
     /// Also list the operations on this object
@@ -120,6 +120,7 @@ fn replay(options: &Replay) -> ExitCode {
     if options.shrink && !outcome.violations.is_empty() {
         outcome = shrink(outcome, SHRINK_RUNS);
     }
+
     print_trace(&outcome);
     for operation in
         outcome.history.iter().filter(|operation| Some(operation.object) == options.history)
@@ -156,6 +157,7 @@ fn play(options: &Play) -> Result<ExitCode> {
     let old = seeds.len();
     seeds.extend(from..from.saturating_add(options.seeds));
     print_line!("{old} recorded seeds, then {} from {from} on", options.seeds);
+
     let mut report = Report::new(size);
     let mut failed = Vec::new();
     let threads = options.threads.unwrap_or_else(cores).min(seeds.len()).max(1);
@@ -175,6 +177,7 @@ fn play(options: &Play) -> Result<ExitCode> {
             });
         }
         drop(done);
+
         for outcome in outcomes {
             report.add(&outcome);
             if !outcome.violations.is_empty() {
@@ -189,6 +192,7 @@ fn play(options: &Play) -> Result<ExitCode> {
             }
         }
     });
+
     print_line!("{report}");
     if let Some(path) = &options.json {
         let json = report.to_json();
@@ -197,6 +201,7 @@ fn play(options: &Play) -> Result<ExitCode> {
     if let Some(path) = &options.recorded {
         flin_sim::seeds::add(path, &failed)?;
     }
+
     let Some(first) = failed.first() else { return Ok(ExitCode::SUCCESS) };
     print_line!("\nthe shrunk trace of seed {first}:\n");
     print_trace(&shrink(run(&Plan::from_seed(*first, size), true), SHRINK_RUNS));
@@ -204,7 +209,7 @@ fn play(options: &Play) -> Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-/// The options that a replay needs besides its seed.
+/// Returns the command-line options that a replay needs in addition to its seed.
 fn size_options(size: PlanSize) -> String {
     let default = PlanSize::default();
     let options = BTreeMap::from([
@@ -225,8 +230,8 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A seed that has not been run before, short enough to type. Runs of up to 1,000 seeds that begin
-/// in different seconds share none.
+/// Returns a seed that has not been run before and is short enough to type. Runs of up to 1,000
+/// seeds do not overlap as long as they start in different seconds.
 fn new_seed() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(1, |since| since.as_secs() * 1_000 % 100_000_000_000)

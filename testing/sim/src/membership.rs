@@ -1,4 +1,4 @@
-//! Runs the product's code for joining and for repairs on machines whose node is not running.
+//! Runs the production code for joins and repairs on machines whose node is not running.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::ids::MachineId;
 use crate::network::{BlockedLinks, LATENCY_US};
 use crate::runtime::{Owner, Spawner, Time};
 
-/// The pause between two attempts of a repair, and between two checks of the desired members.
+/// The interval between repair attempts, and between checks of the desired members.
 const PAUSE_US: u64 = 300_000;
 
-/// A machine that calls the running nodes.
+/// A machine that sends join and repair requests to the running nodes.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub disk: DiskStatus,
@@ -32,7 +32,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Joins the cluster with the empty disk, unless the machine is no longer meant to be a member.
+    /// Joins the cluster with an empty disk. Gives up if the machine stops being a desired member.
     pub(crate) async fn join(self) {
         let DiskStatus { machine_id, disk_id, .. } = self.disk;
         let name = machine_id.node_name();
@@ -63,7 +63,8 @@ impl Caller {
         }
     }
 
-    /// Asks for a proof until the cluster gives one, and then has the disk emptied.
+    /// Retries until the cluster proves that it does not need this node's data, and then requests
+    /// that the disk be wiped.
     pub(crate) async fn repair(self) {
         while prove_spare(&self, &self.disk.machine_id.node_name()).await.is_err() {
             self.time.sleep(PAUSE_US).await;
@@ -76,7 +77,7 @@ impl Caller {
         machines.find(|machine_id| peer_address(*machine_id) == address)
     }
 
-    /// Waits for the latency of a link, and forever if the link is blocked.
+    /// Waits for the link's latency, or forever if the link is blocked.
     async fn travel(&self, from: MachineId, to: MachineId) {
         self.time.sleep(LATENCY_US.1).await;
         if self.blocked.contains(from, to) {
@@ -104,7 +105,8 @@ impl Network for Caller {
             self.travel(own, other).await;
             let endpoint = self.endpoints.get(other).ok_or("the connection is refused")?;
 
-            // The task is paused and ended with the process that answers.
+            // Run the task as part of the responding process, so that it is paused and killed along
+            // with that process.
             let (reply, answer) = oneshot::channel();
             self.spawner.spawn(Owner::Process(other), async move {
                 let _ = reply.send(endpoint.responder.answer(request).await);

@@ -1,8 +1,8 @@
-//! The nemesis: injects the faults of the plan, and ends them.
+//! The nemesis, which injects the plan's faults and later ends them.
 //!
-//! Two things never happen, because no cluster can survive them: every group keeps a majority of
-//! voters with intact disks, and the last bytes of a log, which a power failure may cut anyway, are
-//! not damaged ([`damage`](crate::damage)).
+//! It observes two limits, because no cluster could survive without them. Every Raft group keeps a
+//! majority of voters with intact disks, and the last bytes of a log, which a power failure may
+//! truncate anyway, are never corrupted ([`damage`](crate::damage)).
 
 use std::collections::BTreeSet;
 
@@ -20,19 +20,19 @@ use crate::simulator::Simulator;
 
 /// How long a fault waits for a node with the planned role.
 const TARGET_WAIT_US: u64 = 3_000_000;
-/// The pause between two attempts to find one.
+/// The interval between attempts to find such a node.
 const RETRY_US: u64 = 50_000;
 /// How long a disk stays slow.
 const SLOW_US: u64 = 2_000_000;
 /// The time between two leadership transfers of a [`Fault::TransferStorm`].
 const STORM_STEP_US: u64 = 250_000;
-/// How long a damaged disk stays in place if its node does not repair itself.
+/// How long a corrupted disk stays in place if its node does not repair itself.
 const DAMAGED_DISK_US: u64 = 4_000_000;
-/// Within what time a fault follows the step of a hand-over.
+/// The maximum delay between a handover step and the fault that follows it.
 const HANDOVER_FAULT_US: u64 = 10_000;
 
 impl Simulator {
-    /// Schedules the faults of the plan, relative to the current time.
+    /// Schedules the plan's faults, relative to the current time.
     pub(crate) fn schedule_faults(&mut self, faults: &[PlannedFault]) {
         for (index, planned) in faults.iter().enumerate() {
             self.schedule(planned.at_us, Event::InjectFault(index, 0));
@@ -40,12 +40,13 @@ impl Simulator {
         self.faults = faults.to_vec();
     }
 
-    /// Injects a fault of the plan, or waits until there is a target for it.
+    /// Injects one of the plan's faults, or retries later if it has no target yet.
     pub(crate) fn inject_fault(&mut self, index: usize, waited_us: u64) {
         let PlannedFault { fault, role, choice, .. } = self.faults[index];
         if self.healed {
             return;
         }
+
         let or_any = waited_us >= TARGET_WAIT_US;
         let target = match fault.is_far_jump() {
             true => self.far_jump_target(choice, or_any),
@@ -57,6 +58,7 @@ impl Simulator {
             }
             return self.schedule(RETRY_US, Event::InjectFault(index, waited_us + RETRY_US));
         };
+
         if self.start_fault(fault, machine_id, choice) {
             self.log(format!("machine {} ({role}): {fault:?}", machine_id.0));
             let roles = if fault.is_global() { self.roles() } else { BTreeSet::from([role]) };
@@ -66,8 +68,8 @@ impl Simulator {
         }
     }
 
-    /// A hand-over is over in milliseconds, so planned faults seldom meet one. Some of its steps
-    /// get a fault of their own.
+    /// Randomly schedules an extra fault right after a handover step. A handover finishes within
+    /// milliseconds, so the planned faults rarely hit one.
     pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
         if self.control_plane.regroups() && self.prng.percent(self.handover_fault_percent) {
             let after_us = self.prng.below(HANDOVER_FAULT_US);
@@ -75,7 +77,7 @@ impl Simulator {
         }
     }
 
-    /// Injects such a fault.
+    /// Injects a fault that `plan_handover_fault` scheduled.
     pub(crate) fn disturb_handover(&mut self, machine_id: MachineId) {
         let ms = u16::try_from(self.prng.range(50, 3_000)).unwrap_or(50);
         let faults = [
@@ -87,6 +89,7 @@ impl Simulator {
             Fault::TransferStorm(ms),
         ];
         let fault = *self.prng.pick(&faults).unwrap_or(&Fault::PowerLoss);
+
         if !self.healed
             && self.process_on(machine_id).is_some()
             && self.start_fault(fault, machine_id, 0)
@@ -95,7 +98,7 @@ impl Simulator {
         }
     }
 
-    /// Starts a fault; returns whether it had an effect.
+    /// Starts a fault and returns whether it had an effect.
     fn start_fault(&mut self, fault: Fault, machine_id: MachineId, choice: u64) -> bool {
         match fault {
             Fault::Kill => self.crash_and_restart(machine_id, Crash::Kill),
@@ -197,7 +200,7 @@ impl Simulator {
         true
     }
 
-    /// Ends an effect of a fault.
+    /// Ends one of a fault's effects.
     pub(crate) fn end_fault(&mut self, end: FaultEnd) {
         match end {
             FaultEnd::Unblock(links) => self.network.unblock(&links),
@@ -245,11 +248,12 @@ impl Simulator {
         }
     }
 
-    /// Ends every fault and injects no more.
+    /// Ends all faults and stops injecting new ones.
     pub(crate) fn heal(&mut self) {
         self.healed = true;
         self.snapshot_faults = 0;
         self.network.heal();
+
         for machine_id in self.machines.keys().copied().collect::<Vec<_>>() {
             let machine = self.machine(machine_id);
             machine.clock.reset();
@@ -258,6 +262,7 @@ impl Simulator {
             machine.engine.set_failing(false);
             machine.disk_full = false;
             machine.disk_unreadable = false;
+
             self.resume(machine_id);
             self.end_fault(FaultEnd::NextTransfer { machine_id, steps: 0, away: false });
             if self.machines[&machine_id].feature_level < FeatureLevel::NEWEST {
@@ -265,6 +270,7 @@ impl Simulator {
             }
             self.restart(machine_id);
         }
+
         self.log("all faults have ended");
     }
 
@@ -272,14 +278,15 @@ impl Simulator {
         self.machines.get_mut(&machine_id).expect("a machine of the plan")
     }
 
-    /// The machine, marked so that an end of its process is no violation.
+    /// Returns the machine after marking it as faulty, so that an exit of its process does not
+    /// count as a violation.
     fn faulty_machine(&mut self, machine_id: MachineId) -> &mut Machine {
         let machine = self.machine(machine_id);
         machine.disk_faulty = true;
         machine
     }
 
-    /// Ends the process on a machine, and starts it again some time later.
+    /// Crashes a machine's process and schedules a restart after a random delay.
     fn crash_and_restart(&mut self, machine_id: MachineId, how: Crash) {
         self.crash(machine_id, how);
         let after_us = self.prng.range(20_000, 3_000_000);
@@ -301,11 +308,12 @@ impl Simulator {
         self.prng.shuffle(&mut machine_ids);
         let position = |id: MachineId| machine_ids.iter().position(|at| *at == id).unwrap_or(0);
         let half = machine_ids.len() / 2;
+
         let blocked = |from: MachineId, to: MachineId| match fault {
             Fault::Isolate(_) => from == machine_id || to == machine_id,
             Fault::BlockInbound(_) => to == machine_id,
             Fault::BlockOutbound(_) => from == machine_id,
-            // The machine at `half` reaches both sides.
+            // The machine at position `half` can reach both sides.
             Fault::Bridge(_) => {
                 let from = position(from);
                 let to = position(to);
@@ -316,22 +324,26 @@ impl Simulator {
                 distance != 1 && distance != machine_ids.len() - 1
             }
         };
+
         let pairs =
             machine_ids.iter().flat_map(|from| machine_ids.iter().map(move |to| (*from, *to)));
         let links: BTreeSet<_> =
             pairs.filter(|(from, to)| from != to && blocked(*from, *to)).collect();
         self.network.block(&links);
-        // Packets on their way are lost. The nodes that wait for them notice after a while.
+
+        // Packets in flight are lost, and the nodes that are waiting for them notice after a delay.
         for (from, to) in &links {
             let peer = self.running_process(*to).map(|process| process.node);
             if let (Some(sender), Some(peer)) = (self.process_on(*from), peer) {
                 self.schedule_disconnect(sender, peer);
             }
         }
+
         self.end_after(ms, FaultEnd::Unblock(links));
     }
 
-    /// Replaces the disk of a machine by an empty one.
+    /// Replaces a machine's disk with an empty one. Returns false if the cluster cannot afford to
+    /// lose the disk.
     fn replace_lost_disk(&mut self, machine_id: MachineId) -> bool {
         if !self.can_lose_disk(machine_id) {
             return false;
@@ -340,13 +352,15 @@ impl Simulator {
         true
     }
 
-    /// Damages the log of a machine while its node is down.
+    /// Corrupts a machine's log while its node is down.
     fn damage_log(&mut self, machine_id: MachineId) -> bool {
         if !self.can_lose_disk(machine_id) {
             return false;
         }
+
         self.machine(machine_id).record_log();
         self.crash(machine_id, Crash::Kill);
+
         let seed = self.prng.next_u64();
         let machine = self.machine(machine_id);
         let disk_id = machine.disk_id;
@@ -358,12 +372,13 @@ impl Simulator {
                 Event::EndFault(FaultEnd::ReplaceDisk { machine_id, disk_id }),
             );
         }
+
         let after_us = self.prng.range(20_000, 1_000_000);
         self.schedule(after_us, Event::Restart(machine_id));
         damaged
     }
 
-    /// Ends the process on a machine and gives it an empty disk.
+    /// Kills a machine's process and gives the machine an empty disk.
     pub(crate) fn replace_disk(&mut self, machine_id: MachineId) {
         self.crash(machine_id, Crash::Kill);
         self.disks += 1;
@@ -372,7 +387,7 @@ impl Simulator {
         self.publish_disks();
     }
 
-    /// Changes the desired members: one machine joins or leaves.
+    /// Adds one machine to the desired members, or removes one.
     fn change_members(&mut self, join: bool, choice: u64) -> bool {
         let factor = usize::from(self.replication_factor());
         let mut desired = self.control_plane.desired_members();
@@ -389,19 +404,21 @@ impl Simulator {
         if candidates.is_empty() {
             return false;
         }
+
         let machine_id = candidates[usize::try_from(choice % candidates.len() as u64).unwrap_or(0)];
         if join {
             desired.insert(machine_id);
         } else {
             desired.remove(&machine_id);
         }
+
         let numbers: Vec<u8> = desired.iter().map(|machine_id| machine_id.0).collect();
         self.log(format!("desired members: machines {numbers:?}"));
         self.control_plane.set_desired_members(desired);
         true
     }
 
-    /// Changes the members so that replicas move, since only a moving replica is a learner.
+    /// Changes the membership so that replicas move, because learners only exist during a move.
     fn create_learners(&mut self, choice: u64) {
         let changed = self.change_members(choice & 1 == 0, choice >> 1);
         if !changed {

@@ -21,9 +21,9 @@ use crate::prng::Prng;
 pub enum Payload {
     /// Raft messages of one round, in order.
     Raft(Vec<Message>),
-    /// The groups that the sender leads.
+    /// The Raft groups that the sender leads.
     Report(Box<LeaderReport>),
-    /// Operations for a group that the receiver leads.
+    /// Operations for a Raft group that the receiver leads.
     Request { id: u64, group: u32, operations: Operations },
     /// The outcome of a request.
     Response { id: u64, outcome: Outcome },
@@ -31,9 +31,9 @@ pub enum Payload {
     State(Arc<ClusterState>),
     /// A frame of a snapshot.
     Frame { transfer: u64, group: GroupId, frame: SnapshotFrame },
-    /// Requests the next frame.
+    /// A request for the next frame.
     FrameAck { transfer: u64 },
-    /// The receiver of a snapshot has installed it, or refused it.
+    /// The receiver's report that it has installed or rejected a snapshot.
     SnapshotResult { transfer: u64, delivered: bool },
 }
 
@@ -48,49 +48,51 @@ pub struct Packet {
     pub payload: Payload,
 }
 
-/// The shortest and the longest latency of a packet without faults.
+/// The minimum and maximum latency of a packet when there are no faults.
 pub(crate) const LATENCY_US: (u64, u64) = (100, 1_500);
-/// The longest additional latency of packets while a fault delays them.
+/// The maximum extra latency of a packet while a delay fault is active.
 pub(crate) const DELAY_US: u64 = 300_000;
-/// The longest additional latency of packets that may be reordered.
+/// The maximum extra latency of a packet that may be reordered.
 const REORDER_US: u64 = 20_000;
 
 /// The links between machines.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     blocked: BlockedLinks,
-    /// Faults that affect all links.
+    /// The active faults, which affect all links.
     faults: Vec<LinkFault>,
-    /// When the last packet of each link arrives: without a fault, packets keep their order.
+    /// The arrival time of the last packet on each link, which keeps packets in order unless a
+    /// fault reorders them.
     last_arrival_us: BTreeMap<(MachineId, MachineId), u64>,
 }
 
-/// Blocked links, by direction, each with the number of faults that block it. Clones share them.
+/// The blocked links, by direction, each with the number of faults that block it. Clones share the
+/// same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BlockedLinks(Rc<RefCell<BTreeMap<(MachineId, MachineId), u32>>>);
 
 impl BlockedLinks {
-    /// Whether the link in this direction is blocked.
+    /// Returns whether the link is blocked in this direction.
     pub(crate) fn contains(&self, from: MachineId, to: MachineId) -> bool {
         self.0.borrow().contains_key(&(from, to))
     }
 }
 
-/// A fault of all links.
+/// A fault that affects all links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkFault {
-    /// The share of raft messages that are dropped.
+    /// The percentage of Raft messages that are dropped.
     pub loss_percent: u64,
-    /// The share of raft messages that are duplicated.
+    /// The percentage of Raft messages that are duplicated.
     pub duplicate_percent: u64,
-    /// Whether raft messages are reordered.
+    /// Whether Raft messages are reordered.
     pub reorder: bool,
-    /// The longest additional latency of all packets.
+    /// The maximum extra latency, which applies to all packets.
     pub delay_us: u64,
 }
 
 impl Network {
-    /// Blocks links until [`Network::unblock`].
+    /// Blocks `links` until [`Network::unblock`] is called.
     pub fn block(&mut self, links: &BTreeSet<(MachineId, MachineId)>) {
         for link in links {
             *self.blocked.0.borrow_mut().entry(*link).or_default() += 1;
@@ -110,12 +112,12 @@ impl Network {
         }
     }
 
-    /// Whether the link in this direction is blocked.
+    /// Returns whether the link is blocked in this direction.
     pub fn is_blocked(&self, from: MachineId, to: MachineId) -> bool {
         self.blocked.contains(from, to)
     }
 
-    /// The blocked links, now and later.
+    /// Returns a shared handle to the blocked links, which reflects later changes.
     pub(crate) fn blocked_links(&self) -> BlockedLinks {
         self.blocked.clone()
     }
@@ -132,11 +134,11 @@ impl Network {
         }
     }
 
-    /// The times at which a packet that is sent at `sent_us` arrives: none if it is dropped, two if
-    /// it is duplicated.
+    /// Returns the arrival times of a packet that is sent at `sent_us`. The list is empty if the
+    /// packet is dropped, and has two entries if it is duplicated.
     ///
-    /// Only raft messages are dropped on their own, duplicated or reordered: all others travel on
-    /// streams.
+    /// Only Raft messages are individually dropped, duplicated or reordered, because all other
+    /// packets travel over streams.
     pub fn arrivals(
         &mut self,
         (from, to): (MachineId, MachineId),
@@ -147,15 +149,18 @@ impl Network {
         if self.is_blocked(from, to) {
             return Vec::new();
         }
+
         let is_raft = matches!(payload, Payload::Raft(_));
         let worst = |of: fn(&LinkFault) -> u64| self.faults.iter().map(of).max().unwrap_or(0);
         let loss_percent = worst(|fault| fault.loss_percent);
         let duplicate_percent = worst(|fault| fault.duplicate_percent);
         let delay_us = worst(|fault| fault.delay_us);
         let reorder = is_raft && self.faults.iter().any(|fault| fault.reorder);
+
         if is_raft && prng.percent(loss_percent) {
             return Vec::new();
         }
+
         let copies = if is_raft && prng.percent(duplicate_percent) { 2 } else { 1 };
         let mut arrivals = Vec::with_capacity(copies);
         for _ in 0..copies {

@@ -1,7 +1,7 @@
-//! Plays nodes of an earlier version, which know only lower feature levels.
+//! Emulates nodes that run an older version, which only supports lower feature levels.
 //!
-//! Their processes run the current code. What an earlier version would do differently is checked or
-//! done here.
+//! Their processes run the current code. This module checks or reproduces whatever an older version
+//! would do differently.
 
 use bytes::Bytes;
 use flin_data::envelope::Envelope;
@@ -12,12 +12,13 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::GroupId;
 use flin_storage::log::{Entry, EntryKind};
 
-/// The newest feature level that the older version knows. This version rejects real nodes that are
-/// so old, but a cluster may stay at this level, and must then use nothing from a later one.
+/// The newest feature level that the older version supports. The current version rejects real nodes
+/// that are this old, but a cluster may remain at this level and must then avoid all features of
+/// later levels.
 pub(crate) const LEVEL: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
-/// The feature level that a node needs to read a committed entry; one that does not know it stops
-/// there.
+/// Returns the feature level that a node needs in order to read a committed entry. A node that does
+/// not support the level stops at that entry.
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     match entry.kind {
         EntryKind::Command if entry.data.is_empty() => FeatureLevel::FIRST,
@@ -30,21 +31,23 @@ pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     }
 }
 
-/// Whether an entry has the only write of level 4 that a leader logs although it does not know that
-/// level yet.
+/// Returns whether an entry contains a time reset. This is the only level 4 write that a leader
+/// logs before it knows about that level.
 fn resets_time(entry: &Entry) -> bool {
     let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
-    let mut writes = envelope.sections.iter().flat_map(|it| it.writes().unwrap_or_default());
+    let mut writes =
+        envelope.sections.iter().flat_map(|section| section.writes().unwrap_or_default());
     writes.any(|write| matches!(write, Write::Database(DatabaseWrite::ResetTime { .. })))
 }
 
-/// Stores the cluster state as an older node does, which drops every field that it does not know.
+/// Rewrites the cluster state the way an older node stores it, dropping every field that the node
+/// does not recognize.
 pub(crate) fn drop_new_fields(engine: &dyn Engine) {
     if let Ok(Some(known)) = ClusterState::load(engine) {
         let key = ClusterState::key();
         let value = Bytes::from(known.to_json());
         let batch = WriteBatch { edits: vec![Edit::Put { key, value }] };
-        // An engine that fails is compared as it is.
+        // If the engine is failing, its state is compared as is.
         let _ = engine.write(batch);
     }
 }

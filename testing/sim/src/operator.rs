@@ -1,4 +1,4 @@
-//! The simulated operator: it confirms that the cluster has formed, removes members, and lets
+//! The simulated operator. It confirms that the cluster has formed, removes members, and lets
 //! machines with new disks join.
 
 use std::collections::BTreeSet;
@@ -18,32 +18,32 @@ use crate::ids::MachineId;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
 
-/// The pause between two reconciliations.
+/// The interval between reconciliations.
 const RECONCILE_US: u64 = 300_000;
 
-/// How many reconciliations change the number of raft groups, in a run that does so.
+/// The percentage of reconciliations that change the number of Raft groups, in runs that regroup.
 const REGROUP_PERCENT: u64 = 30;
 
-/// How many of those reconciliations tie partitions instead.
+/// The percentage of regrouping reconciliations that tie partitions instead.
 const TIE_PERCENT: u64 = 30;
 
 /// The operator of one cluster.
 pub struct Operator {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: ClusterId,
     /// See [`Plan::has_old_groups`](crate::plan::Plan::has_old_groups).
     pub has_old_groups: bool,
-    /// The key families with which it forms the cluster.
+    /// The key families that the operator forms the cluster with.
     pub key_families: KeyFamilies,
     /// The simulated time.
     pub time: Time,
-    /// The nodes that it can connect to.
+    /// The nodes that the operator can connect to.
     pub endpoints: Endpoints,
     /// The desired members and the observed disks.
     pub control_plane: ControlPlane,
-    /// Spawns the requests on the nodes.
+    /// The spawner that runs requests on the nodes.
     pub spawner: Spawner,
-    /// Chooses the nodes to send requests to.
+    /// The random number generator that picks which node receives each request.
     pub prng: Prng,
 }
 
@@ -57,7 +57,9 @@ impl Operator {
                 continue;
             };
             let Some(state) = endpoint.router.topology().cluster.clone() else { continue };
-            // The level is read directly, because a mutant makes `allows` say yes to everything.
+
+            // Read the level directly, because one of the mutants makes `allows` always return
+            // true.
             let is_served = state.feature_level >= FeatureLevel::OLDEST_SERVED;
             if !is_served && (state.formed || !self.has_old_groups) {
                 self.finalize_upgrade(machine_id, &endpoint, &state).await;
@@ -72,6 +74,7 @@ impl Operator {
                 self.request(machine_id, &endpoint, change).await;
                 continue;
             }
+
             if state.feature_level < FeatureLevel::NEWEST {
                 self.finalize_upgrade(machine_id, &endpoint, &state).await;
             }
@@ -98,7 +101,8 @@ impl Operator {
         self.request(machine_id, endpoint, change).await;
     }
 
-    /// A new number of Raft groups, or a tie of random partitions that ends within seconds.
+    /// Returns a change that either sets a new number of Raft groups or ties random partitions for
+    /// a few seconds.
     fn random_regrouping(&mut self, endpoint: &Endpoint, state: &ClusterState) -> Change {
         if state.feature_level >= FeatureLevel::FIFTH && self.prng.percent(TIE_PERCENT) {
             let partitions =
@@ -123,14 +127,17 @@ impl Operator {
         let now_ms = endpoint.clock.monotonic_ms();
         let Ok(Some(raise)) = next_raise(&endpoint.cluster_view, state, now_ms) else { return };
         let level = raise.level;
+
         let mut prepared = BTreeSet::new();
         for (machine_id, endpoint) in self.endpoints.all() {
-            // A node may have been started with an earlier version since it reported its own.
+            // A node may have been restarted with an older version since it last reported its
+            // version.
             if endpoint.feature_level >= level && raise.members.contains(&endpoint.node) {
                 self.control_plane.mark_disk(machine_id, level);
                 prepared.insert(endpoint.node);
             }
         }
+
         if prepared == raise.members {
             self.request(machine_id, endpoint, Change::SetFeatureLevel { level, prepared }).await;
         }
@@ -158,6 +165,7 @@ impl Operator {
                 machine.or_else(|| disks.iter().map(|disk| disk.machine_id).find(has_its_name));
             machine.is_none_or(|id| !desired.contains(&id))
         };
+
         let member = |node: &NodeId| state.members[node].state;
         let stays = |node: &NodeId| member(node) != MemberState::Replaced;
         let leaving: BTreeSet<NodeId> =
@@ -165,6 +173,7 @@ impl Operator {
         let is_draining = |node: &NodeId| member(node) == MemberState::Draining;
         let draining: BTreeSet<NodeId> =
             state.members.keys().copied().filter(is_draining).collect();
+
         if draining != leaving {
             let change = if state.allows(FeatureLevel::FOURTH) {
                 Change::UpdateDraining { drain: &leaving - &draining, undo: &draining - &leaving }
@@ -174,12 +183,13 @@ impl Operator {
             self.request(machine_id, endpoint, change).await;
             return;
         }
+
         for node in leaving.into_iter().filter(|node| state.holds(*node) == 0) {
             self.request(machine_id, endpoint, Change::RemoveMember { node }).await;
         }
     }
 
-    /// Sends a change through a node, which may stop in the meantime.
+    /// Sends a change through a node, which may stop before it replies.
     async fn request(&self, machine_id: MachineId, endpoint: &Endpoint, change: Change) {
         let (reply, outcome) = oneshot::channel();
         let router = endpoint.router.clone();

@@ -1,4 +1,4 @@
-//! Captures what a process sends to its peers, and when its log was synced.
+//! Captures what a process sends to its peers, and when it syncs its log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,31 +13,31 @@ use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use crate::network::{Packet, Payload};
 
-/// What a process has sent since the simulator last collected it, and the requests that it waits
-/// for.
+/// The output of a process since the simulator last collected it, and the requests that the process
+/// is waiting on.
 #[derive(Default)]
 pub struct Outgoing {
-    /// Packets, and whether they were sent after the log was synced.
+    /// The packets, each with a flag that tells whether it was sent after the log was synced.
     pub packets: Vec<(Packet, bool)>,
-    /// Snapshots to send.
+    /// The snapshots to send.
     pub snapshots: Vec<Transfer>,
-    /// Forwarded requests without a response: the node that has them, and the channel for the
-    /// outcome.
+    /// The forwarded requests that are awaiting a response, each with its destination node and the
+    /// channel for its outcome.
     pub waiting: BTreeMap<u64, (NodeId, tokio::sync::oneshot::Sender<Result<Outcome, Lost>>)>,
     /// The id of the next request.
     pub next_request: u64,
-    /// Incoming snapshot transfers about which raft has decided.
+    /// The incoming snapshot transfers that Raft has accepted or rejected.
     pub decided: Vec<u64>,
     /// Whether the log was synced.
     pub synced: bool,
 }
 
-/// The connections of a process to its peers.
+/// A process's connections to its peers.
 #[derive(Clone)]
 pub(crate) struct Transport {
-    /// The node that sends.
+    /// The sending node.
     pub node: NodeId,
-    /// Where its packets go.
+    /// The buffer that collects the node's packets.
     pub outgoing: Arc<Mutex<Outgoing>>,
 }
 
@@ -76,9 +76,9 @@ impl Forward for Transport {
 
 /// A log that reports its syncs.
 pub(crate) struct ObservedLog {
-    /// The log.
+    /// The underlying log.
     pub log: Arc<dyn Log>,
-    /// Where syncs are reported.
+    /// The buffer that syncs are reported to.
     pub outgoing: Arc<Mutex<Outgoing>>,
 }
 
@@ -149,5 +149,5 @@ impl Log for ObservedLog {
     }
 }
 
-/// Why locking a mutex of the simulation cannot fail.
+/// The reason that locking one of the simulation's mutexes cannot fail.
 pub(crate) const ONE_THREAD: &str = "only one thread runs the simulation";

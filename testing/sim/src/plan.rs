@@ -1,4 +1,4 @@
-//! Plans of runs: the cluster, its clients and the faults, all derived from a seed.
+//! The plan for a simulation run: the cluster, its clients and the faults, all derived from a seed.
 
 use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_meta::{Genesis, GenesisMember};
@@ -10,23 +10,23 @@ use crate::machine::LogSize;
 use crate::network::{DELAY_US, LATENCY_US};
 use crate::prng::Prng;
 
-/// When the first fault is injected.
+/// The time at which the first fault is injected.
 const FIRST_FAULT_US: u64 = 500_000;
-/// How often a wall clock jumps far ahead, in a run that has such jumps.
+/// The number of times that a wall clock jumps far ahead, in runs that have such jumps.
 const FAR_JUMPS: u64 = 4;
 
 /// Everything that determines a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The seed of the plan, and of every random choice in the run.
+    /// The seed for the plan and for every random choice in the run.
     pub seed: u64,
     /// The number of nodes that form the cluster.
     pub initial_members: u8,
-    /// The number of machines; those without a node at first can join later.
+    /// The number of machines. Machines that start without a node can join later.
     pub machines: u8,
     /// The number of partitions.
     pub partitions: u16,
-    /// The number of replicas of each group.
+    /// The number of replicas in each Raft group.
     pub replication_factor: u8,
     /// The size of a log segment.
     pub log_segment_bytes: u64,
@@ -34,41 +34,41 @@ pub struct Plan {
     pub sync_us: u64,
     /// The number of concurrent clients.
     pub clients: u8,
-    /// The number of additional clients that read from followers; 0 unless a test sets it.
+    /// The number of additional clients that read from followers. It is 0 unless a test sets it.
     pub replica_readers: u8,
-    /// The number of additional workers for the queues, and as many for the stream, the topic, the
-    /// sorted set, the hashes and the blocking pops. They need clocks with a bounded error.
+    /// The number of additional workers for each of these workloads: queues, the stream, the topic,
+    /// the sorted set, hashes and blocking pops. The workers require clocks with a bounded error.
     pub workers: u8,
-    /// The number of operations of all clients together, at least.
+    /// The minimum total number of operations across all clients.
     pub operations: u32,
-    /// The number of keys: few, so that operations conflict.
+    /// The number of keys. It is small, so that operations conflict.
     pub keys: u8,
-    /// The largest error of wall clocks, apart from far jumps. 0 means any error; clients then use
-    /// no TTLs.
+    /// The maximum wall clock error, not counting far jumps. If it is 0, the error is unbounded and
+    /// clients do not use TTLs.
     pub clock_error_ms: u64,
-    /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with
-    /// ways back.
+    /// Whether some nodes run an older version until all faults have ended, as during an upgrade in
+    /// which nodes can be downgraded again.
     pub mixes_versions: bool,
-    /// Whether the cluster begins with a group for each partition, as one of 0.2.0 does after its
-    /// upgrade. It is then formed before its level is raised.
+    /// Whether the cluster starts with one Raft group per partition, like a cluster that was
+    /// upgraded from 0.2.0. Such a cluster is formed before its feature level is raised.
     pub has_old_groups: bool,
-    /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a
-    /// run takes longer, and ends only when no outcome is left.
+    /// Whether some coordinators stall until the outcomes of their transactions have been dropped.
+    /// Such a run takes longer, and only ends once no outcomes remain.
     pub stalls_coordinators: bool,
-    /// Whether flushes race with transactions, unless versions are mixed.
+    /// Whether `FLUSHDB` races with transactions. This is ignored if versions are mixed.
     pub flushes: bool,
-    /// Whether values are renamed in pages, unless versions are mixed.
+    /// Whether values are renamed page by page. This is ignored if versions are mixed.
     pub renames: bool,
-    /// Whether the number of raft groups is changed again and again while there are faults.
+    /// Whether the number of Raft groups keeps changing while faults are being injected.
     pub regroups: bool,
-    /// How many steps of the hand-overs are then followed by a fault of their own.
+    /// The percentage of handover steps that are followed by an extra fault, if `regroups` is set.
     pub handover_fault_percent: u64,
-    /// The longest time that each frame of a snapshot takes, and its installation. With seconds,
-    /// snapshots outlast leaderships.
+    /// The maximum time that each snapshot frame takes, and likewise the snapshot's installation.
+    /// If this is on the order of seconds, snapshot transfers outlast leaders.
     pub snapshot_step_us: u64,
-    /// How many snapshots find no room beside the old data of their receiver.
+    /// The percentage of snapshots for which the receiver has no free space alongside its old data.
     pub no_room_percent: u64,
-    /// What strikes the cluster after it has recovered from the faults.
+    /// The disaster that hits the cluster after it has recovered from the faults.
     pub disaster: Option<Disaster>,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
@@ -77,11 +77,11 @@ pub struct Plan {
 /// A fault with its time and target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// Counted from the start of the workload.
+    /// The injection time, measured from the start of the workload.
     pub at_us: u64,
     /// The fault.
     pub fault: Fault,
-    /// The role of the node that it is injected into.
+    /// The role of the node that the fault is injected into.
     pub role: Role,
     /// A random number that selects one of several possible targets.
     pub choice: u64,
@@ -90,7 +90,7 @@ pub struct PlannedFault {
 /// The size of a plan.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanSize {
-    /// The number of operations of clients.
+    /// The number of client operations.
     pub operations: u32,
     /// The number of faults.
     pub faults: u32,
@@ -135,6 +135,7 @@ impl Plan {
             disaster: None,
             faults: Vec::new(),
         };
+
         let mut at_us = FIRST_FAULT_US;
         for _ in 0..size.faults {
             let fault = Fault::random(&mut prng, clock_error_ms);
@@ -142,21 +143,23 @@ impl Plan {
             plan.faults.push(PlannedFault { at_us, fault, role, choice: prng.next_u64() });
             at_us += prng.range(100_000, 2_500_000);
         }
+
         plan.add_far_jumps();
         plan.add_repair_faults();
         plan.add_disaster();
         plan
     }
 
-    /// Spreads far jumps of a clock among the other faults, in half of the plans that have TTLs and
+    /// Spreads far clock jumps among the other faults, in half of the plans that use TTLs and
     /// leases.
     fn add_far_jumps(&mut self) {
-        // A generator of its own, so that the other faults of a recorded seed do not depend on
-        // these.
+        // Use a separate generator, so that these faults do not change the other faults of a
+        // recorded seed.
         let mut prng = Prng::new(self.seed ^ 0xc10c);
         if self.clock_error_ms == 0 || self.faults.is_empty() || prng.percent(50) {
             return;
         }
+
         let step_us = (self.last_fault_us() - FIRST_FAULT_US) / (FAR_JUMPS + 1);
         for number in 1..=FAR_JUMPS {
             let at_us = FIRST_FAULT_US + number * step_us;
@@ -167,8 +170,8 @@ impl Plan {
         self.faults.sort_by_key(|planned| planned.at_us);
     }
 
-    /// Adds faults that tempt a node to give up its data, in half of the plans: read errors that
-    /// outlast a restart, and corruption while another node is paused and behind.
+    /// In half of the plans, adds faults that could mislead a node into discarding its data: read
+    /// errors that outlast a restart, and corruption while another node is paused and lagging.
     fn add_repair_faults(&mut self) {
         let mut prng = Prng::new(self.seed ^ 0xd15c);
         if self.faults.is_empty() || prng.percent(50) {
@@ -184,14 +187,14 @@ impl Plan {
             let choice = prng.next_u64();
             self.faults.push(PlannedFault { at_us, fault: first, role, choice });
 
-            // The restart hits the same machine, and the corruption another one.
+            // The restart targets the same machine, while the corruption targets a different one.
             let choice = choice.wrapping_add((second == Fault::BitRot).into());
             self.faults.push(PlannedFault { at_us: at_us + 500_000, fault: second, role, choice });
         }
         self.faults.sort_by_key(|planned| planned.at_us);
     }
 
-    /// Gives a quarter of the plans cloned nodes and a rollback, and a quarter a forced recovery.
+    /// Adds cloned nodes and a rollback to 25% of the plans, and a forced recovery to another 25%.
     fn add_disaster(&mut self) {
         let mut prng = Prng::new(self.seed ^ 0xd15a);
         if self.faults.is_empty() || prng.percent(50) {
@@ -213,21 +216,22 @@ impl Plan {
         self.faults.sort_by_key(|planned| planned.at_us);
     }
 
-    /// Whether a wall clock jumps far ahead.
+    /// Returns whether the plan makes a wall clock jump far ahead.
     pub fn has_far_jumps(&self) -> bool {
         self.faults.iter().any(|planned| planned.fault.is_far_jump())
     }
 
-    /// The largest error of the time that a node uses; `None` if it can have any error.
+    /// Returns the maximum error of the time that a node uses, or `None` if the error is unbounded.
     ///
-    /// A node whose clock is far ahead takes the time from the reports of its peers, which are late
-    /// by the delay of packets.
+    /// A node whose clock is far ahead takes the time from its peers' reports, which lag by the
+    /// packet delay.
     pub fn clock_error_us(&self) -> Option<u64> {
         let delay_us = if self.has_far_jumps() { self.packet_delay_max_us() } else { 0 };
         (self.clock_error_ms > 0).then_some(self.clock_error_ms * 1_000 + delay_us)
     }
 
-    /// The longest delay of a packet. It may be queued behind one that waits for a sync of the log.
+    /// Returns the maximum delay of a packet, which may be queued behind another packet that is
+    /// waiting for a log sync.
     fn packet_delay_max_us(&self) -> u64 {
         let mut delay_us = 0;
         let mut sync_us = self.sync_us;
@@ -241,13 +245,13 @@ impl Plan {
         LATENCY_US.1 + delay_us + sync_us
     }
 
-    /// When the last fault is injected.
+    /// Returns the time at which the last fault is injected.
     pub fn last_fault_us(&self) -> u64 {
         self.faults.last().map_or(0, |planned| planned.at_us)
     }
 
-    /// The key families of the cluster. In half of the plans that begin with this version, a family
-    /// matches some keys of the transactions.
+    /// Returns the cluster's key families. In half of the plans that start on the current version,
+    /// one family matches some of the keys that transactions use.
     pub fn key_families(&self) -> KeyFamilies {
         if self.seed.is_multiple_of(2) || self.mixes_versions || self.has_old_groups {
             return KeyFamilies::default();
@@ -255,12 +259,12 @@ impl Plan {
         KeyFamilies::new(&["list*a"]).expect("the pattern is valid")
     }
 
-    /// How the cluster assigns keys to partitions.
+    /// Returns the partitioner that the cluster uses to assign keys to partitions.
     pub fn partitioner(&self) -> Partitioner {
         Partitioner::new(self.partitions).with_families(self.key_families())
     }
 
-    /// The initial state of the cluster.
+    /// Returns the cluster's initial state.
     pub fn genesis(&self) -> Genesis {
         let members = (0..self.initial_members).map(|machine| {
             let name = MachineId(machine).node_name();
@@ -280,7 +284,7 @@ impl Plan {
         }
     }
 
-    /// The limits of each log.
+    /// Returns the size limits for each node's log.
     pub fn log_size(&self) -> LogSize {
         let segment_bytes = self.log_segment_bytes;
         LogSize { segment_bytes, budget_bytes: 4 * segment_bytes }

@@ -1,4 +1,4 @@
-//! Starts, pauses and ends the processes of machines.
+//! Starts, pauses and kills the processes on simulated machines.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
 use crate::services;
 use crate::simulator::Simulator;
 
-/// Each process has one to so many executors.
+/// The maximum number of executors per process. Every process has at least one.
 const EXECUTORS_MAX: u64 = 4;
 
 impl Simulator {
-    /// Handles a process that has ended itself. That is a violation unless a fault was injected
-    /// into its disk.
+    /// Handles a process that exited with a fatal error. This is a violation unless a fault was
+    /// injected into its disk.
     pub(crate) fn fail(&mut self, machine_id: MachineId, fatal: &Fatal) {
         let machine = self.machines.get_mut(&machine_id).expect("its process has just run");
         let error = with_sources(fatal);
@@ -41,6 +41,7 @@ impl Simulator {
             let violation = format!("machine {} ended without a fault: {error}", machine_id.0);
             self.invariants.report_violation(violation);
         }
+
         // If the power failed in the middle of the round, unsynced data is lost as well.
         let is_off = self.machines[&machine_id].disk.is_powered_off();
         let how = if is_off { self.power_loss() } else { Crash::Kill };
@@ -53,7 +54,7 @@ impl Simulator {
         self.schedule(after_us, Event::Restart(machine_id));
     }
 
-    /// A power failure that loses all unsynced data, or an arbitrary part of it.
+    /// Returns a power failure that loses either all unsynced data or an arbitrary part of it.
     pub(crate) fn power_loss(&mut self) -> Crash {
         match self.prng.percent(70) {
             true => Crash::Torn { seed: self.prng.next_u64() },
@@ -61,17 +62,20 @@ impl Simulator {
         }
     }
 
-    /// Ends the process on a machine at once.
+    /// Kills a machine's process immediately.
     pub(crate) fn crash(&mut self, machine_id: MachineId, how: Crash) {
         let now_us = self.time.now_us();
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
-        // The engine has no write-ahead log: a killed process loses the batches in its memory.
+
+        // The engine has no write-ahead log, so a killed process loses the batches that are only in
+        // memory.
         let kept = self.prng.below(machine.engine.unflushed_batches() as u64 + 1);
         machine.engine.crash(usize::try_from(kept).unwrap_or(0));
         machine.disk.crash(how);
         if how != Crash::Kill && self.prng.percent(30) {
             machine.cached_state = None;
         }
+
         let Some(process) = machine.process.take() else { return };
         let node = process.node;
         let id = process.id;
@@ -80,11 +84,13 @@ impl Simulator {
         drop(process);
         self.tasks.end_all(Owner::Process(machine_id));
         self.endpoints.remove(machine_id);
-        // Packets that were waiting for the sync of the log are never sent.
+
+        // Packets that were waiting for the log sync are never sent.
         self.events.retain(|_, event| match event {
             Event::Deliver { sender, sent_us, .. } => *sender != id || *sent_us <= now_us,
             _ => true,
         });
+
         self.resume(machine_id);
         self.abort_transfers_from(node);
         let others = self.running_processes().filter(|other| other.machine != machine_id);
@@ -93,14 +99,15 @@ impl Simulator {
         }
     }
 
-    /// Pauses a machine: its tasks and events wait.
+    /// Pauses a machine, which defers its tasks and events.
     pub(crate) fn pause(&mut self, machine_id: MachineId) {
         self.paused.insert(Owner::Process(machine_id));
     }
 
     /// Resumes a machine.
     pub(crate) fn resume(&mut self, machine_id: MachineId) {
-        // The monotonic clock has stood still, but must not go back for a process that has read it.
+        // The monotonic clock stood still during the suspension, but it must not go backwards for a
+        // process that has read it.
         let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
         if let Some(since_us) = machine.suspended_since_us.take() {
             machine.clock.sleep_through(self.time.now_us() - since_us);
@@ -112,7 +119,8 @@ impl Simulator {
         }
     }
 
-    /// Starts the node whose data is on the disk of a machine, unless it runs.
+    /// Starts the node whose data is on a machine's disk, unless the node is already running or
+    /// being repaired.
     pub(crate) fn restart(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get(&machine_id) else { return };
         let is_in_repair = self.control_plane.is_calling(machine.disk_id);
@@ -127,7 +135,9 @@ impl Simulator {
         let seed = self.prng.next_u64();
         let genesis = self.genesis.clone();
         let log_size = self.log_size;
-        // The cluster reaches the level of the older version before the first node is upgraded.
+
+        // The cluster must reach the older version's feature level before the first node is
+        // upgraded.
         let is_too_early = self.machines[&machine_id].format < older_version::LEVEL;
         let is_older =
             self.mixes_versions && !self.healed && (self.prng.percent(50) || is_too_early);
@@ -135,9 +145,11 @@ impl Simulator {
         let executors = 1 + (seed % EXECUTORS_MAX) as usize;
         let version = if is_older { older_version::LEVEL } else { FeatureLevel::NEWEST };
         machine.feature_level = version.max(machine.format);
+
         if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
             return self.handle_failed_start(machine_id, &error);
         }
+
         machine.disk_faulty =
             machine.disk_full || machine.disk_unreadable || machine.disk.will_power_off();
         let missing = machine.missing_log();
@@ -148,6 +160,7 @@ impl Simulator {
                 machine_id.0
             ));
         }
+
         self.publish_disks();
         let machine = &self.machines[&machine_id];
         let process = machine.process.as_ref().expect("it has just started");
@@ -177,6 +190,7 @@ impl Simulator {
         };
         self.endpoints.add(machine_id, endpoint);
         self.spawner().spawn(Owner::Process(machine_id), transactions);
+
         self.invariants.counts.starts += 1;
         self.log(format!("machine {} runs node {node}", machine_id.0));
         self.spawn_background_tasks(machine_id);
@@ -199,17 +213,19 @@ impl Simulator {
             self.log(format!("machine {} refuses its disk: {error}", machine_id.0));
             self.invariants.counts.refused_disks += 1;
 
-            // After any other error the disk stays unusable until it is replaced.
+            // After any other error, the disk stays unusable until it is replaced.
             if is_corruption {
                 self.begin_repair(machine_id);
             }
             return;
         }
+
         if !machine.disk_faulty {
             let violation = format!("machine {} does not start: {error}", machine_id.0);
             self.invariants.report_violation(violation);
             return;
         }
+
         let is_off = machine.disk.is_powered_off();
         self.log(format!("machine {} cannot start yet: {error}", machine_id.0));
         let how = if is_off { self.power_loss() } else { Crash::Kill };
@@ -217,12 +233,13 @@ impl Simulator {
         self.schedule(500_000, Event::Restart(machine_id));
     }
 
-    /// Spawns the background tasks that every node runs beside its groups.
+    /// Spawns the background tasks that every node runs alongside its Raft groups.
     fn spawn_background_tasks(&mut self, machine_id: MachineId) {
         let spawner = self.spawner();
         let machine = &self.machines[&machine_id];
         let process = machine.process.as_ref().expect("it has just started");
         let clock = || -> Arc<dyn Clock> { process.clock.clone() };
+
         let forming = form(
             self.genesis.clone(),
             process.groups.clone(),
@@ -231,6 +248,7 @@ impl Simulator {
             process.stop.clone(),
         );
         spawner.spawn(Owner::Process(machine_id), forming);
+
         let mut registry = Registry::default();
         let balancing = rebalance(
             process.cluster_view.clone(),
@@ -240,12 +258,13 @@ impl Simulator {
             process.stop.clone(),
         );
         spawner.spawn(Owner::Process(machine_id), balancing);
+
         let resolving = resolve_abandoned(process.router.clone(), clock(), process.stop.clone());
         spawner.spawn(Owner::Process(machine_id), resolving);
     }
 }
 
-/// An error with all of its sources.
+/// Formats an error along with all of its sources.
 fn with_sources(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

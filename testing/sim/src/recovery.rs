@@ -1,4 +1,4 @@
-//! Runs the product's coordinator of forced recoveries, as `flin cluster recover` does.
+//! Runs Flin's real forced recovery coordinator, as `flin cluster recover` does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::runtime::{Owner, Spawner, Time};
 /// The pause between two steps of a recovery.
 const PAUSE_US: u64 = 500_000;
 
-/// A person who asks one node to recover the cluster.
+/// A simulated administrator who asks one node to recover the cluster.
 #[derive(Clone)]
 pub(crate) struct ForcedRecovery {
     pub machine_id: MachineId,
@@ -29,7 +29,7 @@ pub(crate) struct ForcedRecovery {
 }
 
 impl ForcedRecovery {
-    /// Repeats the command until the cluster has accepted the loss of the nodes in `lost`.
+    /// Retries the command until the cluster has accepted the loss of the nodes in `lost`.
     pub(crate) async fn run(self, lost: BTreeSet<NodeId>) {
         loop {
             self.time.sleep(PAUSE_US).await;
@@ -40,7 +40,7 @@ impl ForcedRecovery {
                 continue;
             }
 
-            // The task ends with the process of the coordinator.
+            // The task dies with the coordinator's process.
             self.spawner.spawn(Owner::Process(self.machine_id), async move {
                 let _ = reply.send(recovery.step(lost).await);
             });
@@ -53,7 +53,7 @@ impl ForcedRecovery {
         }
     }
 
-    /// Returns whether the recovery is done.
+    /// Runs one step of the recovery, and returns whether the recovery is complete.
     async fn step(&self, lost: BTreeSet<NodeId>) -> Result<bool, String> {
         let endpoint = self.endpoints.get(self.machine_id).ok_or("the node is down")?;
         let state = endpoint.cluster_view.topology().cluster.clone().ok_or("it has no state")?;

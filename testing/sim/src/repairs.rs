@@ -1,4 +1,5 @@
-//! Starts joins and repairs, and checks that no repair gives up data that is intact or needed.
+//! Starts joins and repairs, and checks that no repair discards data that is intact or still
+//! needed.
 
 use flin_storage::ids::{GroupId, LogIndex};
 
@@ -9,7 +10,7 @@ use crate::runtime::Owner;
 use crate::simulator::Simulator;
 
 impl Simulator {
-    /// The caller for the disk of a machine.
+    /// Returns a caller that acts on behalf of a machine's disk.
     pub(crate) fn caller(&self, machine_id: MachineId) -> Caller {
         let machine = &self.machines[&machine_id];
         Caller {
@@ -22,13 +23,14 @@ impl Simulator {
         }
     }
 
-    /// The same, unless that disk is already joining or being repaired.
+    /// Returns a caller for a machine's disk, unless that disk is already joining or being
+    /// repaired.
     fn new_caller(&self, machine_id: MachineId) -> Option<Caller> {
         let caller = self.caller(machine_id);
         self.control_plane.begin_call(caller.disk.disk_id).then_some(caller)
     }
 
-    /// Lets a machine with an empty disk ask to join.
+    /// Starts a join request for a machine with an empty disk.
     pub(crate) fn begin_join(&mut self, machine_id: MachineId) {
         if self.machines[&machine_id].identity.is_none()
             && let Some(caller) = self.new_caller(machine_id)
@@ -37,14 +39,14 @@ impl Simulator {
         }
     }
 
-    /// Lets a machine whose node has found corruption ask whether it may give up its data.
+    /// Makes a machine whose node has detected corruption ask for permission to discard its data.
     pub(crate) fn begin_repair(&mut self, machine_id: MachineId) {
         if let Some(caller) = self.new_caller(machine_id) {
             self.spawner().spawn(Owner::External, caller.repair());
         }
     }
 
-    /// Empties a disk whose repair the cluster has allowed.
+    /// Wipes a disk whose repair the cluster has approved.
     pub(crate) fn wipe(&mut self, DiskStatus { machine_id, disk_id, .. }: DiskStatus) {
         let machine = &self.machines[&machine_id];
         if machine.disk_id != disk_id {
@@ -66,7 +68,8 @@ impl Simulator {
         self.replace_disk(machine_id);
     }
 
-    /// An entry that a damaged machine knew as committed, and that too few other machines have.
+    /// Returns an entry that the corrupted machine knew to be committed, and that too few other
+    /// machines have.
     fn entry_that_needs(&self, machine_id: MachineId) -> Option<(GroupId, LogIndex)> {
         let state = self.newest_state()?;
         let committed = &self.machines[&machine_id].committed_before_damage;

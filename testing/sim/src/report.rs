@@ -1,4 +1,4 @@
-//! The totals of many runs.
+//! Aggregates the results of many runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use crate::plan::PlanSize;
 use crate::run::Outcome;
 use crate::workload::commit_faults::CommitCoverage;
 
-/// The totals of many runs.
+/// The aggregated results of many runs.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The number of runs.
@@ -26,7 +26,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// A report without runs.
+    /// Creates an empty report.
     pub fn new(size: PlanSize) -> Self {
         Report {
             seeds: 0,
@@ -41,7 +41,7 @@ impl Report {
         }
     }
 
-    /// Adds a run.
+    /// Adds a run's outcome to the totals.
     pub fn add(&mut self, outcome: &Outcome) {
         self.seeds += 1;
         self.failed += u64::from(!outcome.violations.is_empty());
@@ -57,7 +57,7 @@ impl Report {
         }
     }
 
-    /// How often each kind of fault was injected into each role.
+    /// Returns how often each kind of fault was injected into each role.
     fn by_kind(&self) -> BTreeMap<&'static str, [u64; Role::ALL.len()]> {
         let mut table = BTreeMap::new();
         for ((kind, role), count) in &self.coverage {
@@ -68,7 +68,7 @@ impl Report {
         table
     }
 
-    /// The report as JSON.
+    /// Formats the report as JSON.
     pub fn to_json(&self) -> String {
         let counts = self.counts.named().map(|(name, value)| format!("    \"{name}\": {value}"));
         let faults = self.by_kind().into_iter().map(|(kind, row)| {
@@ -111,6 +111,7 @@ impl fmt::Display for Report {
         let counts: Vec<_> =
             self.counts.named().map(|(name, value)| format!("{value} {name}")).collect();
         writeln!(f, "{}\n", counts.join(", "))?;
+
         write!(f, "{:<24}", "fault")?;
         for role in Role::ALL {
             write!(f, "{:>14}", role.to_string())?;
@@ -121,6 +122,7 @@ impl fmt::Display for Report {
                 write!(f, "{count:>14}")?;
             }
         }
+
         write!(f, "\n\nfaults of coordinators, by step")?;
         let mut last_step = None;
         for ((step, fault), count) in &self.commit_coverage {

@@ -1,8 +1,8 @@
-//! Virtual time and a deterministic task executor: what an operating system and an async runtime
-//! are to the product.
+//! Virtual time and a deterministic task executor. They replace the operating system and the async
+//! runtime that Flin normally runs on.
 //!
-//! Nothing here runs by itself. The simulator advances the time from one event to the next and lets
-//! the woken tasks run until all of them wait again.
+//! Nothing here runs on its own. The simulator advances time from one event to the next, and runs
+//! the woken tasks until all of them are blocked again.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use crate::ids::MachineId;
 use crate::prng::Prng;
 
-/// The virtual time in microseconds since the beginning, and the timers. Clones share both.
+/// The virtual clock, in microseconds since the start of the run, and its timers. Clones share
+/// both.
 #[derive(Clone, Default)]
 pub struct Time(Arc<Mutex<Timers>>);
 
@@ -27,7 +28,7 @@ struct Timers {
 }
 
 impl Time {
-    /// The current time.
+    /// Returns the current time.
     pub fn now_us(&self) -> u64 {
         self.timers().now_us
     }
@@ -39,7 +40,7 @@ impl Time {
         timers.now_us = to_us;
     }
 
-    /// When the next timer is due.
+    /// Returns when the next timer is due.
     pub fn next_us(&self) -> Option<u64> {
         self.timers().waiting.first_key_value().map(|((at, _), _)| *at)
     }
@@ -57,12 +58,12 @@ impl Time {
         }
     }
 
-    /// Completes at `at_us`.
+    /// Returns a timer that completes at `at_us`.
     pub fn until(&self, at_us: u64) -> Timer {
         Timer { time: self.clone(), at_us, timer: None }
     }
 
-    /// Completes after `for_us`.
+    /// Returns a timer that completes after `for_us`.
     pub fn sleep(&self, for_us: u64) -> Timer {
         self.until(self.now_us() + for_us)
     }
@@ -72,7 +73,7 @@ impl Time {
     }
 }
 
-/// A future that completes at a certain time.
+/// A future that completes at a given time.
 pub struct Timer {
     time: Time,
     at_us: u64,
@@ -88,6 +89,7 @@ impl Future for Timer {
         if timers.now_us >= at_us {
             return Poll::Ready(());
         }
+
         let timer = self.timer.unwrap_or_else(|| {
             timers.next += 1;
             timers.next
@@ -107,10 +109,11 @@ impl Drop for Timer {
     }
 }
 
-/// The owner of a task. A task ends with its owner, and is paused with it.
+/// The owner of a task. A task is dropped when its owner stops, and is paused while its owner is
+/// paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// Clients, the operator, and everything else outside of the cluster.
+    /// Clients, the operator, and everything else outside the cluster.
     External,
     /// The process that runs on a machine.
     Process(MachineId),
@@ -118,7 +121,7 @@ pub enum Owner {
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// Spawns tasks from anywhere. Clones spawn into the same executor.
+/// A handle for spawning tasks from anywhere. Clones spawn into the same executor.
 #[derive(Clone, Default)]
 pub struct Spawner(Rc<RefCell<Vec<(Owner, Task)>>>);
 
@@ -129,7 +132,7 @@ impl Spawner {
     }
 }
 
-/// The executor of all tasks of a simulation.
+/// The executor that runs all of a simulation's tasks.
 #[derive(Default)]
 pub struct Tasks {
     spawner: Spawner,
@@ -150,29 +153,32 @@ impl Wake for TaskWaker {
 }
 
 impl Tasks {
-    /// A handle that spawns tasks.
+    /// Returns a handle for spawning tasks.
     pub fn spawner(&self) -> Spawner {
         self.spawner.clone()
     }
 
-    /// Runs woken tasks, in random order, until all of them wait; tasks of `paused` owners do not
-    /// run. Returns the owners of the tasks that ran.
+    /// Runs woken tasks in random order until all of them are blocked, skipping the tasks of
+    /// `paused` owners. Returns the owners of the tasks that ran.
     pub fn run(&mut self, prng: &mut Prng, paused: &BTreeSet<Owner>) -> BTreeSet<Owner> {
         let mut ran = BTreeSet::new();
         loop {
             self.accept_new();
+
             let owner = |task: &u64| self.tasks.get(task).map(|(owner, _)| *owner);
             let awake = self.woken.lock().expect(POISON);
-            let able: Vec<u64> = awake
+            let runnable: Vec<u64> = awake
                 .iter()
                 .filter(|task| owner(task).is_none_or(|owner| !paused.contains(&owner)))
                 .copied()
                 .collect();
             drop(awake);
-            let Some(task) = prng.pick(&able).copied() else { return ran };
+
+            let Some(task) = prng.pick(&runnable).copied() else { return ran };
             self.woken.lock().expect(POISON).remove(&task);
             let Some((owner, mut future)) = self.tasks.remove(&task) else { continue };
             ran.insert(owner);
+
             let waker = Waker::from(Arc::new(TaskWaker { task, woken: self.woken.clone() }));
             if future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
                 self.tasks.insert(task, (owner, future));
@@ -183,7 +189,7 @@ impl Tasks {
     /// Drops all tasks of `owner`.
     pub fn end_all(&mut self, owner: Owner) {
         self.accept_new();
-        self.tasks.retain(|_, (of, _)| *of != owner);
+        self.tasks.retain(|_, (task_owner, _)| *task_owner != owner);
     }
 
     fn accept_new(&mut self) {

@@ -1,5 +1,6 @@
-//! Runs the steps of processes: the raft worker, the executor, the installer and the periodic
-//! tasks. After each step it collects what the process has sent, and schedules the next one.
+//! Runs the steps of simulated processes: the Raft worker, the executor, the snapshot installer and
+//! the periodic tasks. After each step, the simulator collects what the process has sent and
+//! schedules its next step.
 
 use flin_groups::clock::Clock;
 use flin_groups::routing::forward::Lost;
@@ -13,36 +14,39 @@ use crate::network::Packet;
 use crate::outgoing::ONE_THREAD;
 use crate::simulator::Simulator;
 
-/// The shortest pause between two pulls of the meta state; the longest is twice that.
+/// The minimum interval between pulls of the meta state. The maximum is twice as long.
 pub(crate) const PULL_STATE_US: u64 = 250_000;
-/// The pause between two checks of the size of the log.
+/// The interval between checks of the log's size.
 pub(crate) const COMPACT_LOG_US: u64 = 1_000_000;
-/// The time that a round of the raft worker takes, without the disk.
+/// The duration of a Raft worker round, excluding disk I/O.
 const ROUND_US: u64 = 20;
-/// The longest delay between a round and the executor.
+/// The maximum delay between a round and the executor's next step.
 const EXECUTOR_DELAY_US: u64 = 1_500;
-/// How long it takes a node to notice a broken connection.
+/// The range of times that a node takes to notice a broken connection.
 const DISCONNECT_US: (u64, u64) = (1_000, 400_000);
 
 impl Simulator {
     pub(crate) fn run_worker(&mut self, id: ProcessId) {
         let now_us = self.time.now_us();
         let Some(process) = self.process(id) else { return };
-        // A round that was scheduled and then brought forward has two events.
+
+        // A round that was rescheduled to an earlier time has two events, so ignore the stale one.
         if process.next_round_us.is_none_or(|scheduled| scheduled > now_us) {
             return;
         }
         process.next_round_us = None;
+
         if process.busy_until_us > now_us {
             let wait_us = process.busy_until_us - now_us;
             process.next_round_us = Some(process.busy_until_us);
             self.schedule(wait_us, Event::RunWorker(id));
             return;
         }
+
         match process.stepper.turn() {
             Ok(()) => self.after_step(id.machine),
             Err(fatal) => {
-                // What was sent before the failure is on its way.
+                // Packets that were sent before the failure are still delivered.
                 self.check_invariants(id.machine);
                 self.collect_outgoing(id.machine);
                 self.fail(id.machine, &fatal);
@@ -57,6 +61,7 @@ impl Simulator {
         process.executor_scheduled = false;
         let busy = process.stepper.busy_executors();
         let Some(number) = choice.checked_rem(busy.len()).map(|at| busy[at]) else { return };
+
         let mismatches = process.metrics.digest_mismatches.get();
         let executed = process.stepper.execute(number, items);
         if process.metrics.digest_mismatches.get() > mismatches {
@@ -65,6 +70,7 @@ impl Simulator {
                 id.machine.0
             ));
         }
+
         match executed {
             Ok(()) => self.after_step(id.machine),
             Err(fatal) => self.fail(id.machine, &fatal),
@@ -80,13 +86,13 @@ impl Simulator {
         }
     }
 
-    /// Follows up a step of the process on a machine: sends its packets and schedules its next
-    /// steps.
+    /// Finishes a step of a machine's process by sending its packets and scheduling its next steps.
     pub(crate) fn after_step(&mut self, machine_id: MachineId) {
-        // Before the packets are sent, so that the replicas that send them are known.
+        // Check before sending the packets, so that the invariants know the sending replicas.
         self.check_invariants(machine_id);
         self.collect_outgoing(machine_id);
         self.publish_changes(machine_id);
+
         let now_us = self.time.now_us();
         let delay_us = self.prng.below(EXECUTOR_DELAY_US);
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
@@ -94,7 +100,8 @@ impl Simulator {
         let id = process.id;
         let due_ms = process.stepper.due_ms();
         let clock_us = machine.clock.monotonic_us();
-        // With new input the worker runs at once, unless it waits for the disk.
+
+        // If there is new input, the worker runs immediately, unless it is waiting for the disk.
         let soon_us = now_us.max(process.busy_until_us) + ROUND_US;
         let at_us = match process.stepper.has_inputs() || due_ms == 0 {
             true => soon_us,
@@ -104,11 +111,13 @@ impl Simulator {
         if !is_scheduled {
             process.next_round_us = Some(at_us);
         }
+
         let has_entries =
             !process.executor_scheduled && !process.stepper.busy_executors().is_empty();
         process.executor_scheduled |= has_entries;
         let has_job = !process.installer_scheduled && process.stepper.is_installer_busy();
         process.installer_scheduled |= has_job;
+
         if !is_scheduled {
             self.schedule_at(at_us, Event::RunWorker(id));
         }
@@ -117,17 +126,18 @@ impl Simulator {
             self.schedule(after_us, Event::RunInstaller(id));
         }
         if has_entries {
-            // Executors work while the worker waits for the disk.
+            // Executors keep running while the worker waits for the disk.
             self.schedule_at(now_us + ROUND_US + delay_us, Event::RunExecutor(id));
         }
     }
 
-    /// Sends what a process has given to its transport.
+    /// Sends everything that a process has passed to its transport.
     fn collect_outgoing(&mut self, machine_id: MachineId) {
         let now_us = self.time.now_us();
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let sync_us = machine.sync_us;
         let Some(process) = &mut machine.process else { return };
+
         let mut outgoing = process.outgoing.lock().expect(ONE_THREAD);
         let packets = std::mem::take(&mut outgoing.packets);
         let snapshots = std::mem::take(&mut outgoing.snapshots);
@@ -138,6 +148,7 @@ impl Simulator {
             process.incoming_snapshots.retain(|_, incoming| incoming.transfer != transfer);
         }
         drop(outgoing);
+
         let id = process.id;
         for (packet, after_sync) in packets {
             let sent_us = now_us + if after_sync { sync_us } else { 0 };
@@ -164,7 +175,7 @@ impl Simulator {
         }
     }
 
-    /// Fails the requests that a process has forwarded over a connection that broke.
+    /// Fails the requests that a process forwarded to `peer`, because the connection has broken.
     pub(crate) fn disconnect(&mut self, id: ProcessId, peer: NodeId) {
         let Some(process) = self.process(id) else { return };
         let mut outgoing = process.outgoing.lock().expect(ONE_THREAD);
@@ -179,7 +190,7 @@ impl Simulator {
         self.after_step(id.machine);
     }
 
-    /// Lets a process notice after a while that its connection to `peer` broke.
+    /// Makes a process notice, after a random delay, that its connection to `peer` has broken.
     pub(crate) fn schedule_disconnect(&mut self, id: ProcessId, peer: NodeId) {
         let after_us = self.prng.range(DISCONNECT_US.0, DISCONNECT_US.1);
         self.schedule(after_us, Event::Disconnect(id, peer));
@@ -202,6 +213,7 @@ impl Simulator {
         let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else {
             return;
         };
+
         match flin_groups::raft::log_compaction::flush(
             &*process.engine,
             &*process.log,
@@ -211,16 +223,18 @@ impl Simulator {
             Ok(Some(durable)) => drop(process.groups.tell(Input::Durable(durable))),
             Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),
         }
+
         self.after_step(id.machine);
         self.schedule(after_us, Event::CompactLog(id));
     }
 
-    /// Checks the invariants on the replicas of a process and on the entries that it has committed.
+    /// Checks the invariants on a process's replicas and on the entries that it has committed.
     fn check_invariants(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let disk_id = machine.disk_id;
         let known = machine.feature_level;
         let Some(process) = &mut machine.process else { return };
+
         let has_stepped = self.invariants.check_ownership(machine_id, process.stepper.ownership());
         let committed = process.stepper.take_committed();
         let replicas: Vec<_> = process.stepper.replicas().collect();
@@ -230,12 +244,14 @@ impl Simulator {
                 self.invariants.check_leader(group, term, replica);
             }
         }
+
         for (group, entry) in committed {
             if known < FeatureLevel::NEWEST {
                 self.invariants.check_readable(machine_id, known, group, &entry);
             }
             self.invariants.check_committed((group, entry));
         }
+
         if has_stepped {
             self.plan_handover_fault(machine_id);
         }

@@ -1,14 +1,14 @@
-//! The file of seeds that have failed once: one per line, with a comment that says why. They are
-//! replayed in every test.
+//! The file of seeds that have failed in the past. Each line has a seed and a comment that explains
+//! the failure. Every test run replays these seeds.
 
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-/// Reads the seeds of a file; none if it does not exist.
+/// Reads the seeds from a file. Returns no seeds if the file does not exist.
 ///
 /// # Errors
-/// If the file cannot be read, or has a line that is neither a seed nor a comment.
+/// Fails if the file cannot be read, or if a line is neither a seed nor a comment.
 pub fn read(path: &Path) -> Result<Vec<u64>> {
     if !path.exists() {
         return Ok(Vec::new());
@@ -17,10 +17,10 @@ pub fn read(path: &Path) -> Result<Vec<u64>> {
     parse(&text).with_context(|| format!("read {}", path.display()))
 }
 
-/// Adds seeds to a file.
+/// Appends seeds to a file, skipping the ones that it already contains.
 ///
 /// # Errors
-/// If the file cannot be read or written.
+/// Fails if the file cannot be read or written.
 pub fn add(path: &Path, seeds: &[u64]) -> Result<()> {
     let known = read(path)?;
     let fresh: Vec<_> = seeds.iter().filter(|seed| !known.contains(seed)).collect();

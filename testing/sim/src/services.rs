@@ -1,5 +1,5 @@
-//! What the commands of a simulated node use: its own runner of transactions, and a record in place
-//! of a broker.
+//! The services that a simulated node's commands use. Each node has its own transaction runner, and
+//! published messages are recorded instead of going to a broker.
 
 use std::sync::{Arc, Mutex};
 
@@ -22,7 +22,7 @@ use crate::outgoing::ONE_THREAD;
 #[derive(Default)]
 pub struct Published(Mutex<Vec<Bytes>>);
 
-/// Returns the services of a process, and the task that runs its optimistic transactions.
+/// Returns a process's services, and the task that runs its optimistic transactions.
 pub(crate) fn start(
     id: ProcessId,
     router: Router,
@@ -39,7 +39,7 @@ pub(crate) fn start(
 }
 
 impl Published {
-    /// How often `payload` was published.
+    /// Returns how many times `payload` was published.
     pub(crate) fn count(&self, payload: &Bytes) -> usize {
         self.0.lock().expect(ONE_THREAD).iter().filter(|known| *known == payload).count()
     }

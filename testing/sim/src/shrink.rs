@@ -1,10 +1,11 @@
-//! Shrinks the plan of a failed run while it still fails: a short trace is easier to understand.
+//! Shrinks the plan of a failed run for as long as it keeps failing, because a short trace is
+//! easier to understand.
 
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
 
-/// Returns the smallest failing plan that was found, with its outcome. Every step costs a run;
-/// there are at most `runs_max`.
+/// Returns the outcome of the smallest failing plan that was found. Each shrinking step costs one
+/// run, and at most `runs_max` runs are made.
 pub fn shrink(failed: Outcome, runs_max: u32) -> Outcome {
     let mut search = Search { best: failed, runs: runs_max };
     search.fewer_faults();
@@ -19,7 +20,8 @@ struct Search {
 }
 
 impl Search {
-    /// Removes chunks of the list of faults, large ones first (delta debugging, Zeller 1999).
+    /// Removes chunks from the fault list, starting with large chunks (delta debugging, Zeller
+    /// 1999).
     fn fewer_faults(&mut self) {
         let mut chunk = self.best.plan.faults.len().div_ceil(2);
         while chunk > 0 {
@@ -36,7 +38,7 @@ impl Search {
         }
     }
 
-    /// Reduces the number of operations, of clients and of workers.
+    /// Reduces the number of operations, clients and workers.
     fn fewer_operations(&mut self) {
         while self.best.plan.operations > 50 {
             let mut plan = self.best.plan.clone();
@@ -45,6 +47,7 @@ impl Search {
                 break;
             }
         }
+
         while self.best.plan.clients > 1 {
             let mut plan = self.best.plan.clone();
             plan.clients -= 1;
@@ -52,6 +55,7 @@ impl Search {
                 break;
             }
         }
+
         while self.best.plan.workers > 0 {
             let mut plan = self.best.plan.clone();
             plan.workers -= 1;
@@ -61,7 +65,7 @@ impl Search {
         }
     }
 
-    /// Keeps a plan if it still fails.
+    /// Runs a plan and keeps it if it still fails. Returns whether it was kept.
     fn keep_if_failing(&mut self, plan: Plan) -> bool {
         if self.runs == 0 {
             return false;

@@ -1,8 +1,8 @@
-//! The simulator: machines, the network between them, and the events that advance the time.
+//! The simulator: machines, the network between them, and the events that advance time.
 //!
-//! Events happen one at a time, ordered by time and then by creation. After each event the tasks
-//! that it woke run until all of them wait again. Every random choice comes from the seed, so a run
-//! is a function of its plan.
+//! Events are handled one at a time, in order of time and then of creation. After each event, the
+//! tasks that it woke run until all of them are blocked again. Every random choice is derived from
+//! the seed, so a run is fully determined by its plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::runtime::{Owner, Spawner, Tasks, Time};
 use crate::services::Published;
 use crate::trace::Trace;
 
-/// A simulated cluster with everything around it.
+/// A simulated cluster and its environment.
 pub struct Simulator {
     pub(crate) time: Time,
     pub(crate) tasks: Tasks,
@@ -40,39 +40,39 @@ pub struct Simulator {
     pub(crate) log_size: LogSize,
     /// The owners whose tasks and events are paused.
     pub(crate) paused: BTreeSet<Owner>,
-    /// The number of disks so far, and the id of the last one.
+    /// The number of disks created so far, which is also the newest disk's id.
     pub(crate) disks: u64,
-    /// The snapshots of disks that a rollback may restore.
+    /// The disk images that a rollback may restore.
     pub(crate) images: Vec<DiskImage>,
-    /// The number of snapshot transfers so far, and the id of the last one.
+    /// The number of snapshot transfers so far, which is also the newest transfer's id.
     pub(crate) transfers: u64,
-    /// The number of faults that currently interrupt snapshot transfers.
+    /// The number of active faults that interrupt snapshot transfers.
     pub(crate) snapshot_faults: u32,
-    /// The longest time that a frame of a snapshot, or a job of the installer, takes.
+    /// The maximum duration of a snapshot frame or an installer job.
     pub(crate) snapshot_step_us: u64,
-    /// How many snapshots find no room beside the old data.
+    /// The percentage of snapshots for which there is not enough free space next to the old data.
     pub(crate) no_room_percent: u64,
-    /// The faults of the plan.
+    /// The plan's faults.
     pub(crate) faults: Vec<PlannedFault>,
-    /// The machine whose clock jumps far ahead, after its first jump.
+    /// The machine whose clock jumps far ahead. It is set by the first jump.
     pub(crate) jumping_machine: Option<MachineId>,
     pub(crate) coverage: Coverage,
-    /// Whether all faults have ended and no more are injected.
+    /// Whether all faults have ended and no more will be injected.
     pub(crate) healed: bool,
-    /// Whether nodes start with an earlier version now and then, until all faults have ended.
+    /// Whether nodes occasionally start with an earlier version, until all faults have ended.
     pub(crate) mixes_versions: bool,
-    /// How many steps of hand-overs are followed by a fault.
+    /// The percentage of handover steps that are followed by a fault.
     pub(crate) handover_fault_percent: u64,
     pub(crate) control_plane: ControlPlane,
-    /// Scheduled events by time and number.
+    /// The scheduled events, keyed by time and sequence number.
     pub(crate) events: BTreeMap<(u64, u64), Event>,
     next_event: u64,
-    /// Events of paused machines.
+    /// The events that are held back for paused machines.
     pub(crate) deferred: BTreeMap<MachineId, Vec<Event>>,
 }
 
 impl Simulator {
-    /// A simulator without machines.
+    /// Creates a simulator without machines.
     pub(crate) fn new(prng: Prng, genesis: Genesis, log_size: LogSize, trace: Trace) -> Self {
         Simulator {
             time: Time::default(),
@@ -129,7 +129,7 @@ impl Simulator {
         self.trace.log(self.time.now_us(), line.into());
     }
 
-    /// Spawns tasks.
+    /// Returns a handle for spawning tasks.
     pub(crate) fn spawner(&self) -> Spawner {
         self.tasks.spawner()
     }
@@ -145,8 +145,8 @@ impl Simulator {
         self.events.insert((at_us, self.next_event), event);
     }
 
-    /// Runs until `done` returns true, an invariant is violated or the time is `until_us`; returns
-    /// whether it was done.
+    /// Runs until `done` returns true, an invariant is violated, or the time reaches `until_us`.
+    /// Returns whether `done` returned true.
     pub(crate) fn run_until(
         &mut self,
         until_us: u64,
@@ -160,6 +160,7 @@ impl Simulator {
             if self.invariants.is_violated() {
                 return false;
             }
+
             let event_us = self.events.first_key_value().map(|((at, _), _)| *at);
             let timer_us = self.time.next_us();
             let Some(next_us) = event_us.into_iter().chain(timer_us).min() else { return false };
@@ -167,6 +168,7 @@ impl Simulator {
                 self.time.advance(until_us);
                 return false;
             }
+
             self.time.advance(next_us);
             self.time.wake();
             if event_us == Some(next_us)
@@ -191,14 +193,16 @@ impl Simulator {
         }
     }
 
-    /// Does what the operator, joins and repairs have requested.
+    /// Carries out the requests of the operator, joins and repairs.
     fn serve_operator(&mut self) {
         let starts = self.control_plane.take_starts();
         self.control_plane.take_log().into_iter().for_each(|line| self.log(line));
+
         for (machine_id, level) in self.control_plane.take_marks() {
             let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
             machine.format = machine.format.max(level);
         }
+
         for StartRequest { machine_id, disk_id, node, format } in starts {
             self.control_plane.end_call(disk_id);
             let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
@@ -207,6 +211,7 @@ impl Simulator {
                 self.start(machine_id, node);
             }
         }
+
         self.control_plane
             .take_joins()
             .into_iter()
@@ -226,6 +231,7 @@ impl Simulator {
             self.deferred.entry(machine_id).or_default().push(event);
             return;
         }
+
         match event {
             Event::Deliver { to, packet, sender, .. } => self.deliver(sender, to, packet),
             Event::RunWorker(process) => self.run_worker(process),
@@ -244,34 +250,35 @@ impl Simulator {
         }
     }
 
-    /// A process, if it still runs.
+    /// Returns a process if it is still running.
     pub(crate) fn process(&mut self, id: ProcessId) -> Option<&mut Process> {
         self.running_process(id.machine).filter(|process| process.id == id)
     }
 
-    /// The process that runs on a machine.
+    /// Returns the process that is running on a machine.
     pub(crate) fn running_process(&mut self, machine_id: MachineId) -> Option<&mut Process> {
         self.machines.get_mut(&machine_id)?.process.as_mut()
     }
 
-    /// The id of the process that runs on a machine.
+    /// Returns the id of the process that is running on a machine.
     pub(crate) fn process_on(&self, machine_id: MachineId) -> Option<ProcessId> {
         self.machines.get(&machine_id)?.process.as_ref().map(|process| process.id)
     }
 
-    /// The running processes.
+    /// Returns the ids of all running processes.
     pub(crate) fn running_processes(&self) -> impl Iterator<Item = ProcessId> {
         let process = |machine: &Machine| machine.process.as_ref().map(|process| process.id);
         self.machines.values().filter_map(process)
     }
 
-    /// The machine whose disk holds the data of a node.
+    /// Returns the machine whose disk holds a node's data.
     pub(crate) fn machine_of(&self, node: NodeId) -> Option<MachineId> {
         let mut machines = self.machines.values();
         machines.find(|machine| machine.identity == Some(node)).map(|machine| machine.id)
     }
 
-    /// Whether the cluster has formed, has a level that is served, and every group has a leader.
+    /// Returns whether the cluster has formed, is at a feature level that can serve requests, and
+    /// has a leader for every Raft group.
     pub(crate) fn is_serving(&self) -> bool {
         self.newest_state().is_some_and(|state| {
             state.formed
@@ -280,7 +287,7 @@ impl Simulator {
         })
     }
 
-    /// The newest meta state that any node knows.
+    /// Returns the newest meta state that any node knows.
     pub(crate) fn newest_state(&self) -> Option<Arc<ClusterState>> {
         let processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
         let states =
@@ -288,12 +295,13 @@ impl Simulator {
         states.max_by_key(|state| state.revision)
     }
 
-    /// The machine whose process claims to lead a group, in the highest term.
+    /// Returns the machine whose process claims to lead `group` in the highest term.
     pub(crate) fn leader_of(&self, group: GroupId) -> Option<MachineId> {
         let leads = |(machine_id, machine): (&MachineId, &Machine)| {
             let stepper = &machine.process.as_ref()?.stepper;
             let mut replicas = stepper.replicas();
-            let (_, _, term, _) = replicas.find(|(of, _, _, leads)| *of == group && *leads)?;
+            let (_, _, term, _) =
+                replicas.find(|(replica_group, _, _, leads)| *replica_group == group && *leads)?;
             Some((term, *machine_id))
         };
         self.machines.iter().filter_map(leads).max().map(|(_, machine_id)| machine_id)

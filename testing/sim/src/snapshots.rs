@@ -1,4 +1,4 @@
-//! Snapshot transfers between machines, frame by frame.
+//! Transfers snapshots between machines, frame by frame.
 
 use flin_groups::snapshot::{
     Incoming, SnapshotContent, StageError, Transfer, TransferIdentity, TransferProgress,
@@ -19,17 +19,18 @@ use crate::outgoing::ONE_THREAD;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 
-/// How long a transfer may take, besides the time of its frames and its installation.
+/// How long a transfer may take, on top of the time for its frames and its installation.
 const TIMEOUT_US: u64 = 5_000_000;
 
 impl Simulator {
-    /// Starts to send a state.
+    /// Starts sending a snapshot.
     pub(crate) fn start_snapshot(&mut self, id: ProcessId, transfer: Transfer) {
         self.transfers += 1;
         let number = self.transfers;
         let Some(process) = self.process(id).filter(|_| !transfer.cancel.is_cancelled()) else {
             return;
         };
+
         let Message { group, to, .. } = transfer.message;
         let is_rival = |OutgoingSnapshot { transfer: other, .. }: &OutgoingSnapshot| {
             (other.message.group, other.message.to) == (group, to) && !other.cancel.is_cancelled()
@@ -44,6 +45,7 @@ impl Simulator {
         frames.reverse();
         let steps = frames.len() as u64 + 1;
         process.outgoing_snapshots.insert(number, OutgoingSnapshot { transfer, frames });
+
         if has_rival {
             self.invariants.report_violation(format!(
                 "machine {} sends two snapshots to replica {to} of group {group} at a time",
@@ -53,12 +55,13 @@ impl Simulator {
         if read.is_err() {
             return self.abort_transfer(id, number);
         }
+
         let timeout_us = TIMEOUT_US + steps * self.snapshot_step_us;
         self.schedule(timeout_us, Event::SnapshotTimeout(id, number));
         self.send_frame(id, number);
     }
 
-    /// Sends the next frame of a transfer after a while.
+    /// Schedules the next frame of a transfer after a random delay.
     pub(crate) fn schedule_frame(&mut self, machine_id: MachineId, transfer: u64) {
         let after_us = self.prng.below(self.snapshot_step_us);
         let Some(id) = self.process_on(machine_id) else { return };
@@ -77,6 +80,7 @@ impl Simulator {
         let group = snapshot.transfer.message.group;
         let Some(mut frame) = snapshot.frames.pop() else { return };
         snapshot.transfer.meter.add_taken(pair_bytes(&frame), snapshot.frames.is_empty());
+
         if snapshot.transfer.cancel.is_cancelled() {
             self.invariants.counts.snapshots_cancelled += 1;
             return self.abort_transfer(id, transfer);
@@ -85,6 +89,7 @@ impl Simulator {
             self.invariants.counts.snapshots_interrupted += 1;
             return self.abort_transfer(id, transfer);
         }
+
         if corrupted && let Some(Frame::Pairs(pairs)) = &mut frame.frame {
             corrupt(&mut pairs.values, transfer);
         }
@@ -92,7 +97,7 @@ impl Simulator {
         self.send(id, Packet { from: node, to, payload }, now_us);
     }
 
-    /// Receives a frame, and responds to it.
+    /// Receives a frame and responds to it.
     pub(crate) fn receive_frame(
         &mut self,
         machine_id: MachineId,
@@ -123,7 +128,7 @@ impl Simulator {
         self.after_step(machine_id);
     }
 
-    /// Stages a frame; returns the content of the snapshot once it is complete.
+    /// Stages a frame. Returns the snapshot's content once it is complete.
     fn stage_frame(
         &mut self,
         machine_id: MachineId,
@@ -135,13 +140,16 @@ impl Simulator {
         let has_no_room = self.prng.percent(self.no_room_percent);
         let machine = self.machines.get_mut(&machine_id).expect("the machine received a frame");
         let process = machine.process.as_mut().expect("the process received a frame");
+
         if matches!(frame.frame, Some(Frame::Head(_))) {
-            // Each group has one incoming transfer. A new one replaces an incomplete one, whose
-            // sender may be gone, but is refused while raft decides about a complete one.
+            // Each Raft group has at most one incoming transfer. A new transfer replaces an
+            // incomplete one, whose sender may be gone. It is rejected while Raft is still deciding
+            // whether to install a complete one.
             let current = process.incoming_snapshots.get(&group);
             if current.is_some_and(|incoming| incoming.staging.is_none()) {
                 return Err(StageError::Malformed);
             }
+
             let identity = read_handshake(from, Some(frame))?.identity;
             if has_no_room {
                 let message = identity.message.clone();
@@ -152,6 +160,7 @@ impl Simulator {
             process.incoming_snapshots.insert(group, IncomingSnapshot { transfer, staging });
             return Ok(None);
         }
+
         let incoming = process.incoming_snapshots.get_mut(&group);
         let incoming = incoming.filter(|incoming| incoming.transfer == transfer);
         let incoming = incoming.ok_or(StageError::NoHead)?;
@@ -165,8 +174,8 @@ impl Simulator {
         }
     }
 
-    /// Gives the message of a complete snapshot to raft, and tells the sender once raft has
-    /// decided.
+    /// Passes a complete snapshot's message to Raft, and notifies the sender once Raft has decided
+    /// whether to install it.
     fn install_snapshot(
         &mut self,
         machine_id: MachineId,
@@ -180,6 +189,7 @@ impl Simulator {
         let TransferIdentity { sender, message, .. } = identity;
         let (done, decided) = oneshot::channel();
         process.groups.tell(Input::Staged { message, content, done });
+
         let outgoing = process.outgoing.clone();
         spawner.spawn(Owner::Process(machine_id), async move {
             let delivered = decided.await.is_ok();
@@ -192,7 +202,7 @@ impl Simulator {
         self.after_step(machine_id);
     }
 
-    /// Ends a transfer at its sender, and reports the result to raft.
+    /// Finishes a transfer on the sender's side, and reports the result to Raft.
     pub(crate) fn finish_transfer(
         &mut self,
         machine_id: MachineId,
@@ -207,10 +217,11 @@ impl Simulator {
         if delivered {
             self.invariants.counts.snapshots += 1;
         }
+
         if let Some(receiver) = self.machine_of(to)
             && let Some(process) = self.running_process(receiver)
         {
-            // Raft still decides about a complete snapshot.
+            // Keep a complete snapshot, because Raft is still deciding whether to install it.
             process
                 .incoming_snapshots
                 .retain(|_, incoming| incoming.transfer != transfer || incoming.staging.is_none());
@@ -218,7 +229,7 @@ impl Simulator {
         self.after_step(machine_id);
     }
 
-    /// Aborts a transfer at its sender, which closes the connection.
+    /// Aborts a transfer on the sender's side, which closes the connection.
     pub(crate) fn abort_transfer(&mut self, id: ProcessId, transfer: u64) {
         if self.process(id).is_some() {
             self.finish_transfer(id.machine, transfer, false);
@@ -229,7 +240,7 @@ impl Simulator {
     pub(crate) fn abort_transfers_from(&mut self, node: NodeId) {
         for machine in self.machines.values_mut() {
             let Some(process) = &mut machine.process else { continue };
-            // Raft still decides about a complete snapshot.
+            // Keep a complete snapshot, because Raft is still deciding whether to install it.
             process.incoming_snapshots.retain(|_, incoming| {
                 incoming.staging.as_ref().is_none_or(|staging| staging.identity().sender != node)
             });
@@ -237,7 +248,7 @@ impl Simulator {
     }
 }
 
-/// Flips a bit in one of the values. In most of them only the checksum can notice that.
+/// Flips a bit in one of the values. For most values, only the checksum can detect this.
 fn corrupt(values: &mut [bytes::Bytes], choice: u64) {
     let skipped = choice as usize % values.len().max(1);
     if let Some(value) = values.iter_mut().skip(skipped).find(|value| !value.is_empty()) {

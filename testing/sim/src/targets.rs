@@ -11,8 +11,8 @@ use crate::machine::Machine;
 use crate::simulator::Simulator;
 
 impl Simulator {
-    /// A machine whose node has the role. If there is none and `or_any` is set, any running node
-    /// counts as a follower.
+    /// Picks a machine whose node has `role`. If there is none and `or_any` is set, picks any
+    /// running node and counts it as a follower.
     pub(crate) fn target(
         &self,
         role: Role,
@@ -29,6 +29,7 @@ impl Simulator {
         };
         candidates.sort_unstable();
         candidates.dedup();
+
         let pick = |machine_ids: &[MachineId]| {
             let at = usize::try_from(choice % machine_ids.len().max(1) as u64).unwrap_or(0);
             machine_ids.get(at).copied()
@@ -36,15 +37,17 @@ impl Simulator {
         if let Some(machine_id) = pick(&candidates) {
             return Some((machine_id, role));
         }
+
         let running: Vec<MachineId> =
             self.running_processes().map(|process| process.machine).collect();
         pick(&running).filter(|_| or_any).map(|machine_id| (machine_id, Role::Follower))
     }
 
-    /// The machine whose clock jumps far ahead, once it leads a partition or if `or_any` is set.
+    /// Returns the machine whose clock should jump far ahead, if it leads a partition or `or_any`
+    /// is set.
     ///
-    /// The first jump selects a leader. The others hit the same machine, since a majority of the
-    /// clocks has to be right.
+    /// The first jump picks a leader. Later jumps hit the same machine, because a majority of the
+    /// clocks must stay correct.
     pub(crate) fn far_jump_target(&self, choice: u64, or_any: bool) -> Option<(MachineId, Role)> {
         let Some(machine_id) = self.jumping_machine else {
             return self.target(Role::Leader, choice, or_any);
@@ -59,7 +62,7 @@ impl Simulator {
         }
     }
 
-    /// The roles that some node has.
+    /// Returns the roles that at least one node has.
     pub(crate) fn roles(&self) -> BTreeSet<Role> {
         Role::ALL.into_iter().filter(|role| self.target(*role, 0, false).is_some()).collect()
     }
@@ -76,7 +79,7 @@ impl Simulator {
         self.machines.iter().filter_map(follows).collect()
     }
 
-    /// The machines with a replica that is a learner according to the leader of its group.
+    /// Returns the machines with a replica that its Raft group's leader considers a learner.
     fn learners(&self) -> Vec<MachineId> {
         let learns = |machine_id: &MachineId| {
             let process = self.machines[machine_id].process.as_ref()?;
@@ -90,8 +93,9 @@ impl Simulator {
         self.machines.keys().filter_map(learns).collect()
     }
 
-    /// Whether every group keeps a majority of voters with intact disks if the disk of `machine_id`
-    /// is lost, in every configuration that a replica knows or that a move leads to.
+    /// Returns whether every Raft group would keep a majority of voters with intact disks if
+    /// `machine_id` lost its disk. This must hold in every configuration that a replica knows or
+    /// that a move leads to.
     pub(crate) fn can_lose_disk(&self, machine_id: MachineId) -> bool {
         let Some(state) = self.newest_state() else { return false };
         let is_intact = |node: NodeId| {
@@ -108,7 +112,7 @@ impl Simulator {
             })
     }
 
-    /// The sets of voters of which a majority is needed in a group, now or after a move.
+    /// Returns the voter sets in which a Raft group needs a majority, now or after a move.
     fn voter_sets(&self, group: GroupId, state: &ClusterState) -> Vec<Vec<(ReplicaId, NodeId)>> {
         let mut voter_sets = Vec::new();
         for machine in self.machines.values() {
@@ -122,6 +126,7 @@ impl Simulator {
             voter_sets.push(named(&known.voters));
             voter_sets.push(named(&known.voters_outgoing));
         }
+
         let placed = state.replicas_of(group).iter().map(|p| (p.replica, p.node));
         let placed: Vec<_> = placed.collect();
         if let Some(job) = state.jobs.get(&group) {

@@ -1,4 +1,4 @@
-//! The trace of a run: what happened, line by line, and a fingerprint of all events.
+//! The trace of a run: a line-by-line log of what happened, and a fingerprint of all events.
 
 /// The trace of a run.
 #[derive(Clone, Debug)]
@@ -10,7 +10,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty trace; without `keeps_lines` it only computes the fingerprint.
+    /// Creates an empty trace. Unless `keeps_lines` is set, it only computes the fingerprint.
     pub fn new(keeps_lines: bool) -> Self {
         Trace { keeps_lines, lines: Vec::new(), fingerprint: 0 }
     }
@@ -23,18 +23,19 @@ impl Trace {
         }
     }
 
-    /// Mixes a value into the fingerprint only.
+    /// Mixes a value into the fingerprint without adding a line.
     pub fn mix(&mut self, at_us: u64, value: u64) {
         let mixed = (self.fingerprint ^ at_us).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.fingerprint = (mixed ^ (mixed >> 29) ^ value).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     }
 
-    /// Equal for two runs in which the same events happened at the same times.
+    /// Returns the fingerprint, which is equal for two runs in which the same events happened at
+    /// the same times.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 
-    /// The lines.
+    /// Returns the logged lines.
     pub fn lines(&self) -> &[String] {
         &self.lines
     }

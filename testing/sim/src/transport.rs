@@ -1,5 +1,4 @@
-//! Delivers packets to processes, and publishes their state to each other, as the transport of the
-//! product does.
+//! Delivers packets to processes and exchanges state between them, as Flin's real transport does.
 
 use flin_dispatch::part::serve_part;
 use flin_fakes::Crash;
@@ -27,7 +26,7 @@ impl Simulator {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let clock_ms = machine.clock.monotonic_ms();
         let Some(process) = machine.process.as_mut().filter(|process| process.node == to) else {
-            // The node does not run any more.
+            // The node is not running any more.
             if let (Payload::Request { .. }, Some(sender)) = (&payload, self.machine_of(from))
                 && let Some(sender) = self.process_on(sender)
             {
@@ -35,11 +34,13 @@ impl Simulator {
             }
             return;
         };
-        // In the product each connection begins with a report, so a node knows the clock of a peer
-        // before it gets its vote.
+
+        // In the real transport, every connection starts with a report, so a node knows a peer's
+        // clock before it receives that peer's vote.
         if process.connected.insert(sender) {
             process.clock.observe(from, sender_clock.now().0);
         }
+
         match payload {
             Payload::Raft(messages) => drop(process.groups.tell(Input::Messages(messages))),
             Payload::Report(report) => {
@@ -78,10 +79,11 @@ impl Simulator {
                 return self.finish_transfer(machine_id, transfer, delivered);
             }
         }
+
         self.after_step(machine_id);
     }
 
-    /// Drops a packet. The processes that depend on it notice that the connection broke.
+    /// Drops a packet. The processes that depend on the packet notice a broken connection.
     pub(crate) fn drop_packet(&mut self, sender: ProcessId, packet: Packet) {
         match packet.payload {
             Payload::Raft(_) if self.prng.percent(10) => {
@@ -110,13 +112,14 @@ impl Simulator {
         }
     }
 
-    /// Publishes changes of a process: a new meta state to its raft worker and to the other nodes,
-    /// and its report to the other nodes.
+    /// Publishes a process's changes. A new meta state goes to the process's Raft worker and to the
+    /// other nodes, and a new report goes to the other nodes.
     pub(crate) fn publish_changes(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let Some(process) = &mut machine.process else { return };
         let node = process.node;
         let id = process.id;
+
         let has_changed = process.states.has_changed().unwrap_or(false);
         let state = process.states.borrow_and_update().clone().filter(|_| has_changed);
         if let Some(state) = state {
@@ -133,6 +136,7 @@ impl Simulator {
                 }
             }
         }
+
         self.publish_report(machine_id);
     }
 
@@ -143,6 +147,7 @@ impl Simulator {
         if !process.reports.has_changed().unwrap_or(false) {
             return;
         }
+
         let node = process.node;
         let id = process.id;
         let report: LeaderReport = process.reports.borrow_and_update().clone();
@@ -153,13 +158,14 @@ impl Simulator {
                 members.filter(|member| *member != node).collect()
             }
         };
+
         for to in receivers {
             let payload = Payload::Report(Box::new(report.clone()));
             self.send(id, Packet { from: node, to, payload }, now_us);
         }
     }
 
-    /// Lets a random other node send its meta state to the node on a machine.
+    /// Makes a random other node send its meta state to the node on a machine.
     pub(crate) fn request_state(&mut self, machine_id: MachineId) {
         let others = self.running_processes().filter(|other| other.machine != machine_id);
         let others: Vec<ProcessId> = others.collect();
@@ -168,6 +174,7 @@ impl Simulator {
         if self.network.is_blocked(machine_id, other.machine) {
             return;
         }
+
         let Some(process) = self.process(other) else { return };
         let from = process.node;
         let state = process.cluster_view.topology().cluster.clone();
@@ -177,7 +184,8 @@ impl Simulator {
         }
     }
 
-    /// Stops a node that is no longer a member. If it was removed in order, its disk is wiped.
+    /// Stops a node that is no longer a member. If the node was removed gracefully, its disk is
+    /// wiped.
     fn retire(&mut self, machine_id: MachineId, node: NodeId, removal_reason: RemovalReason) {
         self.log(format!(
             "machine {}: node {node} is no longer a member ({removal_reason:?})",
@@ -190,7 +198,7 @@ impl Simulator {
     }
 }
 
-/// The other members that `node` is connected to.
+/// Returns the other members that `node` is connected to.
 fn peers(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NodeId> {
     let members = state.members.iter();
     let connected = members.filter(|(_, member)| member.state != MemberState::Replaced);

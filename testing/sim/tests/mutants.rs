@@ -1,7 +1,7 @@
-//! Mutation tests: the simulation has to detect each deliberate bug within the seeds that a normal
+//! Mutation tests: the simulation must detect each deliberate bug within the seeds that a normal
 //! test runs.
 //!
-//! `cargo xtask sim --mutants` builds and runs these.
+//! `cargo xtask sim --mutants` builds and runs these tests.
 
 use std::panic;
 
@@ -13,12 +13,14 @@ use flin_sim::run::run;
 /// The number of seeds that a normal test runs.
 const SEEDS: u64 = 150;
 
-/// The plan of a seed, with the workload that `bug` needs.
+/// Returns a seed's plan, adjusted to the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    // Most bugs need no workers, far jumps or disasters, which would only slow down the search.
+    // Most bugs need no workers, far clock jumps or disasters, which would only slow down the
+    // search.
     let mut plan =
         Plan { workers: 0, disaster: None, ..Plan::from_seed(seed, PlanSize::default()) };
     plan.faults.retain(|planned| !planned.fault.is_far_jump());
+
     match bug {
         Bug::TrustSnapshots => {
             plan.faults[0].fault = Fault::SnapshotFaults(u16::MAX);
@@ -35,8 +37,8 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         | Bug::DeleteAwaitedPartitions => {
             Plan { regroups: true, mixes_versions: false, partitions: 4, ..plan }
         }
-        // It needs one group with several partitions, and a second group. Left alone, three nodes
-        // have one group, and four have one for each partition.
+        // This bug needs one Raft group with several partitions, plus a second group. By default,
+        // three nodes have a single group and four nodes have one group per partition.
         Bug::HideLinkedSections => Plan {
             regroups: true,
             handover_fault_percent: 0,
@@ -52,7 +54,7 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             Plan { mixes_versions: false, ..plan }
         }
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
-        // A follower has to fall behind, and to restart while its snapshot is on the way.
+        // A follower must fall behind, and then restart while its snapshot is in transit.
         Bug::ForgetDiscard => {
             for (pair, at_us) in plan.faults.chunks_exact_mut(2).zip((1..).map(|n| n * 9_000_000)) {
                 (pair[0].fault, pair[0].role) = (Fault::Isolate(5_000), Role::Follower);

@@ -1,4 +1,4 @@
-//! The command line of the program.
+//! Command line parsing and dispatch.
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -12,14 +12,14 @@ use crate::output::{Format, write};
 use crate::watch::Watch;
 use crate::{backup, bench, manual, migration, shell, top};
 
-/// Administers Flin clusters, and reads and changes their data.
+/// Administer Flin clusters, and read and modify their data.
 #[derive(Debug, Parser)]
 #[command(name = "flin", version, arg_required_else_help = true, after_help = EXIT_CODES)]
 #[command(next_help_heading = "Global options")]
 struct Flin {
     #[command(flatten)]
     target: Target,
-    /// The format of the output
+    /// The output format
     #[arg(short, long, global = true, value_enum, default_value_t)]
     output: Format,
     #[command(subcommand)]
@@ -30,51 +30,53 @@ struct Flin {
 enum Task {
     #[command(flatten)]
     Command(Command),
-    /// Back up a cluster to S3 or a folder, and restore it to any point in time
+    /// Back up a cluster to S3 or a directory, and restore it to any point in time
     #[command(after_help = EXIT_CODES)]
     Backup(backup::Options),
-    /// Type commands of this program and of Redis over one connection
+    /// Run flin and Redis commands interactively over one connection
     ///
-    /// Commands of this program are written without the leading `flin`, those of Redis as in
-    /// redis-cli: set greeting hello EX 60
+    /// Type flin commands without the leading `flin`, and Redis commands as in redis-cli: set
+    /// greeting hello EX 60
     ///
-    /// If the standard input is not a terminal it is a script with one command per line. It ends at
-    /// the first that fails, with the exit code of that command.
+    /// If standard input is not a terminal, it is read as a script with one command per line. The
+    /// script stops at the first command that fails, and the shell exits with that command's exit
+    /// code.
     Shell(shell::Options),
-    /// Show the health, load, queues and consumer groups of a cluster, live
+    /// Show a live view of a cluster's health, load, queues and consumer groups
     ///
-    /// Tab selects a table, the arrow keys scroll it, s sorts it by the next column, / filters all
-    /// tables, and q quits. If the output is not a terminal, or is JSON or YAML, it gets one
-    /// summary for each interval.
+    /// Press Tab to select a table, the arrow keys to scroll it, s to sort it by the next column, /
+    /// to filter all tables, and q to quit. If the output is not a terminal, or the format is JSON
+    /// or YAML, one summary is printed per interval.
     Top(top::Options),
     /// Repeat a command until you interrupt it
     Watch(Watch),
-    /// Measure throughput and latency of Flin or of any Redis
+    /// Measure the throughput and latency of Flin or any Redis server
     ///
-    /// Without --rate each connection sends its next requests once it has its answers, which
-    /// measures the highest throughput. With --rate each request has a time at which it is due, and
-    /// its latency counts from there, so that a stall shows in the latency of every request that
-    /// was due meanwhile.
+    /// Without --rate, each connection sends its next requests as soon as it has received the
+    /// previous replies, which measures the maximum throughput. With --rate, each request is
+    /// scheduled for a fixed time and its latency is measured from that time, so a stall shows up
+    /// in the latency of every request that was due during the stall.
     Bench(bench::Options),
-    /// Copy all data of a Redis server, a Redis Cluster or an RDB file into Flin
+    /// Copy all data from a Redis server, a Redis Cluster or an RDB file into Flin
     Import(migration::Import),
-    /// Copy all data of Flin to a Redis server or an RDB file
+    /// Copy all data from Flin to a Redis server or an RDB file
     Export(migration::Export),
-    /// Print the page docs/reference/cli.md
+    /// Print the reference page docs/reference/cli.md
     #[command(hide = true)]
     Manual,
     /// Print a completion script for a shell
     Completion {
-        /// The shell
+        /// The shell to generate the script for
         shell: Shell,
     },
 }
 
-/// Runs the command line.
+/// Parses the command line and runs the command.
 pub(crate) fn run() -> Result<()> {
     let Flin { target, output, task } = parse(&Flin::command().try_get_matches()?)?;
     let target = target.resolve()?;
     let connect = || Connection::open(&target);
+
     match task {
         Task::Command(command) => block_on(async { command.run(&connect().await?, output).await }),
         Task::Shell(options) => block_on(shell::run(&target, output, options)),
@@ -86,7 +88,8 @@ pub(crate) fn run() -> Result<()> {
         Task::Export(export) => migration::export(&target, output, export),
         Task::Manual => write(manual::markdown(Flin::command()).as_bytes()),
         Task::Completion { shell } => {
-            // The generator panics when its output is closed, as `head` does.
+            // Generate into a buffer, because the generator panics if its output is closed early,
+            // for example by `head`.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Flin::command(), "flin", &mut script);
             write(&script)
@@ -94,20 +97,20 @@ pub(crate) fn run() -> Result<()> {
     }
 }
 
-/// Parses the command line. `--address` together with the servers of `bench` is an error: a load
-/// must not go to one address if it may have been meant for the other.
+/// Parses the command line. Giving both `--address` and a list of servers to `bench` is an error,
+/// because the load could otherwise go to a server that the user did not intend.
 fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     let flin = Flin::from_arg_matches(matches)?;
-    let named = matches.value_source("address") == Some(ValueSource::CommandLine);
-    if named && matches!(&flin.task, Task::Bench(options) if options.names_servers()) {
-        let words = "give either --address or the RESP ports to load: flin bench HOST:PORT ...";
-        return Err(Flin::command().error(ErrorKind::ArgumentConflict, words));
+    let has_address = matches.value_source("address") == Some(ValueSource::CommandLine);
+    if has_address && matches!(&flin.task, Task::Bench(options) if options.names_servers()) {
+        let message = "give either --address or the RESP ports to load: flin bench HOST:PORT ...";
+        return Err(Flin::command().error(ErrorKind::ArgumentConflict, message));
     }
     Ok(flin)
 }
 
-/// Runs `task` on this thread. The task may block while it waits for input, because the thread of
-/// the runtime keeps its connection alive.
+/// Runs `task` on this thread. The task may block while it waits for input, because the runtime's
+/// worker thread keeps its connection alive.
 fn block_on(task: impl Future<Output = Result<()>>) -> Result<()> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(1).enable_all().build()?.block_on(task)
@@ -191,7 +194,7 @@ mod tests {
             "flin --address a:1 cluster --output=json status --password-file=f",
             "flin --address a:1 --password-file f -o json completion bash",
             "flin completion bash --address a:1 --password-file f -o json",
-            // The last one counts.
+            // If an option is repeated, the last value wins.
             "flin --address b:2 -o yaml cluster status --address a:1 --password-file f -o json",
         ] {
             let flin = parse(line).unwrap();
@@ -202,7 +205,7 @@ mod tests {
 
     #[test]
     fn wrong_usage_ends_with_exit_code_2_and_names_what_is_expected() {
-        for (line, words) in [
+        for (line, expected) in [
             ("flin cluster statsu", "status"),
             ("flin cluster rebalance --pause --resume", "cannot be used with"),
             ("flin cluster rebalance --max-moves 65", "1..=64"),
@@ -236,7 +239,7 @@ mod tests {
         ] {
             let error = parse(line).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{line}");
-            assert!(error.to_string().contains(words), "{line}: {error}");
+            assert!(error.to_string().contains(expected), "{line}: {error}");
         }
     }
 }

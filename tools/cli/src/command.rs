@@ -1,4 +1,5 @@
-//! The commands that need a connection: those of the command line, of the shell and of `watch`.
+//! The commands that need a connection. They can be run from the command line, the shell and
+//! `watch`.
 
 use clap::Subcommand;
 
@@ -8,7 +9,7 @@ use crate::input::Source;
 use crate::output::Format;
 use crate::{cluster, group, kv, queue, topic, user};
 
-/// The commands that need a connection.
+/// A command that needs a connection.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show the state of a cluster, and move its replicas
@@ -20,24 +21,24 @@ pub(crate) enum Command {
     /// Show and configure queues, and push and take messages
     #[command(subcommand, after_help = EXIT_CODES)]
     Queue(queue::Task),
-    /// Create topics, and publish and read their entries
+    /// Create topics, and publish and read entries
     #[command(subcommand, after_help = EXIT_CODES)]
     Topic(topic::Task),
-    /// Show consumer groups of a topic, and change their position
+    /// Show a topic's consumer groups, and change their positions
     #[command(subcommand, after_help = EXIT_CODES)]
     Group(group::Task),
-    /// Create users, and change their rights and passwords
+    /// Create users, and change their permissions and passwords
     #[command(subcommand, after_help = EXIT_CODES)]
     User(user::Task),
 }
 
 impl Command {
-    /// Runs the command, and prints its result.
+    /// Runs the command and prints its result.
     ///
     /// # Errors
-    /// Those of the command.
+    /// Returns the error that the command failed with.
     pub(crate) async fn run(self, connection: &Connection, output: Format) -> Result<()> {
-        let done = match self {
+        let result = match self {
             Command::Cluster(task) => cluster::run(connection, output, task).await,
             Command::Kv(task) => kv::run(connection, output, task).await,
             Command::Queue(task) => queue::run(connection, output, task).await,
@@ -45,11 +46,11 @@ impl Command {
             Command::User(task) => user::run(connection, output, task).await,
             Command::Group(task) => group::run(connection, output, task).await,
         };
-        let Err(failure) = done else { return Ok(()) };
+        let Err(failure) = result else { return Ok(()) };
         Err(connection.explain(failure).await)
     }
 
-    /// Whether it only reads.
+    /// Returns whether the command is read-only.
     pub(crate) fn is_read_only(&self) -> bool {
         use cluster::Task::{Members, Partitions, RaftGroups, Status};
         match self {
@@ -66,7 +67,7 @@ impl Command {
         }
     }
 
-    /// Whether it reads the standard input.
+    /// Returns whether the command reads standard input.
     pub(crate) fn reads_stdin(&self) -> bool {
         let source = match self {
             Command::Kv(kv::Task::Set(set)) => set.file.as_ref(),

@@ -1,22 +1,22 @@
-//! The flag `--yes` of commands that remove data.
+//! The `--yes` flag for commands that remove data.
 
 use clap::Args;
 
 use crate::failure::{Failure, Result};
 
-/// Whether the removal is confirmed.
+/// The user's confirmation that data may be removed.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Confirmation {
-    /// Do it, although it cannot be undone
+    /// Confirm the operation, which cannot be undone
     #[arg(long)]
     yes: bool,
 }
 
 impl Confirmation {
-    /// Checks that the removal of `what` is confirmed.
+    /// Checks that the user has confirmed the removal of `what`.
     ///
     /// # Errors
-    /// [`Failure::Unconfirmed`], which names what would be lost.
+    /// Returns [`Failure::Unconfirmed`], which describes what would be lost.
     pub(crate) fn require(self, what: &str) -> Result<()> {
         let words = || format!("this removes {what}; add --yes to confirm");
         if self.yes { Ok(()) } else { Err(Failure::Unconfirmed(words())) }

@@ -1,4 +1,4 @@
-//! The connection to a node: address, TLS, credentials, and a timeout for every call.
+//! The connection to a node, including its address, TLS, credentials and per-call timeout.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,36 +27,39 @@ use crate::input;
 use crate::port::{Port, neighbour};
 use crate::redis_url::RedisUrl;
 
-/// How long a connection may take.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a call may take. A node looks for a leader for 5 s and waits for a majority for 10 s.
+/// The timeout for a call. A node may spend 5 s looking for a leader and 10 s waiting for a
+/// majority.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// The largest response. Lists end at about 4 MiB and one more element, which has at most 16 MiB.
+/// The maximum response size. A node cuts off a list at about 4 MiB plus one more element, which
+/// can be up to 16 MiB.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// The largest password file; a password itself has at most 4 KiB.
+/// The maximum size of a password file. A password itself is at most 4 KiB.
 const PASSWORD_FILE_BYTES_MAX: usize = 64 << 10;
 
-/// The variable of a node with its password file, for this program in the pod of a node.
+/// The environment variable that holds the path of a node's password file. The CLI uses it when it
+/// runs in a node's pod.
 const NODES_PASSWORD_FILE: &str = "FLIN_CLIENT_PASSWORD_FILE";
-/// The default of a node's setting `tls_dir`.
+/// The default value of a node's `tls_dir` setting.
 const NODES_TLS_DIR: &str = "/etc/flin/tls";
 
-/// The node to connect to, and the credentials.
+/// The node to connect to, and the credentials to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Target {
-    /// The gRPC port of any node, or the URL of the RESP port below it:
+    /// The gRPC port of any node, or the URL of its RESP port, which is one lower:
     /// `rediss://USER:PASSWORD@HOST:6380`
     #[arg(long, global = true, env = "FLIN_ADDRESS", hide_env_values = true)]
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6381")]
     address: String,
-    /// A file that holds the client password; else the password in FLIN_PASSWORD or REDISCLI_AUTH,
-    /// or in the file that FLIN_CLIENT_PASSWORD_FILE names
+    /// A file that contains the client password. By default, the password is read from
+    /// FLIN_PASSWORD, REDISCLI_AUTH or the file named by FLIN_CLIENT_PASSWORD_FILE
     #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The user that the password belongs to; without it the default user
+    /// The user to log in as, if not the default user
     #[arg(long = "user", global = true, env = "FLIN_USER", value_name = "NAME")]
     login: Option<String>,
-    /// Connect with TLS, and trust the CAs of this system
+    /// Connect with TLS, and trust the system's CAs
     #[arg(long, global = true, env = "FLIN_TLS", value_parser = FalseyValueParser::new())]
     tls: bool,
     /// Connect with TLS, and trust the CAs in this file
@@ -67,10 +70,10 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Takes the address apart if it is a URL.
+    /// Splits the address into its components if it is a URL.
     ///
     /// # Errors
-    /// The URL is malformed.
+    /// Fails if the URL is malformed.
     pub(crate) fn resolve(self) -> Result<Target> {
         let Some(url) = RedisUrl::parse(&self.address)? else { return Ok(self) };
         let address =
@@ -78,40 +81,40 @@ impl Target {
         Ok(Target { address, ..self.with_url(url) })
     }
 
-    /// Takes TLS, user and password from `url`, where it has them.
+    /// Applies the TLS setting, user and password from `url`, if it specifies them.
     pub(crate) fn with_url(self, url: RedisUrl) -> Target {
         let tls = self.tls || url.has_tls;
         let login = url.user.clone().or(self.login);
         Target { tls, login, url: Some(url), ..self }
     }
 
-    /// The gRPC port.
+    /// Returns the address of the gRPC port.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// The RESP port of the same node, which is the port below the gRPC port.
+    /// Returns the address of the same node's RESP port, which is one below the gRPC port.
     ///
     /// # Errors
-    /// [`Failure::Address`].
+    /// Returns [`Failure::Address`] if the address is malformed.
     pub(crate) fn resp_address(&self) -> Result<String> {
         neighbour(&self.address, -1).ok_or_else(|| Failure::Address(self.address.clone()))
     }
 
-    /// `None` for the default user.
+    /// Returns the user to log in as, or `None` for the default user.
     pub(crate) fn user(&self) -> Option<&str> {
         self.login.as_deref().filter(|user| !matches!(*user, "" | "default"))
     }
 
-    /// The [`password`] that the options and the environment of this process give.
+    /// Returns the [`password`] given by the options or the process environment.
     pub(crate) fn password(&self) -> Result<Option<String>> {
         password(self, |name| std::env::var(name).ok())
     }
 
-    /// Connects with or without TLS, as the options say.
+    /// Returns a plain or TLS connector, depending on the options.
     ///
     /// # Errors
-    /// [`Failure::Invalid`] if there are no CAs to trust.
+    /// Returns [`Failure::Invalid`] if there are no CAs to trust.
     pub(crate) fn connector(&self) -> Result<Connector> {
         let connector = match self.ca_file.clone().or_else(nodes_ca_file) {
             Some(path) => Connector::from_ca_file(&path),
@@ -122,7 +125,8 @@ impl Target {
     }
 }
 
-/// The trust bundle of a node with TLS, for this program in its pod.
+/// Returns the path of the node's trust bundle, if the CLI runs in the pod of a node with TLS
+/// enabled.
 fn nodes_ca_file() -> Option<PathBuf> {
     std::env::var_os(NODES_PASSWORD_FILE)?;
     let directory = std::env::var_os("FLIN_TLS_DIR").map_or(NODES_TLS_DIR.into(), PathBuf::from);
@@ -153,10 +157,10 @@ impl Interceptor for AuthInterceptor {
 }
 
 impl Connection {
-    /// Connects to the node that `target` names.
+    /// Connects to the node specified by `target`.
     ///
     /// # Errors
-    /// [`Failure::Address`], [`Failure::Connect`], and those of a password that cannot be used.
+    /// Returns [`Failure::Address`] or [`Failure::Connect`], or fails if the password is unusable.
     pub(crate) async fn open(target: &Target) -> Result<Connection> {
         let authorization = target.password()?.map(|password| header(target.user(), &password));
         let address = target.address.clone();
@@ -167,55 +171,56 @@ impl Connection {
         Ok(Connection { address, channel })
     }
 
-    /// The cluster as the node knows it.
+    /// Returns the node's view of the cluster.
     pub(crate) async fn cluster(&self) -> Result<Cluster> {
         self.answer(self.admin().get_cluster(GetClusterRequest {}).await)
     }
 
-    /// Every partition, in order.
+    /// Returns all partitions, in order.
     pub(crate) async fn partitions(&self) -> Result<Vec<Partition>> {
         let answer = self.admin().list_partitions(ListPartitionsRequest {}).await;
         Ok(self.answer(answer)?.partitions)
     }
 
-    /// The `count` queues and consumer groups that need attention most.
+    /// Returns the `count` queues and consumer groups that most need attention.
     pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog> {
         let mut catalog =
             CatalogClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX);
         self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
     }
 
-    /// The channel, for clients of other services.
+    /// Returns the channel, which can be used to create clients for other services.
     pub(crate) fn channel(&self) -> AuthenticatedChannel {
         self.channel.clone()
     }
 
-    /// The administration of the cluster.
+    /// Returns a client for the admin service.
     pub(crate) fn admin(&self) -> AdminClient<AuthenticatedChannel> {
         AdminClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// The keys of the cluster.
+    /// Returns a client for the keys service.
     pub(crate) fn keys(&self) -> KeysClient<AuthenticatedChannel> {
         KeysClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// The queues of the cluster.
+    /// Returns a client for the queues service.
     pub(crate) fn queues(&self) -> QueuesClient<AuthenticatedChannel> {
         QueuesClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// The streams and topics of the cluster.
+    /// Returns a client for the streams service, which also handles topics.
     pub(crate) fn streams(&self) -> StreamsClient<AuthenticatedChannel> {
         StreamsClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// The address of the node's gRPC port.
+    /// Returns the address of the node's gRPC port.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// Names the port if `failure` comes from an address that is another port of a node.
+    /// Replaces `failure` with a more helpful error if the address turns out to be one of the
+    /// node's other ports.
     pub(crate) async fn explain(&self, failure: Failure) -> Failure {
         if let Failure::Connect { .. } | Failure::Unclear { .. } | Failure::Unexpected { .. } =
             failure
@@ -226,7 +231,7 @@ impl Connection {
         failure
     }
 
-    /// The response of a call, or the failure that its status means.
+    /// Unwraps a call's response, or converts its error status to a failure.
     pub(crate) fn answer<T>(&self, answer: Result<Response<T>, Status>) -> Result<T> {
         answer.map(Response::into_inner).map_err(|status| Failure::of(&status, &self.address))
     }
@@ -237,18 +242,21 @@ fn endpoint(address: &str) -> Result<Endpoint> {
     Ok(endpoint.map_err(|_| Failure::Address(address.to_owned()))?.timeout(CALL_TIMEOUT))
 }
 
-/// The password to send: that of the URL; else of the file that was given; else of the first of two
-/// variables; else of the file that a third one names, as it does in the pods of a cluster. A
-/// variable that is empty is none.
+/// Returns the password to send, taken from the first of these sources that is set: the URL, the
+/// `--password-file` option, `FLIN_PASSWORD`, `REDISCLI_AUTH`, or the file named by
+/// `FLIN_CLIENT_PASSWORD_FILE`, which is set in a cluster's pods. An empty variable counts as
+/// unset.
 ///
 /// # Errors
-/// Those of a password that cannot be used.
+/// Fails if the password is unusable.
 fn password(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>> {
     let filled = |name| variable(name).filter(|text| !text.is_empty());
     let visible = |password: String, source: &str| {
-        let words = format!("the password in {source} holds a character that is not visible ASCII");
-        if is_visible(&password) { Ok(Some(password)) } else { Err(Failure::Invalid(words)) }
+        let message =
+            format!("the password in {source} holds a character that is not visible ASCII");
+        if is_visible(&password) { Ok(Some(password)) } else { Err(Failure::Invalid(message)) }
     };
+
     if let Some(password) = target.url.as_ref().and_then(|url| url.password.clone()) {
         return visible(password, "the URL");
     }
@@ -280,7 +288,7 @@ fn is_visible(password: &str) -> bool {
     password.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// The value of the header `authorization`.
+/// Returns the value of the `authorization` header.
 fn header(user: Option<&str>, password: &str) -> MetadataValue<Ascii> {
     let value = match user {
         Some(user) => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))),
@@ -341,15 +349,18 @@ mod tests {
         });
         fs::write(&file, "of-the-node\n").unwrap();
         fs::write(&other, "given\n").unwrap();
-        let beside = ("FLIN_CLIENT_PASSWORD_FILE", file.to_str().unwrap());
+        let node_file = ("FLIN_CLIENT_PASSWORD_FILE", file.to_str().unwrap());
         let redis = ("REDISCLI_AUTH", "redis");
-        assert_eq!(sent(&target(None), &[beside]), Ok(Some("Bearer of-the-node".into())));
-        assert_eq!(sent(&target(None), &[beside, redis]), Ok(Some("Bearer redis".into())));
-        assert_eq!(sent(&target(Some(other.clone())), &[beside]), Ok(Some("Bearer given".into())));
+        assert_eq!(sent(&target(None), &[node_file]), Ok(Some("Bearer of-the-node".into())));
+        assert_eq!(sent(&target(None), &[node_file, redis]), Ok(Some("Bearer redis".into())));
+        assert_eq!(
+            sent(&target(Some(other.clone())), &[node_file]),
+            Ok(Some("Bearer given".into()))
+        );
         assert_eq!(sent(&target(None), &[("FLIN_CLIENT_PASSWORD_FILE", "")]), Ok(None));
         fs::remove_file(&file).unwrap();
-        assert_eq!(sent(&target(None), &[beside]), Err(2));
-        assert_eq!(sent(&target(None), &[beside, redis]), Ok(Some("Bearer redis".into())));
+        assert_eq!(sent(&target(None), &[node_file]), Err(2));
+        assert_eq!(sent(&target(None), &[node_file, redis]), Ok(Some("Bearer redis".into())));
         fs::remove_file(&other).unwrap();
     }
 

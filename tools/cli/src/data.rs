@@ -1,4 +1,4 @@
-//! Names, values and payloads: bytes, which are text most of the time.
+//! Names, values and payloads, which are arbitrary bytes but usually text.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// A name, a value or a payload.
 ///
-/// An argument is taken byte by byte. People see what cannot be printed escaped. Programs get text
-/// as a string and anything else as `{"base64": "..."}`, so that nothing is lost.
+/// Arguments are read as raw bytes. Human-readable output escapes unprintable bytes.
+/// Machine-readable output encodes text as a string and anything else as `{"base64": "..."}`, so no
+/// data is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Written", try_from = "Written")]
 pub(crate) struct Data(pub(crate) Bytes);
@@ -52,7 +53,8 @@ impl From<OsString> for Data {
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for chunk in self.0.utf8_chunks() {
-            // Quotes do no harm, and JSON is easier to read without a backslash before each.
+            // Leave quotes unescaped. They are harmless, and JSON is easier to read without the
+            // backslashes.
             let text = chunk.valid().escape_debug().to_string();
             f.write_str(&text.replace("\\\"", "\"").replace("\\'", "'"))?;
             for byte in chunk.invalid() {

@@ -1,4 +1,4 @@
-//! Everything that can go wrong, with what to do about it and the exit code for scripts: see
+//! The CLI's errors, each with advice for the user and an exit code for scripts. See
 //! [`EXIT_CODES`].
 
 use std::error::Error;
@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use crate::port::Port;
 
-/// For the help of the program.
+/// The list of exit codes shown in the help text.
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
   0   done
@@ -22,77 +22,77 @@ Exit codes:
   14  source and target differ after an import or export
   65  a backup is missing, damaged or has another key, or its target is not empty";
 
-/// How to choose TLS and its CAs.
+/// Advice on how to enable TLS and choose the CAs to trust.
 pub(crate) const TLS_REMEDY: &str =
     "--ca-file FILE or FLIN_CA_FILE turns TLS on, and names the CAs to trust";
 
-/// The result of a command, or of a step of it.
+/// The result of a command, or of one of its steps.
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// Why the program ends with another code than 0. The first line of a message is what is wrong, the
-/// second what to do.
+/// An error that makes the CLI exit with a non-zero code. The first line of each message describes
+/// the problem, and the second line tells the user what to do.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The command line is wrong, or asks for help.
+    /// The command line is invalid, or the user asked for help.
     #[error(transparent)]
     Usage(#[from] clap::Error),
-    /// Nobody answers.
+    /// The node cannot be reached.
     #[error(
         "cannot connect to {address}: {reason}\ncheck that a node is running there and that this \
          is its gRPC port (6381), or name another one with --address HOST:PORT or FLIN_ADDRESS"
     )]
     Connect { address: String, reason: String },
-    /// The address is another port of a node.
+    /// The address belongs to a node, but is not its gRPC port.
     #[error(
         "{address} is {port}\nthis program needs the gRPC port, usually {}: name it with --address \
          or FLIN_ADDRESS",
         .port.grpc_address(.address).unwrap_or_else(|| "6381".to_owned())
     )]
     WrongPort { address: String, port: Port },
-    /// Nobody answers where Redis commands go.
+    /// The RESP port, which receives Redis commands, cannot be reached.
     #[error(
         "cannot connect to {address}: {reason}\nRedis commands go to the RESP port of the node \
          (6380): name it with flin shell --resp-address HOST:PORT"
     )]
     ConnectResp { address: String, reason: String },
-    /// A Redis command was answered with an error.
+    /// A Redis command returned an error.
     #[error("{0}")]
     Reply(String),
-    /// The node is there and cannot answer, or the connection broke.
+    /// The node is reachable but cannot serve the request right now, or the connection broke.
     #[error(
         "{address} cannot do this now: {words}\ntry again in a moment, or ask another node with \
          --address"
     )]
     TryLater { address: String, words: String },
-    /// Nobody knows whether it was done.
+    /// The outcome of the request is unknown.
     #[error(
         "{address} gave no clear answer: {words}\nif this was a change, check whether it took \
          effect before you try again"
     )]
     Unclear { address: String, words: String },
-    /// The node answered something unexpected.
+    /// The node returned an unexpected status.
     #[error(
         "{address} answered {code:?}: {words}\n\
          compare its version with that of this program (flin --version)"
     )]
     Unexpected { address: String, code: Code, words: String },
-    /// It could not be seen how the draining ends.
+    /// The CLI could not follow a drain to its end.
     #[error("{source}\nthe draining goes on; `flin cluster members` shows how far it is")]
     DrainUnobserved { source: Box<Failure> },
-    /// The answer cannot be written.
+    /// The output cannot be written.
     #[error("cannot write the answer: {0}")]
     Output(#[from] std::io::Error),
-    /// What is to be read cannot be.
+    /// The input cannot be read.
     #[error("cannot read {name}: {source}")]
     Input { name: String, source: std::io::Error },
-    /// A line holds no entry.
+    /// An input line is not a valid entry.
     #[error(
         "line {number} is no entry: {words}\n\
          each line is a JSON object, as in {{\"customer\": \"ada\"}}; {}",
         if *.is_checked_first { "nothing is published" } else { "those before this one are published" }
     )]
     InvalidLine { number: u64, words: String, is_checked_first: bool },
-    /// A command of a script failed.
+    /// A command in a script failed.
     #[error("this was line {number} of the commands; those behind it were not done")]
     Script { number: u64, source: Box<Failure> },
     /// The address is malformed.
@@ -104,16 +104,16 @@ pub(crate) enum Failure {
          give it with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH"
     )]
     Password { address: String, words: String },
-    /// Something in the request is wrong, as this program or the node has found.
+    /// The request is invalid, as detected by either the CLI or the node.
     #[error("{0}")]
     Invalid(String),
-    /// The cluster works badly or not at all.
+    /// The cluster is degraded or unavailable.
     #[error(
         "the cluster is not healthy: {0}\n`flin cluster members` and `flin cluster partitions` \
          show where"
     )]
     Unhealthy(String),
-    /// It contradicts what is.
+    /// The request was rejected because it conflicts with the current state.
     #[error("refused: {0}")]
     Refused(String),
     /// A new cluster did not become healthy within the timeout.
@@ -123,63 +123,63 @@ pub(crate) enum Failure {
          command again"
     )]
     NotFormed(String),
-    /// Not every node was upgraded, or responds.
+    /// The upgrade cannot be finalized, because a node has not been upgraded or does not respond.
     #[error(
         "refused: {0}\nan upgrade is finalized when every node runs the new version and responds; \
          `flin cluster status` shows their versions"
     )]
     NotFinalized(String),
-    /// What cannot be taken back was not asked for in full.
+    /// An irreversible operation was not confirmed.
     #[error("refused: nothing was changed\n{0}")]
     Unconfirmed(String),
-    /// A recovery did not come to its end.
+    /// A recovery did not complete.
     #[error(
         "{source}\nthe recovery is not complete; run the same command again once that is fixed"
     )]
     NotRecovered { source: Box<Failure> },
-    /// Somebody else wanted something else.
+    /// Another command cancelled the drain.
     #[error(
         "draining {node} was undone by another command\nrun `flin cluster drain` again if it is \
          still to be emptied"
     )]
     DrainCancelled { node: String },
-    /// Somebody else kept changing the settings back.
+    /// Another command or the operator kept reverting the settings.
     #[error(
         "the change was undone {attempts} times by another command or by the operator\nwhere the \
          operator runs, change the FlinCluster instead"
     )]
     Overwritten { attempts: u32 },
-    /// An import or export ended early.
+    /// An import or export failed before it completed.
     #[error(transparent)]
     Migration(#[from] flin_migrate::Error),
-    /// An import or export was ended with Ctrl-C.
+    /// An import or export was interrupted with Ctrl-C.
     #[error("interrupted: the copy is incomplete\nremove what was written, and start again")]
     Interrupted,
-    /// An import or export was ended with Ctrl-C while it compared.
+    /// An import or export was interrupted with Ctrl-C while it compared the source and target.
     #[error("interrupted: everything was copied, but not all of it was compared")]
     ComparisonInterrupted,
-    /// An import or export is complete, except for what it has named.
+    /// An import or export completed, except for the items that it reported as omitted.
     #[error(
         "not everything was carried over\nthe lines above name what is missing; the rest is \
          complete"
     )]
     Omitted,
-    /// A load could not be run.
+    /// A benchmark could not be run.
     #[error("{0}\n{advice}", advice = explain_load(.0).1)]
     Load(#[from] LoadError),
     /// A backup could not be written, read or restored.
     #[error(transparent)]
     Backup(#[from] flin_backup::Error),
-    /// A load ran, and nobody answered.
+    /// A benchmark ran, but none of its requests got a reply.
     #[error("no request was answered\nthe errors above say why")]
     Unanswered,
-    /// A load found values that must not have been there.
+    /// A benchmark read incorrect values.
     #[error("{0} were wrong\nthe report above has the first of each kind")]
     Wrong(String),
 }
 
 impl Failure {
-    /// Whether the same command may succeed in a moment.
+    /// Returns whether the same command may succeed if it is retried shortly.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -190,30 +190,32 @@ impl Failure {
         )
     }
 
-    /// The failure that an error of connecting to `address` means.
+    /// Converts an error that occurred while connecting to `address` to a failure.
     pub(crate) fn of_connect(error: &(dyn Error + 'static), address: &str) -> Failure {
         let address = address.to_owned();
         let reason = innermost(error);
         let causes = std::iter::successors(Some(error), |&error| error.source());
         if causes.filter_map(<dyn Error>::downcast_ref).any(is_tls) {
-            let words = format!("cannot connect to {address}: {reason}\n{TLS_REMEDY}");
-            return Failure::Invalid(words);
+            let message = format!("cannot connect to {address}: {reason}\n{TLS_REMEDY}");
+            return Failure::Invalid(message);
         }
         Failure::Connect { address, reason }
     }
 
-    /// The failure that a status of the node at `address` means.
+    /// Converts a status returned by the node at `address` to a failure.
     pub(crate) fn of(status: &Status, address: &str) -> Failure {
         let address = address.to_owned();
         let words = status.message().to_owned();
-        // A status with a source does not come from the node but from the connection: it failed or
-        // broke.
+
+        // A status that has a source was not sent by the node. It means that the connection could
+        // not be established or broke.
         if let Some(reason) = status.source().map(innermost) {
             return match status.code() {
                 Code::Unavailable => Failure::Connect { address, reason },
                 _ => Failure::Unclear { address, words: reason },
             };
         }
+
         match status.code() {
             Code::Unavailable | Code::ResourceExhausted => Failure::TryLater { address, words },
             Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => {
@@ -229,14 +231,14 @@ impl Failure {
         }
     }
 
-    /// Prints the message. Help goes to the standard output; when a reader closed the pipe early,
-    /// like `head`, nothing is printed.
+    /// Prints the message. Help text goes to standard output. Nothing is printed if a reader such
+    /// as `head` closed the pipe early.
     pub(crate) fn report(&self) {
         match self {
-            // If this cannot be written, neither can an error.
+            // Ignore write errors, because there would be nowhere to report them.
             Failure::Usage(error) => drop(error.print()),
             Failure::Output(error) if error.kind() == ErrorKind::BrokenPipe => {}
-            // As redis-cli says it.
+            // Use the same format as redis-cli.
             Failure::Reply(words) => eprintln!("(error) {words}"),
             _ => {
                 if let Failure::Script { source, .. } = self {
@@ -247,7 +249,7 @@ impl Failure {
         }
     }
 
-    /// The exit code of the program.
+    /// Returns the process exit code for this failure.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Failure::Usage(error) => u8::try_from(error.exit_code()).unwrap_or(2),
@@ -304,7 +306,7 @@ fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
     }
 }
 
-/// The exit code for a load that could not be run, and what to do about it.
+/// Returns the exit code and the advice for a benchmark that could not be run.
 fn explain_load(error: &LoadError) -> (u8, &'static str) {
     let name_the_port =
         "name the RESP port of a node (6380), or of any Redis: flin bench HOST:PORT";
@@ -326,12 +328,12 @@ fn explain_load(error: &LoadError) -> (u8, &'static str) {
     }
 }
 
-/// Whether an error comes from [`flin_tls::explain`].
+/// Returns whether an error comes from [`flin_tls::explain`].
 fn is_tls(error: &std::io::Error) -> bool {
     error.kind() == ErrorKind::InvalidData
 }
 
-/// The innermost cause, which says most about a failed connection.
+/// Returns the innermost cause, which is the most informative one for a failed connection.
 fn innermost(error: &(dyn Error + 'static)) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
 }

@@ -1,4 +1,4 @@
-//! `flin group`: consumer groups of a topic.
+//! The `flin group` commands, which manage a topic's consumer groups.
 
 use clap::{Args, Subcommand};
 use flin_proto::keys::topic_group::Member;
@@ -13,24 +13,24 @@ use crate::output::{Format, Printable, columns, known, or_none, print};
 use crate::topic::StartPosition;
 use crate::units::seconds;
 
-/// What to do with groups.
+/// The subcommands of `flin group`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
-    /// List the groups of a topic
+    /// List a topic's consumer groups
     List {
         /// The topic
         topic: Data,
     },
-    /// Show the members of a group, and how far it is in each shard
+    /// Show a group's members and its position in each shard
     Show(GroupName),
     /// Change the position of a group that has no members
     Seek {
         #[command(flatten)]
         group: GroupName,
-        /// `beginning`, `now`, a time ago as in 10m, or behind an id
+        /// `beginning`, `now`, a time ago such as 10m, or an entry id to resume after
         place: StartPosition,
     },
-    /// Remove a group; the topic keeps its entries
+    /// Delete a group. The topic keeps its entries
     Delete {
         #[command(flatten)]
         group: GroupName,
@@ -39,7 +39,7 @@ pub(crate) enum Task {
     },
 }
 
-/// A group.
+/// The arguments that identify a consumer group.
 #[derive(Debug, Args)]
 pub(crate) struct GroupName {
     /// The topic
@@ -48,11 +48,11 @@ pub(crate) struct GroupName {
     group: String,
 }
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a group that is not there, [`Failure::Unconfirmed`], and those of the
-/// connection.
+/// Returns [`Failure::Invalid`] if the group does not exist, [`Failure::Unconfirmed`] if a deletion
+/// is not confirmed, or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     match task {
@@ -95,7 +95,7 @@ impl GroupName {
 #[derive(Debug, Serialize)]
 struct Group {
     name: String,
-    /// How many entries it has still to read.
+    /// The number of entries that the group has not read yet.
     lag: u64,
     members: Vec<Member>,
     shards: Vec<Shard>,

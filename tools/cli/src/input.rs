@@ -1,4 +1,4 @@
-//! Input from files and from the standard input.
+//! Reading input from files and standard input.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -12,29 +12,29 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use crate::failure::{Failure, Result};
 use crate::units;
 
-/// How much is read at once.
+/// The size of the read buffer.
 const BUFFER_BYTES: usize = 256 << 10;
-/// The largest value or field that nodes accept.
+/// The maximum size of a value or field that nodes accept.
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
-/// The longest line, with its end. The largest request of a node has 48 MiB, which is this much in
-/// base64.
+/// The maximum length of a line, including its line ending. This is the base64-encoded size of the
+/// largest request that a node accepts, which is 48 MiB.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
-/// A file, or `-` for the standard input.
+/// A file path, or `-` for standard input.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::From)]
 #[from(OsString)]
 pub(crate) struct Source(PathBuf);
 
 impl Source {
-    /// Whether it is the standard input.
+    /// Returns whether the source is standard input.
     pub(crate) fn is_standard(&self) -> bool {
         self.0.as_os_str() == "-"
     }
 
-    /// Opens it, without a buffer.
+    /// Opens the source for unbuffered reading.
     ///
     /// # Errors
-    /// [`Failure::Input`].
+    /// Returns [`Failure::Input`] if the source cannot be opened.
     pub(crate) fn open(&self) -> Result<File> {
         let file = match self.is_standard() {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
@@ -43,16 +43,17 @@ impl Source {
         file.map_err(|error| self.failure(error))
     }
 
-    /// Everything in it, as one value.
+    /// Reads the entire source as a single value.
     ///
     /// # Errors
-    /// [`Failure::Input`], also above [`VALUE_BYTES_MAX`].
+    /// Returns [`Failure::Input`] if the source cannot be read or is larger than
+    /// [`VALUE_BYTES_MAX`].
     pub(crate) fn read_value(&self) -> Result<Bytes> {
         let bytes = read_at_most(self.open()?, VALUE_BYTES_MAX, "a value");
         bytes.map(Bytes::from).map_err(|error| self.failure(error))
     }
 
-    /// The failure for an error while reading.
+    /// Converts an error from reading this source to a failure.
     pub(crate) fn failure(&self, source: io::Error) -> Failure {
         let name =
             if self.is_standard() { "the standard input".into() } else { self.0.to_string_lossy() };
@@ -60,10 +61,11 @@ impl Source {
     }
 }
 
-/// Reads `input` to its end, but never much more than `bytes_max`.
+/// Reads `input` to the end, but stops as soon as it exceeds `bytes_max`.
 ///
 /// # Errors
-/// Those of `input`, and one that names `what` and its limit if there is more.
+/// Returns any read error. If the input is too large, returns an error that names `what` and its
+/// limit.
 pub(crate) fn read_at_most(input: impl Read, bytes_max: usize, what: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if input.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
@@ -73,14 +75,14 @@ pub(crate) fn read_at_most(input: impl Read, bytes_max: usize, what: &str) -> io
     Ok(bytes)
 }
 
-/// Text as editors and shells save it, in UTF-8: a byte order mark is dropped, and announces
-/// UTF-16.
+/// Decodes text saved by an editor or shell to UTF-8. A byte order mark is used to detect UTF-16,
+/// and is then removed.
 pub(crate) fn text(input: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
 }
 
-/// The lines of a [`text`] that are not blank, without their line ends. A line above
-/// [`LINE_BYTES_MAX`] is an error.
+/// An iterator over the non-blank lines of a [`text`], without their line endings. A line longer
+/// than [`LINE_BYTES_MAX`] is an error.
 pub(crate) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     number: u64,
@@ -91,7 +93,7 @@ impl<'a> Lines<'a> {
         Self { input: BufReader::with_capacity(BUFFER_BYTES, Box::new(text(input))), number: 0 }
     }
 
-    /// Whether the next line has arrived already.
+    /// Returns whether the next line is already buffered.
     pub(crate) fn has_buffered_line(&self) -> bool {
         let mut lines = self.input.buffer().split_inclusive(|byte| *byte == b'\n');
         lines.find(|line| !content(line).is_empty()).is_some_and(|line| line.ends_with(b"\n"))
@@ -99,7 +101,7 @@ impl<'a> Lines<'a> {
 }
 
 impl Iterator for Lines<'_> {
-    /// A line with its number, for which blank lines count too.
+    /// A line number and the line's content. The numbering includes blank lines.
     type Item = io::Result<(u64, Vec<u8>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -123,7 +125,8 @@ fn too_long(number: u64) -> io::Error {
     io::Error::other(format!("line {number} is too long: the limit is {limit}"))
 }
 
-/// Files that were joined have their byte order marks at the beginning of later lines.
+/// Strips the byte order mark and trailing whitespace from a line. In concatenated files, a byte
+/// order mark can appear at the start of any line.
 fn content(line: &[u8]) -> &[u8] {
     line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii_end()
 }

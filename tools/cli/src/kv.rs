@@ -1,4 +1,4 @@
-//! `flin kv`: keys and their values.
+//! The `flin kv` commands, which read and write keys.
 
 use std::io::{self, IsTerminal as _};
 
@@ -17,75 +17,75 @@ use crate::input::Source;
 use crate::output::{Count, Format, Printable, print, print_item, write};
 use crate::units::parse_ms;
 
-/// The most pairs that are asked for at once.
+/// The maximum number of key/value pairs requested per page.
 const PAGE_PAIRS: u32 = 1_000;
 
-/// What to do with keys.
+/// The subcommands of `flin kv`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     /// Print the value of a key
     ///
-    /// A terminal shows what cannot be printed escaped; a file or another program gets the value
-    /// byte by byte.
+    /// On a terminal, unprintable bytes are escaped. When the output is a file or a pipe, the raw
+    /// value is written.
     Get {
-        /// Its name
+        /// The key
         key: Data,
     },
     /// Set a key
     Set(Set),
     /// Delete keys
     Delete {
-        /// Their names
+        /// The keys to delete
         #[arg(required = true)]
         key: Vec<Data>,
     },
-    /// Add to a number, and print the sum; a key that is not there counts from zero
+    /// Add to a number and print the result. A missing key counts as zero
     Increment {
-        /// Its name
+        /// The key
         key: Data,
-        /// How much; less than zero subtracts
+        /// The amount to add. Use a negative number to subtract
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
-    /// List keys with their values, in the order of their bytes
+    /// List keys and their values, in byte order
     Scan(Scan),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Set {
-    /// Its name
+    /// The key
     key: Data,
     /// The value
     #[arg(allow_negative_numbers = true, required_unless_present = "file")]
     value: Option<Data>,
-    /// Take the value from a file; - is the standard input
+    /// Read the value from a file, or from standard input if the file is -
     #[arg(long, conflicts_with = "value")]
     pub(crate) file: Option<Source>,
-    /// How long it lives, as in 10m; for ever unless said
+    /// The time to live, such as 10m. By default, the key does not expire
     #[arg(long = "ttl", value_name = "TIME", value_parser = parse_ms)]
     ttl_ms: Option<u64>,
-    /// Only if there is no such key
+    /// Set the key only if it does not exist
     #[arg(long, conflicts_with = "if_present")]
     if_absent: bool,
-    /// Only if there is such a key
+    /// Set the key only if it already exists
     #[arg(long)]
     if_present: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Scan {
-    /// What the keys begin with
+    /// List only the keys that start with this prefix
     prefix: Option<Data>,
-    /// The most keys; all unless said
+    /// The maximum number of keys to list. By default, all keys are listed
     #[arg(long)]
     count: Option<u64>,
 }
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a key that is not there, [`Failure::Refused`] when a condition does not
-/// hold, [`Failure::Input`], and those of the connection.
+/// Returns [`Failure::Invalid`] if the key does not exist, [`Failure::Refused`] if a condition is
+/// not met, [`Failure::Input`] if the value cannot be read, or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut keys = connection.keys();
     match task {
@@ -96,8 +96,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             if !answer.found {
                 return Err(Failure::Invalid(format!("there is no key `{key}`")));
             }
-            let as_it_is = format == Format::Table && !io::stdout().is_terminal();
-            if as_it_is {
+            let is_raw = format == Format::Table && !io::stdout().is_terminal();
+            if is_raw {
                 return write(&answer.value);
             }
             print(&Value { value: Data(answer.value), ttl_ms: answer.ttl_ms }, format)
@@ -107,8 +107,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             if connection.answer(keys.set(request).await)?.applied {
                 return Ok(());
             }
-            let known = if set.if_absent { "is there already" } else { "is not there" };
-            Err(Failure::Refused(format!("key `{}` {known}", set.key)))
+            let reason = if set.if_absent { "is there already" } else { "is not there" };
+            Err(Failure::Refused(format!("key `{}` {reason}", set.key)))
         }
         Task::Delete { key } => {
             let request = DeleteRequest { keys: key.into_iter().map(|key| key.0).collect() };
@@ -143,13 +143,14 @@ impl Set {
 }
 
 impl Scan {
-    /// Prints one page after the other.
+    /// Fetches and prints the keys one page at a time.
     async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let mut keys = connection.keys();
         let prefix = self.prefix.map(|prefix| prefix.0).unwrap_or_default();
         let to = end_of(&prefix);
         let mut from = Some(prefix);
         let mut left = self.count.unwrap_or(u64::MAX);
+
         while left > 0
             && let Some(first) = from.take()
         {
@@ -170,7 +171,8 @@ impl Scan {
     }
 }
 
-/// The first key behind all that begin with `prefix`; empty when there is none.
+/// Returns the first key after all keys that start with `prefix`, or an empty key if there is no
+/// such key.
 fn end_of(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}

@@ -1,10 +1,11 @@
-//! The program `flin`: administers Flin clusters through the gRPC port of any node, reads and
-//! changes keys, queues and topics, and measures throughput and latency ([`bench`]).
+//! The `flin` command line tool. It administers Flin clusters through the gRPC port of any node,
+//! reads and modifies keys, queues and topics, and measures throughput and latency ([`bench`]).
 //!
-//! Output is a table, or JSON or YAML (`-o json`, `-o yaml`) whose names are stable. It goes to the
-//! standard output, everything else to the standard error. [`failure`] has the exit codes.
+//! Results are printed as a table, or as JSON or YAML (`-o json`, `-o yaml`) with stable field
+//! names. Results go to standard output, and everything else goes to standard error. [`failure`]
+//! defines the exit codes.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arguments;
@@ -37,8 +38,9 @@ use std::process::ExitCode;
 
 use tikv_jemallocator::Jemalloc;
 
-/// The C library's allocator returns the large buffers of a backup to the system each time, and has
-/// to fault them in again (ADR 16).
+/// The global allocator. The C library's allocator would return a backup's large buffers to the
+/// operating system whenever they are freed, and then have to fault them in again
+/// (docs/internals/execution.md).
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

@@ -1,4 +1,4 @@
-//! `flin import` and `flin export`.
+//! The `flin import` and `flin export` commands.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,17 +21,19 @@ use crate::units::{bytes, counted, seconds};
 
 const REDIS_PORT: u16 = 6379;
 const REDIS_PASSWORD: &str = "FLIN_REDIS_PASSWORD";
-/// A node looks for a leader for 5 s, and waits for a majority for 10 s.
+/// How long to wait before reconnecting to the target. A node may spend 5 s looking for a leader
+/// and 10 s waiting for a majority.
 const RECONNECT_DELAY: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[command(flatten)]
     options: Options,
-    /// Also replay the writes of Redis until the cut-over: stop its clients, then press Ctrl-C
+    /// Keep replaying writes from Redis until the cut-over. To cut over, stop the Redis clients,
+    /// then press Ctrl-C
     #[arg(long)]
     follow: bool,
-    /// Read Redis with SCAN and DUMP instead of as a replica, so that it does not fork
+    /// Read from Redis with SCAN and DUMP instead of as a replica, so that Redis does not fork
     #[arg(long, conflicts_with = "follow")]
     scan: bool,
 }
@@ -40,8 +42,8 @@ pub(crate) struct Import {
 pub(crate) struct Export {
     #[command(flatten)]
     options: Options,
-    /// The server that will load the file; without it, streams that some servers would crash on are
-    /// left out
+    /// The server that will load the file. Without this option, streams that would crash some
+    /// servers are omitted
     #[arg(long = "for", value_name = "SERVER")]
     server: Option<Server>,
 }
@@ -69,29 +71,29 @@ impl From<Server> for Flavor {
     }
 }
 
-/// What both directions take.
+/// The options shared by import and export.
 #[derive(Debug, Args)]
 struct Options {
-    /// An RDB file, or a server as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`; the
-    /// password may be in FLIN_REDIS_PASSWORD
+    /// An RDB file, or a server URL such as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`.
+    /// The password can also be set in FLIN_REDIS_PASSWORD
     #[arg(value_name = "FILE_OR_URL")]
     location: String,
-    /// Accept a target that has data, and overwrite what has the same name
+    /// Allow a target that already contains data, and overwrite items that have the same name
     #[arg(long)]
     replace: bool,
-    /// Do not compare source and target at the end, which reads both once more
+    /// Skip the final comparison of source and target, which reads both of them again
     #[arg(long)]
     no_compare: bool,
-    /// The CAs to trust for `rediss://`; by default those of this system
+    /// The CAs to trust for `rediss://`. Defaults to the system's CAs
     #[arg(long, value_name = "FILE")]
     redis_ca_file: Option<PathBuf>,
-    /// The client certificate for `rediss://`, if Redis asks for one
+    /// The client certificate for `rediss://`, if Redis requires one
     #[arg(long, value_name = "FILE")]
     redis_cert_file: Option<PathBuf>,
-    /// The private key of the client certificate, unless it is in the same file
+    /// The client certificate's private key, if it is not in the certificate file
     #[arg(long, value_name = "FILE", requires = "redis_cert_file")]
     redis_key_file: Option<PathBuf>,
-    /// The RESP port of Flin; by default the port below the gRPC port of --address
+    /// Flin's RESP port. Defaults to the port just below the gRPC port in --address
     #[arg(long, value_name = "HOST:PORT")]
     resp_address: Option<String>,
 }
@@ -105,23 +107,25 @@ pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()
         (_, true) => Method::Scan,
         _ => Method::Snapshot,
     };
+
     if source.is_none() && method != Method::Snapshot {
-        let words = "--follow and --scan need a URL such as redis://HOST:6379";
-        return Err(Failure::Invalid(words.to_owned()));
+        let message = "--follow and --scan need a URL such as redis://HOST:6379";
+        return Err(Failure::Invalid(message.to_owned()));
     }
     if source.is_none() && lacks_scheme(&options.location) {
-        // The location is not repeated, because it may have a password.
-        let words =
+        // Leave the location out of the message, because it may contain a password.
+        let message =
             "there is no such file\nto import from a server, give its URL: redis://HOST:PORT";
-        return Err(Failure::Invalid(words.to_owned()));
+        return Err(Failure::Invalid(message.to_owned()));
     }
+
     run(format, move |monitor| match source {
         Some(source) => migrate::copy_server(&source, &target, method, monitor),
         None => migrate::import_file(Path::new(&options.location), &target, monitor),
     })
 }
 
-/// Whether `location` is no file, and looks like `HOST:PORT`.
+/// Returns whether `location` looks like `HOST:PORT` and is not an existing file.
 fn lacks_scheme(location: &str) -> bool {
     let has_port = location.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     has_port && !Path::new(location).exists()
@@ -134,6 +138,7 @@ pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()
     if target.is_some() && server.is_some() {
         return Err(Failure::Invalid("--for is for files: leave it out with a URL".to_owned()));
     }
+
     run(format, move |monitor| match target {
         Some(redis) => migrate::copy_server(&source, &options.target(redis), Method::Scan, monitor),
         None => {
@@ -159,17 +164,18 @@ impl Options {
         })
     }
 
-    /// `None` for a file.
+    /// Returns the Redis endpoint, or `None` if the location is a file.
     fn redis(&self) -> Result<Option<Endpoint>> {
         let location = &self.location;
         if location.contains("://") && location.matches('/').count() > 2 && !location.ends_with('/')
         {
-            let words = "all databases are copied: end the URL after the port";
-            return Err(Failure::Invalid(words.to_owned()));
+            let message = "all databases are copied: end the URL after the port";
+            return Err(Failure::Invalid(message.to_owned()));
         }
         let Some(url) = RedisUrl::with_default_port(location, REDIS_PORT)? else {
             return Ok(None);
         };
+
         let password = url.password.or_else(|| std::env::var(REDIS_PASSWORD).ok());
         Ok(Some(Endpoint {
             address: url.address,
@@ -186,8 +192,8 @@ impl Options {
             (None, _) if has_tls => Connector::from_system_roots(),
             (None, None) => return Ok(Connector::plain()),
             (None, Some(_)) => {
-                let words = "a client certificate needs TLS: begin the URL with rediss://";
-                return Err(Failure::Invalid(words.to_owned()));
+                let message = "a client certificate needs TLS: begin the URL with rediss://";
+                return Err(Failure::Invalid(message.to_owned()));
             }
         };
         let connector = connector.map_err(|error| {
@@ -208,7 +214,7 @@ impl Options {
     }
 }
 
-/// Runs a migration on a thread of its own, and prints its progress and result.
+/// Runs a migration on a separate thread, and prints its progress and result.
 fn run(
     format: Format,
     migration: impl FnOnce(&Monitor) -> Result<(), migrate::Error> + Send + 'static,
@@ -219,6 +225,7 @@ fn run(
     let shared = Arc::clone(&monitor);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let thread = runtime.spawn_blocking(move || migration(&shared));
+
     let result = runtime.block_on(async {
         tokio::select! {
             result = thread => Ok(result.map_err(std::io::Error::other)??),
@@ -227,6 +234,7 @@ fn run(
     });
     runtime.shutdown_background();
     result?;
+
     let Progress { keys, bytes, libraries, writes, compared, omitted, .. } = monitor.progress();
     if keys + libraries + writes + omitted == 0 {
         eprintln!("flin: the source is empty; if that is a surprise, check its name");
@@ -236,7 +244,8 @@ fn run(
     if omitted > 0 { Err(Failure::Omitted) } else { Ok(()) }
 }
 
-/// Shows the progress. Ctrl-C starts the cut-over if that is possible, and else aborts.
+/// Shows the progress. Ctrl-C starts the cut-over if that is possible, and aborts the migration
+/// otherwise.
 async fn watch(monitor: &Monitor) -> Result<()> {
     let mut line = ProgressLine::new();
     let mut interrupts = signal(SignalKind::interrupt())?;

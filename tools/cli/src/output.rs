@@ -1,4 +1,4 @@
-//! Output as tables, JSON and YAML.
+//! Output formatting as tables, JSON and YAML.
 
 use std::io::{self, Write as _};
 
@@ -11,37 +11,38 @@ use crate::data::Data;
 use crate::failure::Result;
 use crate::units::counted;
 
-/// The format of the output.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people
+    /// Human-readable
     #[default]
     Table,
-    /// For programs
+    /// Machine-readable
     Json,
-    /// For programs and people
+    /// Both human-readable and machine-readable
     Yaml,
 }
 
-/// A result: its fields are the JSON and YAML output, [`Printable::table`] is the table.
+/// A command result. It is serialized for JSON and YAML output, and [`Printable::table`] renders it
+/// for table output.
 pub(crate) trait Printable: Serialize {
-    /// Lines that end with a newline.
+    /// Renders the result as newline-terminated lines.
     fn table(&self) -> String;
 }
 
-/// Writes `answer` to the standard output.
+/// Writes `answer` to standard output.
 ///
 /// # Errors
-/// [`Failure::Output`](crate::failure::Failure::Output).
+/// Returns [`Failure::Output`](crate::failure::Failure::Output) if the write fails.
 pub(crate) fn print(answer: &impl Printable, format: Format) -> Result<()> {
     write(render(answer, format)?.as_bytes())
 }
 
-/// Writes one of many answers, which begin to come before the last is known: a line of JSON, or a
-/// document of YAML.
+/// Writes one item of a result that is streamed as it arrives. Each item is one line in JSON, and
+/// one document in YAML.
 ///
 /// # Errors
-/// [`Failure::Output`](crate::failure::Failure::Output).
+/// Returns [`Failure::Output`](crate::failure::Failure::Output) if the write fails.
 pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<()> {
     let text = match format {
         Format::Table => item.table(),
@@ -51,10 +52,10 @@ pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<()> {
     write(text.as_bytes())
 }
 
-/// Writes bytes to the standard output as they are.
+/// Writes raw bytes to standard output.
 ///
 /// # Errors
-/// [`Failure::Output`](crate::failure::Failure::Output).
+/// Returns [`Failure::Output`](crate::failure::Failure::Output) if the write fails.
 pub(crate) fn write(bytes: &[u8]) -> Result<()> {
     let mut out = io::stdout().lock();
     Ok(out.write_all(bytes).and_then(|()| out.flush())?)
@@ -68,7 +69,7 @@ fn render(answer: &impl Printable, format: Format) -> Result<String> {
     })
 }
 
-/// How many things something was done to.
+/// The number of items that a command affected.
 #[derive(Debug, Serialize)]
 pub(crate) struct Count {
     pub(crate) count: u64,
@@ -84,14 +85,15 @@ impl Printable for Count {
     }
 }
 
-/// Names, one in each line.
+/// Prints one name per line.
 impl Printable for Vec<Data> {
     fn table(&self) -> String {
         self.iter().map(|name| name.to_string() + "\n").collect()
     }
 }
 
-/// Columns under their names. Those in `numbers` are aligned to the right.
+/// Renders rows as a table with `names` as its header. The columns listed in `numbers` are
+/// right-aligned.
 pub(crate) fn columns(
     names: &[&str],
     numbers: &[&str],
@@ -108,21 +110,21 @@ pub(crate) fn columns(
     table.trim_fmt() + "\n"
 }
 
-/// Facts below each other, each behind its name.
+/// Renders name/value pairs, one per line, with the values aligned.
 pub(crate) fn facts(facts: &[(&str, String)]) -> String {
     let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     facts.iter().map(|(name, fact)| format!("{name:width$}  {fact}\n")).collect()
 }
 
-/// Something that is not there.
+/// The placeholder for a missing value.
 pub(crate) const NONE: &str = "-";
 
-/// What a node says with an empty text when there is none.
+/// Converts an empty string, which nodes use for a missing value, to `None`.
 pub(crate) fn known(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// A text for people, or [`NONE`].
+/// Returns the text for display, or [`NONE`] if it is missing.
 pub(crate) fn or_none(text: Option<&String>) -> String {
     text.map_or(NONE, String::as_str).to_owned()
 }

@@ -1,4 +1,5 @@
-//! Which port of a node an address is, for somebody who named another one than the gRPC port.
+//! Detects which of a node's ports an address refers to, to help users who did not specify the gRPC
+//! port.
 
 use std::time::Duration;
 
@@ -10,11 +11,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-/// How long a port may take to answer. It answered something before.
+/// How long to wait for a port to reply. The timeout is short because the port has already
+/// responded once.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A port of a node other than its gRPC port. The discriminant is how far above it the gRPC port
-/// is.
+/// A node port other than the gRPC port. The discriminant is the offset from this port to the gRPC
+/// port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Port {
     #[display("the RESP port, for Redis clients")]
@@ -28,9 +30,10 @@ pub(crate) enum Port {
 }
 
 impl Port {
-    /// Finds out what listens at `address`; `None` if it is none of these.
+    /// Detects which port is listening at `address`. Returns `None` if it is not one of these
+    /// ports.
     pub(crate) async fn identify(address: &str) -> Option<Port> {
-        // RESP answers the command; HTTP answers that it is no request.
+        // A RESP port replies to this command, while an HTTP port rejects it as a bad request.
         let answer = first_answer(address, b"HELLO\r\n\r\n").await.unwrap_or_default();
         let has = |text: &[u8]| answer.windows(text.len()).any(|part| part == text);
         match answer.first() {
@@ -41,13 +44,14 @@ impl Port {
         }
     }
 
-    /// The gRPC port of the same node, unless its ports were set one by one.
+    /// Returns the address of the same node's gRPC port, assuming that its ports were not
+    /// configured individually.
     pub(crate) fn grpc_address(self, address: &str) -> Option<String> {
         neighbour(address, self as i16)
     }
 }
 
-/// The address of the port that is so far from the one in `address`, on the same host.
+/// Returns `address` with its port number offset by `distance`.
 pub(crate) fn neighbour(address: &str, distance: i16) -> Option<String> {
     let (host, port) = address.rsplit_once(':')?;
     let port = port.parse::<u16>().ok()?.checked_add_signed(distance)?;
@@ -66,8 +70,8 @@ async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
     timeout(ANSWER_TIMEOUT, exchange).await.ok()?
 }
 
-/// Whether the gRPC service for other nodes is there: it refuses whoever does not say which cluster
-/// it belongs to.
+/// Returns whether the peer gRPC service is listening at `address`. That service rejects callers
+/// that do not identify their cluster.
 async fn is_peer(address: &str) -> bool {
     let Ok(endpoint) = grpc_endpoint(address, ANSWER_TIMEOUT) else { return false };
     let channel = Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIMEOUT));

@@ -1,37 +1,38 @@
-//! A line that shows the progress of a command.
+//! A status line that shows the progress of a command.
 
 use std::io::{IsTerminal as _, Write as _};
 
-/// A line on the standard error: overwritten on a terminal, repeated in a log.
+/// A progress line on standard error. On a terminal, each update overwrites the line. Otherwise,
+/// each update is printed on a new line.
 pub(crate) struct ProgressLine {
     over: bool,
     shown: String,
 }
 
 impl ProgressLine {
-    /// Nothing is shown yet.
+    /// Creates a progress line without printing anything.
     pub(crate) fn new() -> ProgressLine {
         ProgressLine { over: std::io::stderr().is_terminal(), shown: String::new() }
     }
 
-    /// Prints a line that stays, in place of any progress on a terminal.
+    /// Prints a permanent line. On a terminal, it replaces the current progress line.
     pub(crate) fn interrupt(words: &str) {
         let erase = if std::io::stderr().is_terminal() { "\r\x1b[2K" } else { "" };
         let _ = writeln!(std::io::stderr(), "{erase}{words}");
     }
 
-    /// Whether it is on a terminal.
+    /// Returns whether the line is shown on a terminal.
     pub(crate) fn is_live(&self) -> bool {
         self.over
     }
 
-    /// Shows `words` instead of what is shown.
+    /// Replaces the displayed text with `words`.
     pub(crate) fn show(&mut self, words: &str) {
         if self.shown == words {
             return;
         }
         let mut out = std::io::stderr().lock();
-        // A terminal that is gone must not end the wait.
+        // Ignore write errors, so that the command keeps waiting even if the terminal goes away.
         let _ = if self.over {
             write!(out, "\r\x1b[2K{words}").and_then(|()| out.flush())
         } else {

@@ -1,18 +1,18 @@
-//! URLs as Redis clients take them: `rediss://user:password@host:6380`.
+//! Parsing of Redis client URLs, such as `rediss://user:password@host:6380`.
 
 use percent_encoding::percent_decode_str;
 use url::Url;
 
 use crate::failure::{Failure, Result};
 
-/// The port of a URL that names none.
+/// The default port for URLs that do not specify one.
 const RESP_PORT: u16 = 6380;
 
 /// The parts of a `redis://` or `rediss://` URL. `Debug` hides the credentials.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 #[debug("RedisUrl({address})")]
 pub(crate) struct RedisUrl {
-    /// Host and RESP port.
+    /// The host and RESP port.
     pub(crate) address: String,
     pub(crate) has_tls: bool,
     pub(crate) user: Option<String>,
@@ -20,25 +20,29 @@ pub(crate) struct RedisUrl {
 }
 
 impl RedisUrl {
-    /// `None` if `text` has no scheme.
+    /// Parses a URL. Returns `None` if `text` has no scheme.
     ///
     /// # Errors
-    /// [`Failure::Invalid`], without the text: it may have a password.
+    /// Returns [`Failure::Invalid`] if the URL is malformed. The message omits the URL, because it
+    /// may contain a password.
     pub(crate) fn parse(text: &str) -> Result<Option<RedisUrl>> {
         Self::with_default_port(text, RESP_PORT)
     }
 
-    /// As [`RedisUrl::parse`], for another server than Flin.
+    /// Parses a URL like [`RedisUrl::parse`], but with a different default port, for servers other
+    /// than Flin.
     pub(crate) fn with_default_port(text: &str, port: u16) -> Result<Option<RedisUrl>> {
         if !text.contains("://") {
             return Ok(None);
         }
+
         let advice = "the URL is malformed\ngive it as rediss://USER:PASSWORD@HOST:6380, or with \
             redis:// without TLS";
         let malformed = || Failure::Invalid(advice.to_owned());
         let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "redis" | "rediss"));
         let url = url.filter(|url| matches!(url.path(), "" | "/" | "/0")).ok_or_else(malformed)?;
         let host = url.host_str().ok_or_else(malformed)?;
+
         Ok(Some(RedisUrl {
             address: format!("{host}:{}", url.port().unwrap_or(port)),
             has_tls: url.scheme() == "rediss",

@@ -1,8 +1,8 @@
-//! Sizes, times and counts as text.
+//! Formatting and parsing of sizes, durations and counts.
 
 use flin_settings::Size;
 
-/// So many bytes in at most four digits: `812 B`, `1.5 KiB`, `3.4 GiB`.
+/// Formats a byte count with at most four digits: `812 B`, `1.5 KiB`, `3.4 GiB`.
 pub(crate) fn bytes(count: u64) -> String {
     if count < 1_024 {
         return format!("{count} B");
@@ -17,7 +17,7 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{amount:.1} PiB")
 }
 
-/// A time in its two largest units: `45 s`, `2 min 5 s`, `3 h 10 min`, `7 d 0 h`.
+/// Formats a duration using its two largest units: `45 s`, `2 min 5 s`, `3 h 10 min`, `7 d 0 h`.
 pub(crate) fn seconds(count: u64) -> String {
     let days = count / 86_400;
     let hours = count / 3_600 % 24;
@@ -30,7 +30,7 @@ pub(crate) fn seconds(count: u64) -> String {
     }
 }
 
-/// A latency: `250 µs`, `4.2 ms`, `1.5 s`.
+/// Formats a latency: `250 µs`, `4.2 ms`, `1.5 s`.
 pub(crate) fn microseconds(count: u64) -> String {
     match count {
         ..1_000 => format!("{count} µs"),
@@ -39,15 +39,17 @@ pub(crate) fn microseconds(count: u64) -> String {
     }
 }
 
-/// A number of things: `1 replica`, `3 replicas`.
+/// Formats a count with a singular or plural noun: `1 replica`, `3 replicas`.
 pub(crate) fn counted(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Reads a time as in `500ms`, `10s`, `5m`, `2h` or `7d`, in milliseconds. Only 0 needs no unit.
+/// Parses a duration such as `500ms`, `10s`, `5m`, `2h` or `7d` into milliseconds. The unit is
+/// required, except for 0.
 ///
 /// # Errors
-/// What is expected, for a text that is no such time or more than 64 bits hold.
+/// Returns a description of the expected format if the text is not a valid duration or overflows 64
+/// bits.
 pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
@@ -65,11 +67,12 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a time, as in 500ms, 10s, 5m, 2h or 7d".to_owned())
 }
 
-/// Reads bytes as in `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are those
-/// of a node's settings.
+/// Parses a size such as `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are the
+/// same as in a node's settings.
 ///
 /// # Errors
-/// What is expected, for a text that is no such amount or more than 64 bits hold.
+/// Returns a description of the expected format if the text is not a valid size or overflows 64
+/// bits.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     Size::parse(text.trim_end())
         .map(|size| size.0)

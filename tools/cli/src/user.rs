@@ -1,4 +1,4 @@
-//! `flin user`: users and their rights.
+//! The `flin user` commands, which manage users and their permissions.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,66 +13,67 @@ use crate::connection::{Connection, password_of_file};
 use crate::failure::{Failure, Result};
 use crate::output::{Count, Format, Printable, columns, facts, known, or_none, print};
 
-/// What to do with users.
+/// The subcommands of `flin user`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     /// List all users
     List,
-    /// Create a user, and print its password
+    /// Create a user and print its password
     Create(Create),
     /// Apply ACL rules to a user: flin user update shop -- -del '~cart:*'
     Update {
         /// The user
         name: String,
-        /// The rules
+        /// The ACL rules to apply
         #[arg(required = true)]
         rules: Vec<String>,
     },
-    /// Give a user one more password, and print it
+    /// Add a password to a user and print it
     Password {
         /// The user
         name: String,
         #[command(flatten)]
         password: NewPassword,
-        /// Remove its other passwords, and close the connections that used them
+        /// Remove the user's other passwords, and close the connections that used them
         #[arg(long)]
         only: bool,
     },
-    /// Delete a user, and close its connections
+    /// Delete a user and close its connections
     Delete {
         /// The user
         name: String,
-        /// Delete a managed user whose manager is gone, named as `list` shows it
+        /// Delete a managed user whose manager no longer exists. Give the manager's name as shown
+        /// by `list`
         #[arg(long, value_name = "MANAGER")]
         managed_by: Option<String>,
     },
 }
 
-/// A new user.
+/// The arguments for creating a user.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     /// The user
     name: String,
-    /// Which commands it may use
+    /// The role, which determines the commands that the user may run
     #[arg(long, value_parser = ["read", "write", "admin"])]
     role: String,
-    /// The keys, queues and topics that it may use; can be repeated
+    /// The keys, queues and topics that the user may access. Can be repeated
     #[arg(long, value_name = "PATTERN", default_value = "*")]
     keys: Vec<String>,
-    /// The channels that it may use; can be repeated
+    /// The channels that the user may access. Can be repeated
     #[arg(long, value_name = "PATTERN", default_value = "*")]
     channels: Vec<String>,
-    /// More ACL rules, separated by spaces
+    /// Additional ACL rules, separated by spaces
     #[arg(long, allow_hyphen_values = true)]
     rules: Vec<String>,
     #[command(flatten)]
     password: NewPassword,
 }
 
-/// Where a password comes from.
+/// The source of a new password.
 #[derive(Debug, Args)]
 pub(crate) struct NewPassword {
-    /// Take the user's password from a file instead of generating one
+    /// Read the user's password from a file instead of generating one
     #[arg(long, value_name = "FILE")]
     new_password_file: Option<PathBuf>,
 }
@@ -85,15 +86,15 @@ struct User {
     passwords: u32,
     managed_by: Option<String>,
     rules: String,
-    /// One that was just generated.
+    /// The password, if one was just generated.
     #[serde(skip_serializing_if = "Option::is_none")]
     password: Option<String>,
 }
 
-/// Runs `task`, and prints its result.
+/// Runs `task` and prints its result.
 ///
 /// # Errors
-/// Those of the connection and of a password file.
+/// Fails on a connection error, or if the password file is unusable.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let update = |name, rules| PutUserRequest { name, rules, update: true, ..Default::default() };
     match task {
@@ -135,7 +136,7 @@ async fn put(connection: &Connection, request: PutUserRequest) -> Result<User> {
 }
 
 impl NewPassword {
-    /// Sends `request` with this password as its last rule.
+    /// Sends `request` with this password appended as its last rule.
     async fn put(self, connection: &Connection, mut request: PutUserRequest) -> Result<User> {
         let password = self.new_password_file.as_deref().map_or_else(generate, password_of_file)?;
         request.rules.push(format!(">{password}"));
@@ -144,7 +145,7 @@ impl NewPassword {
     }
 }
 
-/// 240 random bits that need no quoting in a URL or a shell.
+/// Generates a password from 240 random bits. It needs no quoting in a URL or a shell.
 fn generate() -> Result<String> {
     let mut random = [0; 30];
     getrandom::fill(&mut random).map_err(|error| Failure::Input {

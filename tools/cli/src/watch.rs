@@ -1,4 +1,4 @@
-//! `flin watch`: repeats a command.
+//! The `flin watch` command, which repeats another command.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -12,13 +12,14 @@ use crate::output::{Format, write};
 use crate::shell::ShellLine;
 use crate::units::parse_ms;
 
-/// Takes the cursor to the top and clears what is below it.
+/// The escape sequence that moves the cursor to the top of the screen and clears everything below
+/// it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 
-/// The command to repeat, and how often.
+/// The command to repeat, and the interval.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
-    /// How often, as in 2s
+    /// The interval between runs, such as 2s
     #[arg(long = "every", value_name = "TIME", default_value = "2s", value_parser = parse_every)]
     every_ms: u64,
     /// The command without the leading `flin`, such as: queue status mails
@@ -26,13 +27,13 @@ pub(crate) struct Watch {
     command: Vec<String>,
 }
 
-/// Reads the time between two repetitions.
+/// Parses the interval between runs.
 pub(crate) fn parse_every(text: &str) -> Result<u64, &'static str> {
     parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a time of at least 100ms")
 }
 
-/// Takes `name` and its value out of the words of a command, wherever it stands there. A name
-/// without a value stays.
+/// Removes the option `name` from a command's words, wherever it appears, and returns its value. An
+/// option without a value is left in place.
 fn take_option(words: &mut Vec<String>, name: &str) -> Option<String> {
     let with_value = format!("{name}=");
     if let Some(at) = words.iter().position(|word| word.starts_with(&with_value)) {
@@ -44,29 +45,31 @@ fn take_option(words: &mut Vec<String>, name: &str) -> Option<String> {
 }
 
 impl Watch {
-    /// Repeats the command until it is interrupted. When the cluster does not answer, that is
-    /// printed and it goes on.
+    /// Repeats the command until the user interrupts it. If the cluster does not respond, prints
+    /// the error and continues.
     ///
     /// # Errors
-    /// Those of a command that is wrong.
+    /// Fails if the command is invalid.
     pub(crate) async fn run(mut self, connection: &Connection, output: Format) -> Result<()> {
         if let Some(every) = take_option(&mut self.command, "--every") {
-            let wrong = |words| Failure::Invalid(format!("--every {every}: {words}"));
+            let wrong = |reason| Failure::Invalid(format!("--every {every}: {reason}"));
             self.every_ms = parse_every(&every).map_err(wrong)?;
         }
+
         let is_terminal = io::stdout().is_terminal();
         loop {
-            let ShellLine { command, output: own } = ShellLine::parse(&self.command)?;
+            let ShellLine { command, output: line_output } = ShellLine::parse(&self.command)?;
             if !command.is_read_only() {
-                let words = "only what changes nothing can be done again and again";
-                return Err(Failure::Invalid(words.to_owned()));
+                let message = "only what changes nothing can be done again and again";
+                return Err(Failure::Invalid(message.to_owned()));
             }
+
             if is_terminal {
                 write(CLEAR)?;
             }
-            match command.run(connection, own.unwrap_or(output)).await {
+            match command.run(connection, line_output.unwrap_or(output)).await {
                 Err(failure) if failure.is_transient() => failure.report(),
-                told => told?,
+                result => result?,
             }
             sleep(Duration::from_millis(self.every_ms)).await;
         }

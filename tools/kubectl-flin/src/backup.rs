@@ -1,4 +1,4 @@
-//! `kubectl flin backup`
+//! The `kubectl flin backup` command, which starts a one-off backup.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, choose};
 
 const LABEL_CLASS: &str = "flin.io/operator-class";
 
-/// Creates a FlinBackup with the store and the pod of a schedule. It has no retention, so it
-/// deletes no other backup.
+/// Creates a FlinBackup with a schedule's store and pod template. The backup has no retention
+/// policy, so it does not delete other backups.
 pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<String> {
     let Cluster { name, namespace, .. } = cluster;
     let schedules = cluster.dependents("flinbackupschedules")?;
@@ -18,6 +18,7 @@ pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<Strin
          FlinBackup"
     );
     let schedule = choose(&schedules, "--schedule", schedule.as_deref())?;
+
     let mut backup = json!({
         "apiVersion": "flin.io/v1alpha1",
         "kind": "FlinBackup",
@@ -32,6 +33,7 @@ pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<Strin
     if let Some(class) = schedule["metadata"]["labels"].get(LABEL_CLASS) {
         backup["metadata"]["labels"] = json!({LABEL_CLASS: class});
     }
+
     let created = cluster.kubectl.create(&backup)?;
     Ok(format!("Created {created}. To follow it:\n  kubectl get -n {namespace} {created} --watch"))
 }

@@ -1,4 +1,5 @@
-//! `kubectl flin bundle`. It never reads a Secret, nor the log of a sidecar.
+//! The `kubectl flin bundle` command, which collects diagnostics. It never reads Secrets or sidecar
+//! logs.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,8 +16,8 @@ const WORKLOADS: [&str; 3] = ["statefulsets", "deployments", "jobs"];
 const OWNED: [&str; 5] =
     ["pods", "services", "configmaps", "persistentvolumeclaims", "poddisruptionbudgets"];
 
-/// Writes the bundle. It is needed most when something is broken, so a part that cannot be read has
-/// the error as its content.
+/// Writes the bundle. A bundle is most needed when something is broken, so if a part cannot be
+/// read, its file contains the error instead.
 pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String> {
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
     let folder = folder.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
@@ -26,6 +27,7 @@ pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String
         "Wrote {}. Logs may name keys and users: read them before you share them.",
         folder.display()
     );
+
     for (file, content) in files(cluster) {
         let content = content.unwrap_or_else(|error| {
             summary += &format!("\n{file} is incomplete: {error:#}");
@@ -43,9 +45,11 @@ fn files(cluster: &Cluster) -> Vec<(String, Result<String>)> {
         ("logs.txt".to_owned(), logs::merged(cluster, "24h", true)),
         ("kubernetes.txt".to_owned(), cluster.kubectl.output(&["version"])),
     ];
+
     for view in ["members", "partitions", "rebalance"] {
         files.push((format!("{view}.txt"), ask_node(cluster, view)));
     }
+
     for (resource, objects) in objects(cluster) {
         let json = objects.map(Value::Array).map(|mut list| {
             redact::object(&mut list);
@@ -56,17 +60,19 @@ fn files(cluster: &Cluster) -> Vec<(String, Result<String>)> {
     files
 }
 
-/// The objects of the cluster and their events, by resource.
+/// Returns the cluster's objects and their events, grouped by resource type.
 fn objects(cluster: &Cluster) -> Vec<(&'static str, Result<Vec<Value>>)> {
     let mut lists = vec![("flinclusters", Ok(vec![cluster.object.clone()]))];
     lists.extend(DEPENDENTS.map(|resource| (resource, cluster.dependents(resource))));
     lists.extend(WORKLOADS.map(|resource| (resource, cluster.workloads(resource))));
     lists.extend(OWNED.map(|resource| (resource, cluster.owned(resource))));
+
     let is_ours = |event: &Value| {
         let mut objects = lists.iter().flat_map(|(_, list)| list).flatten();
         let involved = &event["involvedObject"];
-        objects
-            .any(|it| it["kind"] == involved["kind"] && it["metadata"]["name"] == involved["name"])
+        objects.any(|object| {
+            object["kind"] == involved["kind"] && object["metadata"]["name"] == involved["name"]
+        })
     };
     let events =
         cluster.kubectl.list(&["events"]).map(|all| all.into_iter().filter(is_ours).collect());

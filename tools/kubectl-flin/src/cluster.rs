@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::json::{name, names, text};
 use crate::kubectl::Kubectl;
 
-/// The resources that refer to a cluster by `spec.cluster`.
+/// The resource types that refer to a cluster through `spec.cluster`.
 pub(crate) const DEPENDENTS: [&str; 5] =
     ["flinqueues", "flintopics", "flinusers", "flinbackupschedules", "flinbackups"];
 
@@ -19,7 +19,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// The cluster with this name, or the only one of the namespace.
+    /// Finds the cluster with this name or, if no name is given, the only cluster in the namespace.
     pub(crate) fn find(kubectl: Kubectl, wanted: Option<String>) -> Result<Self> {
         let all = kubectl.list(&["flinclusters"])?;
         ensure!(
@@ -31,7 +31,7 @@ impl Cluster {
         Ok(Self { kubectl, name: name(&object), namespace, object })
     }
 
-    /// The objects that the operator created for it, pods of backups included.
+    /// Returns the objects that the operator created for this cluster, including backup pods.
     pub(crate) fn owned(&self, resource: &str) -> Result<Vec<Value>> {
         let selector = format!(
             "--selector=app.kubernetes.io/name=flin,app.kubernetes.io/instance={}",
@@ -40,13 +40,14 @@ impl Cluster {
         self.kubectl.list(&[resource, &selector])
     }
 
-    /// The objects that create its pods. Those of backups name the cluster only in their pod
-    /// template.
+    /// Returns the workloads that create this cluster's pods. They are matched by pod template,
+    /// because that is the only place where backup workloads name the cluster.
     pub(crate) fn workloads(&self, resource: &str) -> Result<Vec<Value>> {
         let selector = "--selector=app.kubernetes.io/managed-by=flin-operator";
         let mut objects = self.kubectl.list(&[resource, selector])?;
-        objects.retain(|it| {
-            it["spec"]["template"]["metadata"]["labels"]["app.kubernetes.io/instance"] == self.name
+        objects.retain(|object| {
+            object["spec"]["template"]["metadata"]["labels"]["app.kubernetes.io/instance"]
+                == self.name
         });
         Ok(objects)
     }
@@ -57,14 +58,14 @@ impl Cluster {
         Ok(pods)
     }
 
-    /// Its objects of one of the [`DEPENDENTS`].
+    /// Returns this cluster's objects of one of the resource types in [`DEPENDENTS`].
     pub(crate) fn dependents(&self, resource: &str) -> Result<Vec<Value>> {
         let mut objects = self.kubectl.list(&[resource])?;
         objects.retain(|object| object["spec"]["cluster"] == self.name);
         Ok(objects)
     }
 
-    /// Asks the operator for a rolling restart.
+    /// Asks the operator to perform a rolling restart.
     pub(crate) fn restart(&self) -> Result<String> {
         let Self { name, namespace, .. } = self;
         for field in ["paused", "hibernated"] {
@@ -73,6 +74,7 @@ impl Cluster {
                 "{name} is {field}: set spec.{field} to false"
             );
         }
+
         let patch =
             format!("--patch={}", json!({"spec": {"restartedAt": Timestamp::now().to_string()}}));
         let output = "--output=jsonpath={.spec.restartedAt}";
@@ -82,6 +84,7 @@ impl Cluster {
             !stored.is_empty(),
             "FlinClusters have no spec.restartedAt yet: upgrade the operator"
         );
+
         Ok(format!(
             "The nodes of {name} restart one at a time. To wait for it:\n  \
              kubectl wait -n {namespace} flin/{name} --for=condition=Ready --timeout=30m"
@@ -89,7 +92,7 @@ impl Cluster {
     }
 }
 
-/// The object with the wanted name, or else the only one.
+/// Returns the object named `wanted` or, if no name is given, the only object.
 pub(crate) fn choose<'a>(all: &'a [Value], kind: &str, wanted: Option<&str>) -> Result<&'a Value> {
     match (all, wanted) {
         ([only], None) => Ok(only),

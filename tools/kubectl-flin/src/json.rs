@@ -1,9 +1,9 @@
-//! Reads fields of objects. Any may be missing: the operator can be older or newer than this
-//! program.
+//! Helpers for reading fields of Kubernetes objects. Any field may be missing, because the operator
+//! can be older or newer than this plugin.
 
 use serde_json::Value;
 
-/// A field as text; empty if it is missing.
+/// Returns a field as text, or an empty string if it is missing.
 pub(crate) fn text(object: &Value, pointer: &str) -> String {
     match object.pointer(pointer) {
         None | Some(Value::Null) => String::new(),
@@ -20,7 +20,7 @@ pub(crate) fn name(object: &Value) -> String {
     text(object, "/metadata/name")
 }
 
-/// The names of objects, for a message.
+/// Returns the objects' names as a comma-separated list.
 pub(crate) fn names(objects: &[Value]) -> String {
     objects.iter().map(name).collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,4 @@
-//! Calls `kubectl`.
+//! A wrapper for running `kubectl`.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -8,13 +8,13 @@ use serde_json::Value;
 
 use crate::json::items;
 
-/// The options that every call gets.
+/// The options that are passed to every `kubectl` call.
 #[derive(clap::Args)]
 pub(crate) struct Kubectl {
-    /// The namespace of the cluster [default: that of the context]
+    /// The cluster's namespace [default: the context's namespace]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
-    /// The context in the kubeconfig
+    /// The kubeconfig context to use
     #[arg(long, global = true)]
     context: Option<String>,
     /// The kubeconfig file
@@ -27,14 +27,14 @@ impl Kubectl {
         run(self.command().args(arguments), "")
     }
 
-    /// The objects that `kubectl get` lists with these arguments.
+    /// Runs `kubectl get` with these arguments, and returns the listed objects.
     pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<Value>> {
         let list = self.output(&[&["get"], arguments, &["--output=json"]].concat())?;
         let list = serde_json::from_str(&list).context("read the output of kubectl")?;
         Ok(items(&list, "/items").to_vec())
     }
 
-    /// Creates an object, and returns `kind/name`.
+    /// Creates an object and returns its `kind/name`.
     pub(crate) fn create(&self, object: &Value) -> Result<String> {
         let arguments = ["create", "--filename=-", "--output=name"];
         run(self.command().args(arguments).stdin(Stdio::piped()), &object.to_string())

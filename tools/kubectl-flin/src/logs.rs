@@ -1,4 +1,4 @@
-//! `kubectl flin logs`
+//! The `kubectl flin logs` command, which merges node and operator logs.
 
 use anyhow::{Result, bail};
 use jiff::Timestamp;
@@ -7,29 +7,33 @@ use serde_json::Value;
 use crate::cluster::Cluster;
 use crate::json::{items, name, text};
 
-/// How much of each log is read.
+/// The maximum number of lines to read from each log.
 const TAIL: &str = "--tail=50000";
-/// How much of a crashed node's log is shown.
+/// The number of lines to show from a crashed node's log.
 const CRASH_TAIL: &str = "--tail=20";
 const OPERATORS: &str =
     "--selector=app.kubernetes.io/name=flin,app.kubernetes.io/component=operator";
 
-/// The logs of nodes and operators ordered by time, after the errors of those that cannot be read.
+/// Returns the node and operator logs, merged by time. Errors for logs that cannot be read come
+/// first.
 pub(crate) fn merged(cluster: &Cluster, since: &str, all: bool) -> Result<String> {
     let window = [&format!("--since={since}"), TAIL];
     let is_shown = |line: &str| all || is_warning(line);
     let mut log = MergedLog { cluster, lines: Vec::new(), errors: Vec::new() };
+
     for pod in cluster.node_pods()? {
         log.read(&pod, "node", &window, is_shown);
         let containers = items(&pod, "/status/containerStatuses");
-        if containers.iter().any(|it| it["name"] == "node" && it["restartCount"] != 0) {
+        if containers.iter().any(|status| status["name"] == "node" && status["restartCount"] != 0) {
             log.read(&pod, "node", &[window[0], CRASH_TAIL, "--previous"], |_| true);
         }
     }
+
     let operators = cluster.kubectl.list(&["pods", "--all-namespaces", OPERATORS]);
     for pod in operators.iter().flatten() {
         log.read(pod, "operator", &window, |line| is_shown(line) && is_about(cluster, line));
     }
+
     if log.lines.is_empty() && !log.errors.is_empty() {
         bail!("{}", log.errors.join("\n"));
     }
@@ -64,8 +68,8 @@ impl MergedLog<'_> {
     }
 }
 
-/// Text without a level, such as that of a panic, counts as a warning. JSON without one is the
-/// audit log.
+/// Returns whether a log line is a warning or an error. Text without a level, such as a panic
+/// message, counts as a warning. JSON without a level is an audit record, and does not count.
 fn is_warning(line: &str) -> bool {
     match serde_json::from_str::<Value>(line) {
         Ok(record) => record["level"] == "WARN" || record["level"] == "ERROR",
@@ -73,7 +77,7 @@ fn is_warning(line: &str) -> bool {
     }
 }
 
-/// Whether a line of the operator belongs to a pass over this cluster.
+/// Returns whether an operator log line belongs to a reconcile pass for this cluster.
 fn is_about(cluster: &Cluster, line: &str) -> bool {
     let reference = format!("FlinCluster.v1alpha1.flin.io/{}.{}", cluster.name, cluster.namespace);
     line.split([' ', '=', '"', '}']).any(|word| word == reference)

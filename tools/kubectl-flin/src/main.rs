@@ -1,6 +1,7 @@
-//! `kubectl flin`: everyday operations on a FlinCluster.
+//! The `kubectl flin` plugin, for everyday operations on a FlinCluster.
 //!
-//! Every request is a call of `kubectl`, so contexts and login plugins work as they do there.
+//! The plugin makes every request by running `kubectl`, so contexts and login plugins work as
+//! usual.
 
 mod backup;
 mod bundle;
@@ -35,26 +36,26 @@ struct Arguments {
 enum Command {
     /// Show a cluster with its conditions, nodes, queues, topics, users and backups
     Status {
-        /// The FlinCluster; optional if the namespace has only one
+        /// The FlinCluster. Optional if the namespace has only one
         cluster: Option<String>,
     },
-    /// Show warnings and errors of nodes and operator, and the last lines of crashed nodes, ordered
-    /// by time
+    /// Show warnings and errors from the nodes and the operator, and the last lines from crashed
+    /// nodes, ordered by time
     Logs {
-        /// The FlinCluster; optional if the namespace has only one
+        /// The FlinCluster. Optional if the namespace has only one
         cluster: Option<String>,
         /// How far to look back, such as 10m or 3h
         #[arg(long, default_value = "1h")]
         since: String,
-        /// Show lines of all levels
+        /// Show lines of all log levels
         #[arg(long)]
         all: bool,
     },
-    /// Start a backup now, into the store of the cluster's FlinBackupSchedule
+    /// Start a backup now, using the store of the cluster's FlinBackupSchedule
     Backup {
-        /// The FlinCluster; optional if the namespace has only one
+        /// The FlinCluster. Optional if the namespace has only one
         cluster: Option<String>,
-        /// The FlinBackupSchedule, if the cluster has several
+        /// The FlinBackupSchedule to use, if the cluster has several
         #[arg(long)]
         schedule: Option<String>,
     },
@@ -63,11 +64,11 @@ enum Command {
         /// The FlinCluster
         cluster: String,
     },
-    /// Write objects, events and logs to a folder, without Secrets and stored values
+    /// Write objects, events and logs to a directory, excluding Secrets and stored values
     Bundle {
-        /// The FlinCluster; optional if the namespace has only one
+        /// The FlinCluster. Optional if the namespace has only one
         cluster: Option<String>,
-        /// The folder to create [default: flin-CLUSTER-TIME]
+        /// The directory to create [default: flin-CLUSTER-TIME]
         #[arg(short, long)]
         output: Option<PathBuf>,
     },
@@ -76,7 +77,7 @@ enum Command {
 fn main() -> ExitCode {
     match run(Arguments::parse()) {
         Ok(text) => {
-            // The reader may have left, as `head` does.
+            // Ignore write errors, because a reader such as `head` may have closed the pipe.
             let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
             ExitCode::SUCCESS
         }

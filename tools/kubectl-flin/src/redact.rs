@@ -1,11 +1,11 @@
-//! Removes the fields of objects in which users may have put credentials.
+//! Redaction of object fields in which users may have put credentials.
 
 use serde_json::Value;
 
 const REDACTED: &str = "REDACTED";
 
-/// Fields with free text: of variables and HTTP headers, command lines, ACL rules, and options of
-/// volume drivers.
+/// The fields that hold free text: values of environment variables and HTTP headers, command lines,
+/// ACL rules and volume driver options.
 const FREE_TEXT: [&str; 6] = ["value", "command", "args", "rules", "volumeAttributes", "options"];
 
 pub(crate) fn object(value: &mut Value) {
@@ -24,7 +24,8 @@ pub(crate) fn object(value: &mut Value) {
     }
 }
 
-/// Those of other tools may hold anything; one of kubectl has a copy of the whole object.
+/// Redacts annotations that do not belong to Flin. Other tools may store anything in them, and
+/// kubectl stores a copy of the whole object in one.
 fn annotations(annotations: &mut Value) {
     for (name, value) in annotations.as_object_mut().into_iter().flatten() {
         if !name.starts_with("flin.io/") {
@@ -33,7 +34,7 @@ fn annotations(annotations: &mut Value) {
     }
 }
 
-/// Removes user and password from the URLs in a text.
+/// Removes the user and password from every URL in `text`.
 pub(crate) fn urls(text: &str) -> String {
     let mut parts = text.split("://");
     let mut redacted = parts.next().unwrap_or_default().to_owned();

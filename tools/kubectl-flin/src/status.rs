@@ -1,20 +1,23 @@
-//! `kubectl flin status`
+//! The `kubectl flin status` command, which shows a cluster as a tree.
 
 use serde_json::Value;
 
 use crate::cluster::{Cluster, DEPENDENTS};
 use crate::json::{items, name, text};
 
-/// The cells of a line.
+/// The cells of one output line.
 type Row = Vec<String>;
 
-/// The cluster as a tree. A branch that cannot be read shows the error.
+/// Renders the cluster as a tree. A branch that cannot be read shows the error instead.
 pub(crate) fn tree(cluster: &Cluster) -> String {
     let object = &cluster.object;
     let pods = cluster.node_pods().unwrap_or_default();
     let mut branches: Vec<(&str, Vec<Row>)> = vec![
         ("conditions", items(object, "/status/conditions").iter().map(condition).collect()),
-        ("nodes", items(object, "/status/members").iter().map(|it| node(it, &pods)).collect()),
+        (
+            "nodes",
+            items(object, "/status/members").iter().map(|member| node(member, &pods)).collect(),
+        ),
         ("hints", hints(object)),
     ];
     for resource in DEPENDENTS {
@@ -24,6 +27,7 @@ pub(crate) fn tree(cluster: &Cluster) -> String {
         };
         branches.push((resource.trim_start_matches("flin"), rows));
     }
+
     branches.retain(|(_, rows)| !rows.is_empty());
     let branches = branches.iter().map(|(title, rows)| branch(title, &align(rows)));
     let title = format!("{}/{}: {}", cluster.namespace, cluster.name, summary(object));
@@ -44,7 +48,8 @@ fn summary(cluster: &Value) -> String {
     parts.join(", ")
 }
 
-/// Splits, merges and an uneven layout are in the condition Rebalancing.
+/// Returns the Raft group hints. Splits, merges and an uneven layout are reported by the
+/// Rebalancing condition instead.
 fn hints(cluster: &Value) -> Vec<Row> {
     let texts =
         ["lastScaleUp", "hint"].map(|field| text(cluster, &format!("/status/raftGroups/{field}")));
@@ -57,7 +62,8 @@ fn condition(condition: &Value) -> Row {
 
 fn node(member: &Value, pods: &[Value]) -> Row {
     let pod = pods.iter().find(|pod| member["name"] == name(pod)).unwrap_or(&Value::Null);
-    let container = items(pod, "/status/containerStatuses").iter().find(|it| it["name"] == "node");
+    let container =
+        items(pod, "/status/containerStatuses").iter().find(|status| status["name"] == "node");
     vec![
         text(member, "/name"),
         if member["ready"] == true { "ready" } else { "NOT READY" }.to_owned(),
@@ -70,7 +76,7 @@ fn node(member: &Value, pods: &[Value]) -> Row {
 }
 
 fn dependent(object: &Value) -> Row {
-    let ready = items(object, "/status/conditions").iter().find(|it| it["type"] == "Ready");
+    let ready = items(object, "/status/conditions").iter().find(|entry| entry["type"] == "Ready");
     let ready = ready.unwrap_or(&Value::Null);
     vec![name(object), text(ready, "/reason"), text(ready, "/message")]
 }
@@ -80,7 +86,7 @@ fn labeled(object: &Value, pointer: &str, label: &str) -> String {
     if value.is_empty() { value } else { format!("{label} {value}") }
 }
 
-/// Pads the cells of rows of equal length to columns.
+/// Pads the cells so that they line up in columns. All rows must have the same number of cells.
 fn align(rows: &[Row]) -> Vec<String> {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
     let pad = |(column, cell): (usize, &String)| {

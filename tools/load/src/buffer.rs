@@ -1,11 +1,12 @@
-//! Buffers for received and for unsent bytes.
+//! Buffers for incoming and outgoing bytes.
 
 use std::io::{self, ErrorKind, Read, Write};
 
-/// Enough for the responses to a typical pipeline; the buffer grows for larger ones.
+/// The initial input buffer size. It fits the responses to a typical pipeline, and the buffer grows
+/// for larger ones.
 const INPUT_BYTES: usize = 16 << 10;
 
-/// Received bytes. The buffer is allocated once.
+/// A buffer of received bytes. It is allocated once and reused.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     bytes: Vec<u8>,
@@ -18,7 +19,7 @@ impl Incoming {
         Incoming { bytes: vec![0; INPUT_BYTES], start: 0, end: 0 }
     }
 
-    /// The bytes that are not consumed yet.
+    /// Returns the bytes that have not been consumed yet.
     pub(crate) fn unread(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
@@ -27,17 +28,18 @@ impl Incoming {
         self.start += count;
     }
 
-    /// Reads once, and returns whether more may be available: then it has to be called again before
-    /// the next poll.
+    /// Reads once, and returns whether more data may be available. If so, the caller must read
+    /// again before the next poll.
     ///
     /// # Errors
-    /// Those of the socket; the end of the stream is [`ErrorKind::UnexpectedEof`].
+    /// Returns any socket error. The end of the stream is reported as [`ErrorKind::UnexpectedEof`].
     pub(crate) fn read_from(&mut self, socket: &mut impl Read) -> io::Result<bool> {
         self.bytes.copy_within(self.start..self.end, 0);
         (self.start, self.end) = (0, self.end - self.start);
         if self.end * 2 > self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }
+
         match socket.read(&mut self.bytes[self.end..]) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(count) => {
@@ -51,10 +53,11 @@ impl Incoming {
     }
 }
 
-/// Bytes to send.
+/// A buffer of bytes to send.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    /// Where requests and replies are written; cleared once all is sent.
+    /// The buffer that requests and replies are written to. It is cleared once everything has been
+    /// sent.
     pub(crate) bytes: Vec<u8>,
     sent: usize,
 }
@@ -63,7 +66,7 @@ impl Outgoing {
     /// Sends as much as the socket accepts, which is usually everything.
     ///
     /// # Errors
-    /// Those of the socket, except that its buffer is full.
+    /// Returns any socket error, except `WouldBlock` when the socket's buffer is full.
     pub(crate) fn write_to(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.sent < self.bytes.len() {
             match socket.write(&self.bytes[self.sent..]) {
@@ -88,17 +91,19 @@ mod tests {
         let sent: Vec<u8> = (0..100_000).map(|at| (at % 251) as u8).collect();
         let mut incoming = Incoming::new();
         let mut seen = Vec::new();
+
         for piece in sent.chunks(7_001) {
             let mut piece = piece;
             while !piece.is_empty() {
                 incoming.read_from(&mut piece).unwrap();
             }
-            // A reader that waits for the rest of a long reply consumes nothing for a while.
+            // Simulate a reader that consumes nothing while it waits for the rest of a long reply.
             if incoming.unread().len() > 40_000 {
                 seen.extend_from_slice(&incoming.unread()[..30_000]);
                 incoming.consume(30_000);
             }
         }
+
         seen.extend_from_slice(incoming.unread());
         assert!(seen == sent);
         let end = incoming.read_from(&mut &[][..]).unwrap_err();

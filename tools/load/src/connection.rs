@@ -1,4 +1,4 @@
-//! A connection to a server, which reconnects when it breaks.
+//! A connection to a server that reconnects automatically when it breaks.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -19,15 +19,16 @@ use crate::workload::Workload;
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Connection {
-    /// The server that it is connected to.
+    /// The server that this connection is connected to.
     pub(crate) server: usize,
-    /// The server that it should be connected to, once its requests have responses.
+    /// The server to switch to once all outstanding requests have responses.
     pub(crate) target: usize,
     pub(crate) pipeline: Pipeline,
     token: Token,
-    /// `None` while it waits to reconnect.
+    /// The socket and its state, or `None` while waiting to reconnect.
     socket: Option<(Socket, State)>,
-    /// When it last lost its socket, began to connect, or began to authenticate.
+    /// The time at which the connection last lost its socket, started connecting or started
+    /// authenticating.
     since_ns: u64,
 }
 
@@ -35,13 +36,14 @@ pub(crate) struct Connection {
 enum State {
     /// The server has not accepted the connection yet.
     Connecting,
-    /// The password has been sent, or a PING that waits for the TLS handshake.
+    /// Waiting for the reply to the password, or to a `PING` that was sent to complete the TLS
+    /// handshake.
     Authenticating,
     /// Requests can be sent.
     Ready,
 }
 
-/// Why a connection broke.
+/// The reason that a connection broke.
 #[derive(Debug)]
 pub(crate) struct ConnectionError {
     kind: &'static str,
@@ -61,7 +63,7 @@ impl From<io::Error> for ConnectionError {
 }
 
 impl Connection {
-    /// A connection that is not open yet.
+    /// Creates a connection without opening it.
     pub(crate) fn new(token: Token, server: usize, pipeline: Pipeline) -> Connection {
         Connection { server, target: server, pipeline, token, socket: None, since_ns: 0 }
     }
@@ -70,7 +72,7 @@ impl Connection {
         matches!(self.socket, Some((_, State::Ready)))
     }
 
-    /// Starts to connect to its target.
+    /// Starts connecting to the target server.
     pub(crate) fn open(&mut self, registry: &Registry, workload: &mut Workload<'_>) {
         self.server = self.target;
         let stream = TcpStream::connect(workload.topology.address(self.server));
@@ -83,8 +85,8 @@ impl Connection {
         }
     }
 
-    /// Handles an event of the socket, and sends what is due. `closed` says that the server has
-    /// closed its side, which is reported only once.
+    /// Handles a socket event, and sends any requests that are due. `closed` indicates that the
+    /// server has closed its side, which the poller reports only once.
     pub(crate) fn serve(&mut self, closed: bool, workload: &mut Workload<'_>) {
         if let Err(error) = self.advance(closed, workload) {
             self.disconnect(&error, workload);
@@ -106,7 +108,8 @@ impl Connection {
         self.send(workload);
     }
 
-    /// Handles what has no event: timeouts, reconnects and a new target server.
+    /// Handles the work that no socket event triggers: timeouts, reconnects and switching to a new
+    /// target server.
     pub(crate) fn maintain(&mut self, registry: &Registry, workload: &mut Workload<'_>) {
         let now_ns = workload.now_ns();
         let timeout_ns = workload.plan.timeout.as_nanos() as u64;
@@ -125,7 +128,7 @@ impl Connection {
                 self.disconnect(&ConnectionError { kind: "timeout", text }, workload);
             }
             Some(_) if may_move && self.target != self.server => self.open(registry, workload),
-            // A connection that found no key before may find one now.
+            // A connection that previously found no key to use may find one now.
             Some(_) => self.send(workload),
         }
     }
@@ -163,7 +166,8 @@ impl Connection {
                 socket.incoming.consume(bytes);
             }
 
-            // The end of the stream comes after the last responses.
+            // If the server has closed its side, read once more to find the end of the stream,
+            // which follows the last responses.
             if !more && !std::mem::take(&mut closed) {
                 return self.send_at(now_ns, workload);
             }
@@ -193,8 +197,8 @@ impl Connection {
     }
 }
 
-/// Begins TLS and authentication, once the server with this `name` has accepted the socket. Returns
-/// the next state.
+/// Starts TLS and authentication after the server `name` has accepted the socket. Returns the next
+/// state.
 fn greet(socket: &mut Socket, plan: &Plan, name: &str) -> io::Result<State> {
     socket.stream.set_nodelay(true)?;
     let mut request = plan.auth();

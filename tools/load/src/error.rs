@@ -1,10 +1,10 @@
-//! Errors that prevent a run.
+//! Errors that prevent a run from starting.
 
 use std::io;
 
 use crate::measurements::Errors;
 
-/// Why a run could not start. Later errors are counted instead ([`Errors`]).
+/// The reason that a run could not start. Errors during a run are counted in [`Errors`] instead.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The plan is inconsistent.
@@ -13,7 +13,7 @@ pub enum LoadError {
     /// The server does not accept connections.
     #[error("cannot connect to {address}: {source}")]
     Connect {
-        /// The server.
+        /// The server's address.
         address: String,
         /// The cause.
         source: io::Error,
@@ -21,25 +21,25 @@ pub enum LoadError {
     /// The server does not speak RESP.
     #[error("{address} does not speak RESP: {message}")]
     NotResp {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// What it sent.
+        /// The data that the server sent.
         message: String,
     },
-    /// The server requires another password, or one at all.
+    /// The password is missing or wrong.
     #[error("{address} refuses the connection: {message}")]
     Refused {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// Its error.
+        /// The server's error message.
         message: String,
     },
     /// The server does not know the leaders of the hash slots.
     #[error("{address} is not part of a cluster: {message}")]
     NoCluster {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// Its error.
+        /// The server's error message.
         message: String,
     },
     /// Some connections could not be opened.
@@ -47,15 +47,15 @@ pub enum LoadError {
     TooFew {
         /// The number of open connections.
         made: usize,
-        /// The planned number.
+        /// The planned number of connections.
         expected: usize,
-        /// The errors.
+        /// The connection errors.
         errors: Errors,
     },
-    /// A system call of the generator failed.
+    /// A system call failed in the generator.
     #[error("{act}: {source}")]
     Machine {
-        /// What it was for.
+        /// The operation that failed.
         act: &'static str,
         /// The cause.
         source: io::Error,

@@ -1,4 +1,4 @@
-//! Chooses the keys of requests.
+//! Key selection for requests.
 
 use std::iter::{Cycle, StepBy};
 use std::ops::Range;
@@ -6,15 +6,15 @@ use std::ops::Range;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 
-/// The largest number of keys: their names have twelve digits.
+/// The maximum number of keys. Key names have twelve digits.
 pub const KEYS_MAX: u64 = 1_000_000_000_000;
 
 /// The skew of the Zipfian distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;
 
-/// Scatters the popular keys over the key space. As a prime above [`KEYS_MAX`] it maps the ranks to
-/// different keys for every number of keys; it starts like the golden ratio, which puts neighbours
-/// far apart.
+/// The multiplier that scatters popular keys across the key space. It is a prime above
+/// [`KEYS_MAX`], so it maps distinct ranks to distinct keys for any number of keys. Its leading
+/// digits match the golden ratio, which puts neighbouring ranks far apart.
 const SCATTER: u128 = 1_618_033_988_749;
 
 /// How keys are chosen.
@@ -23,17 +23,18 @@ pub enum KeyDistribution {
     /// All keys are equally likely.
     #[default]
     Uniform,
-    /// Few keys are chosen often (Zipf's law with exponent 0.99); the popular ones are scattered
-    /// over the key space.
+    /// A few keys are chosen most of the time (Zipf's law with exponent 0.99). The popular keys are
+    /// scattered across the key space.
     Zipfian,
-    /// All keys in order, repeatedly.
+    /// All keys are chosen in order, repeatedly.
     Sequential,
 }
 
-/// The keys of one thread where they go in order: the threads take them in turns.
+/// One thread's share of the keys when they are used in order. Keys are assigned to threads
+/// round-robin.
 type Share = StepBy<Range<u64>>;
 
-/// Chooses keys, which are numbered from 0.
+/// A generator of keys, which are numbered from 0.
 #[derive(Debug)]
 pub(crate) enum KeyChooser {
     Uniform(Range<u64>),
@@ -43,7 +44,7 @@ pub(crate) enum KeyChooser {
 }
 
 impl KeyChooser {
-    /// A chooser for `count` keys, for the thread that has this `share` of them.
+    /// Creates a chooser over `count` keys for the thread that owns `share`.
     pub(crate) fn new(distribution: KeyDistribution, count: u64, share: Share) -> KeyChooser {
         match distribution {
             KeyDistribution::Uniform => KeyChooser::Uniform(0..count),
@@ -52,12 +53,12 @@ impl KeyChooser {
         }
     }
 
-    /// Whether all keys have been chosen once.
+    /// Returns whether an `EachOnce` chooser has used all of its keys.
     pub(crate) fn is_exhausted(&self) -> bool {
         matches!(self, KeyChooser::EachOnce(keys) if keys.clone().next().is_none())
     }
 
-    /// The next key; `None` if all have been chosen once.
+    /// Returns the next key, or `None` if the chooser is exhausted.
     pub(crate) fn next(&mut self, rng: &mut SmallRng) -> Option<u64> {
         match self {
             KeyChooser::Uniform(keys) => Some(rng.random_range(keys.clone())),
@@ -71,15 +72,16 @@ impl KeyChooser {
     }
 }
 
-/// Zipf's law: the frequency of rank r is proportional to r to the power of -[`EXPONENT`].
+/// A sampler for Zipf's law, where the frequency of rank r is proportional to r to the power of
+/// -[`EXPONENT`].
 ///
-/// It uses rejection sampling: a point is drawn below a curve that is 1 up to 1 and then falls as
-/// x^-EXPONENT, which lies above the steps of the distribution. A point between the curve and the
-/// steps is rejected.
+/// It uses rejection sampling. A point is drawn under a curve that equals 1 up to x = 1 and then
+/// falls as x^-EXPONENT. The curve is never below the distribution's step function, and points that
+/// fall between the curve and the steps are rejected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Zipf {
     ranks: u64,
-    /// The area below the curve up to the last rank.
+    /// The area under the curve up to the last rank.
     area: f64,
 }
 
@@ -88,7 +90,7 @@ impl Zipf {
         Zipf { ranks, area: ((ranks as f64).powf(1.0 - EXPONENT) - EXPONENT) / (1.0 - EXPONENT) }
     }
 
-    /// A random rank, from 1.
+    /// Draws a random rank. Ranks start at 1.
     fn draw(self, rng: &mut SmallRng) -> u64 {
         loop {
             let area = self.area * rng.random::<f64>();

@@ -1,25 +1,25 @@
-//! A load generator for RESP servers: Flin, Redis and compatible ones.
+//! A load generator for RESP servers, such as Flin and Redis.
 //!
-//! - **No coordinated omission.** At a fixed rate ([`Plan::rate`]) each connection has a schedule
-//!   ([`schedule`]), and latencies count from the intended start of a request, as in wrk2. So the
-//!   percentiles show a stall of the server. Without a rate each connection is a closed loop that
-//!   sends when it has its responses: that measures the throughput, but a stall then delays the
-//!   requests, too, and hardly shows in the percentiles.
-//! - **Low overhead.** One thread serves hundreds of connections, with one write for a whole
-//!   pipeline, one read for all available responses and no allocation per request. [`run()`]
-//!   returns the processor time of the generator, and [`ceiling`] measures its highest throughput.
-//! - **Incompressible values.** They are cut from a pool of random bytes, so that compression gives
-//!   a server no advantage.
+//! - **No coordinated omission.** At a fixed rate ([`Plan::rate`]), each connection follows a
+//!   schedule ([`schedule`]), and latency is measured from a request's intended start time, as in
+//!   wrk2. A server stall therefore shows up in the percentiles. Without a rate, each connection is
+//!   a closed loop that sends more requests once it has received its responses. That measures
+//!   throughput, but a stall then also delays the requests, and barely shows in the percentiles.
+//! - **Low overhead.** One thread drives hundreds of connections, using one write per pipeline, one
+//!   read for all available responses and no allocation per request. [`run()`] returns the
+//!   generator's CPU time, and [`ceiling`] measures its maximum throughput.
+//! - **Incompressible values.** Values are sliced from a pool of random bytes, so that a server
+//!   gains no advantage from compression.
 //! - **Verification** ([`Plan::verify`]). Each value contains its key, its version and a checksum.
-//!   A read of a version that is older than the last one acknowledged before it was sent is
-//!   reported ([`versions`]).
+//!   A read is reported as wrong if it returns a version older than the last write that was
+//!   acknowledged before the read was sent ([`versions`]).
 //!
-//! The event loop is in [`worker`], a single connection in [`connection`]. The other modules do no
-//! I/O of their own, apart from [`probe`] and the server for [`ceiling`].
+//! [`worker`] contains the event loop, and [`connection`] handles a single connection. The other
+//! modules do no I/O of their own, apart from [`probe`] and the server used by [`ceiling`].
 //!
 //! [`run()`] sends only `GET` and `SET`.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod buffer;

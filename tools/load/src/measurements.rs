@@ -1,36 +1,37 @@
-//! Measurements of a run: counts and latency histograms.
+//! The counters and latency histograms of a run.
 
 use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The resolution of short latencies.
+/// The smallest latency that the histogram can distinguish.
 const LATENCY_NS_MIN: u64 = 1_000;
-/// The longest latency; longer ones are recorded as this.
+/// The largest recordable latency. Larger latencies are clamped to this value.
 const LATENCY_NS_MAX: u64 = 600_000_000_000;
-/// A response that takes so long counts as slow.
+/// The latency at or above which a response counts as slow.
 const SLOW_NS: u64 = 100_000_000;
-/// The significant digits of latencies.
+/// The number of significant digits recorded for latencies.
 const DIGITS: u8 = 3;
-/// The number of kinds of errors; further ones are counted together.
+/// The maximum number of distinct error kinds. Any further kinds are counted together.
 const KINDS_MAX: usize = 32;
 
 /// The result of a run, or of one thread in one stage.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// The measurements of the measured stage. Errors and wrong values are those of the whole run.
+    /// The measurements from the measured stage. Errors and wrong values cover the whole run.
     pub measurements: Measurements,
     /// The duration of the measured stage.
     pub seconds: f64,
-    /// Responses before the measured stage: the fill and the warm-up.
+    /// The number of responses before the measured stage, during the fill and the warm-up.
     pub answered_before: u64,
-    /// The processor time of the generator's threads in the measured stage.
+    /// The CPU time that the generator's threads used during the measured stage.
     pub cpu_seconds: f64,
 }
 
 impl Outcome {
-    /// Responses per second. Those that arrived after the end of the measured time do not count.
+    /// Returns the number of responses per second, excluding responses that arrived after the
+    /// measured time ended.
     pub fn per_second(&self) -> f64 {
         let in_time = self.measurements.reads.in_time + self.measurements.writes.in_time;
         if self.seconds > 0.0 { in_time as f64 / self.seconds } else { 0.0 }
@@ -40,48 +41,48 @@ impl Outcome {
 /// The measurements of one or more threads.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
-    /// Statistics of reads.
+    /// The statistics for reads.
     pub reads: OperationStats,
-    /// Statistics of writes.
+    /// The statistics for writes.
     pub writes: OperationStats,
-    /// Reads of absent keys. They count as answered.
+    /// The number of reads of missing keys. They count as answered.
     pub misses: u64,
-    /// Requests that were due before the end but never sent, because the pipelines were full. The
-    /// latencies include them with the time that they had waited.
+    /// The number of requests that were due before the end but were never sent, because the
+    /// pipelines were full. The time that they had waited is included in the latencies.
     pub late: u64,
-    /// Errors by kind.
+    /// The errors, grouped by kind.
     pub errors: Errors,
-    /// Wrong values that were read, by kind.
+    /// The incorrect values that were read, grouped by kind.
     pub wrong: Errors,
 }
 
-/// Statistics of the reads or of the writes.
+/// The statistics for either reads or writes.
 #[derive(Clone, Debug)]
 pub struct OperationStats {
     /// The number of responses.
     pub answered: u64,
-    /// The number of responses before the end of the measured time.
+    /// The number of responses that arrived before the measured time ended.
     pub in_time: u64,
     /// The number of responses that took 100 ms or more.
     pub slow: u64,
-    /// Nanoseconds from the intended start to the response.
+    /// The latencies, in nanoseconds from a request's intended start to its response.
     pub latency_ns: Histogram<u64>,
 }
 
-/// Errors by kind.
+/// Error counts, keyed by kind.
 pub type Errors = BTreeMap<String, ErrorCount>;
 
 /// The errors of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorCount {
-    /// Their number.
+    /// The number of errors.
     pub count: u64,
-    /// The message of the first.
+    /// The message of the first error.
     pub first: String,
 }
 
 impl Measurements {
-    /// Statistics of reads and writes together.
+    /// Returns the combined statistics for reads and writes.
     pub fn all(&self) -> OperationStats {
         let mut all = self.reads.clone();
         all.add(&self.writes);
@@ -123,7 +124,8 @@ impl OperationStats {
     }
 }
 
-/// Adds `count` errors of a kind; `text` is the message if they are the first.
+/// Adds `count` errors of one kind. `text` supplies the message if this is the first error of that
+/// kind.
 pub fn add_error(errors: &mut Errors, kind: &str, count: u64, text: impl FnOnce() -> String) {
     if let Some(failed) = errors.get_mut(kind) {
         failed.count += count;
@@ -134,14 +136,14 @@ pub fn add_error(errors: &mut Errors, kind: &str, count: u64, text: impl FnOnce(
     failed.or_insert_with(|| ErrorCount { count: 0, first: text() }).count += count;
 }
 
-/// Adds the errors of another thread or an earlier stage.
+/// Merges in the errors from another thread or an earlier stage.
 pub(crate) fn add_errors(errors: &mut Errors, others: &Errors) {
     for (kind, failed) in others {
         add_error(errors, kind, failed.count, || failed.first.clone());
     }
 }
 
-/// The processor time of this thread or process so far.
+/// Returns the CPU time that this thread or process has used so far, depending on `clock`.
 pub fn cpu_seconds(clock: ClockId) -> f64 {
     let time = clock_gettime(clock);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9

@@ -1,5 +1,5 @@
-//! A server that does almost nothing, to measure the generator itself: it looks only at the first
-//! letter of a request, and keeps no data.
+//! A no-op server for measuring the generator itself. It looks only at the first letter of each
+//! request, and stores no data.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ use crate::socket::Socket;
 const LISTENER: Token = Token(usize::MAX - 1);
 const END: Token = Token(usize::MAX - 2);
 
-/// Runs in its own thread until it is dropped.
+/// A no-op server that runs on its own thread until it is dropped.
 pub(crate) struct NullServer {
     pub(crate) address: SocketAddr,
     waker: Waker,
@@ -21,19 +21,21 @@ pub(crate) struct NullServer {
 }
 
 impl NullServer {
-    /// Listens on loopback, and responds to every GET with a value of `value_bytes`.
+    /// Starts a server on loopback that replies to every `GET` with a value of `value_bytes` bytes.
     ///
     /// # Errors
-    /// Those of the machine.
+    /// Fails if a system call fails.
     pub(crate) fn start(value_bytes: usize) -> io::Result<NullServer> {
         let mut listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let address = listener.local_addr()?;
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let waker = Waker::new(poll.registry(), END)?;
+
         let mut value = format!("${value_bytes}\r\n").into_bytes();
         value.resize(value.len() + value_bytes, b'x');
         value.extend_from_slice(b"\r\n");
+
         let thread = std::thread::spawn(move || serve_all(poll, &listener, &value));
         Ok(NullServer { address, waker, thread: Some(thread) })
     }
@@ -41,7 +43,7 @@ impl NullServer {
 
 impl Drop for NullServer {
     fn drop(&mut self) {
-        // Waking fails only if the thread has ended.
+        // Waking can only fail if the thread has already exited.
         let _ = self.waker.wake();
         let _ = self.thread.take().map(JoinHandle::join);
     }
@@ -55,6 +57,7 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             polled => polled?,
         }
+
         for event in &events {
             if event.token() == END {
                 return Ok(());
@@ -63,11 +66,11 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
                     stream.set_nodelay(true)?;
                     clients.push(Some(Socket::new(stream, poll.registry(), Token(clients.len()))?));
                 }
-            } else if let Some(place) = clients.get_mut(event.token().0)
-                && let Some(client) = place
+            } else if let Some(slot) = clients.get_mut(event.token().0)
+                && let Some(client) = slot
                 && serve(client, value).is_err()
             {
-                *place = None;
+                *slot = None;
             }
         }
     }
@@ -90,8 +93,8 @@ fn serve(client: &mut Socket, value: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The first letter of the first request in `input`, and the length of the request; `None` if it is
-/// incomplete.
+/// Returns the first letter and the length of the first request in `input`, or `None` if the
+/// request is incomplete.
 fn first(input: &[u8]) -> Option<(u8, usize)> {
     let (arguments, mut at) = header(input, 0)?;
     let mut letter = None;
@@ -103,7 +106,7 @@ fn first(input: &[u8]) -> Option<(u8, usize)> {
     (at <= input.len()).then_some((letter?, at))
 }
 
-/// The number in the line at `at`, and the start of the next line.
+/// Parses the header line at offset `at`, and returns its number and the offset of the next line.
 fn header(input: &[u8], at: usize) -> Option<(usize, usize)> {
     let line = input.get(at + 1..)?;
     let end = line.iter().position(|byte| *byte == b'\r')?;

@@ -1,5 +1,5 @@
-//! The pipeline of one connection: when it may send, and which request the next response belongs
-//! to.
+//! A connection's pipeline, which decides when requests may be sent and matches responses to
+//! requests.
 
 use std::collections::VecDeque;
 
@@ -8,25 +8,25 @@ use crate::schedule::Schedule;
 /// A request in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
-    /// The intended start, from which the latency counts.
+    /// The intended start time, from which the latency is measured.
     pub(crate) start_ns: u64,
-    /// When it was sent.
+    /// The time at which the request was sent.
     pub(crate) sent_ns: u64,
     pub(crate) operation: Operation,
 }
 
-/// What a request does.
+/// The operation that a request performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Reads a key. The response must not be older than this version.
+    /// A read of a key, with the oldest version that the response may contain.
     Read(u64, u32),
-    /// Writes a version of a key.
+    /// A write of a key, with the version being written.
     Write(u64, u32),
-    /// Requests the topology from this server, which is not part of the measured workload.
+    /// A topology request to this server. It is not part of the measured workload.
     ClusterSlots(usize),
 }
 
-/// The requests of one connection. All times are nanoseconds of one clock.
+/// The in-flight requests of one connection. All times are in nanoseconds on the same clock.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     pacing: Pacing,
@@ -36,21 +36,21 @@ pub(crate) struct Pipeline {
 
 #[derive(Debug)]
 enum Pacing {
-    /// Closed loop: a full pipeline is sent once all responses have arrived. The number is what is
-    /// left of this one.
+    /// A closed loop, which sends a full pipeline once all responses have arrived. Holds the number
+    /// of requests left to send in the current pipeline.
     ClosedLoop(usize),
-    /// Open loop: requests are sent as scheduled, up to the depth of the pipeline.
+    /// An open loop, which sends requests on a schedule, up to the pipeline depth.
     OpenLoop(Schedule),
 }
 
 impl Pipeline {
-    /// An open loop with a schedule, a closed loop without.
+    /// Creates an open-loop pipeline if there is a schedule, and a closed-loop pipeline otherwise.
     pub(crate) fn new(depth: usize, schedule: Option<Schedule>) -> Pipeline {
         let pacing = schedule.map_or(Pacing::ClosedLoop(depth), Pacing::OpenLoop);
         Pipeline { pacing, depth, in_flight: VecDeque::with_capacity(depth + 1) }
     }
 
-    /// The intended start of the next request, if it may be sent at `now_ns`.
+    /// Returns the next request's intended start time, if the request may be sent at `now_ns`.
     pub(crate) fn due(&self, now_ns: u64) -> Option<u64> {
         match &self.pacing {
             Pacing::ClosedLoop(left) => (*left > 0).then_some(now_ns),
@@ -61,7 +61,7 @@ impl Pipeline {
         }
     }
 
-    /// Records that a due request is sent.
+    /// Records that a due request has been sent.
     pub(crate) fn begin(&mut self, request: Request) {
         match &mut self.pacing {
             Pacing::ClosedLoop(left) => *left -= 1,
@@ -70,12 +70,12 @@ impl Pipeline {
         self.in_flight.push_back(request);
     }
 
-    /// Records that an unmeasured request is sent.
+    /// Records that an unmeasured request has been sent.
     pub(crate) fn begin_unmeasured(&mut self, request: Request) {
         self.in_flight.push_back(request);
     }
 
-    /// Records a response, which belongs to the oldest request. Returns that request.
+    /// Records a response, and returns the request that it belongs to, which is the oldest one.
     pub(crate) fn end(&mut self) -> Option<Request> {
         let request = self.in_flight.pop_front();
         if let Pacing::ClosedLoop(left) = &mut self.pacing
@@ -86,17 +86,18 @@ impl Pipeline {
         request
     }
 
-    /// Whether every request has a response.
+    /// Returns whether no requests are in flight.
     pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    /// When the oldest request without a response was sent.
+    /// Returns the time at which the oldest in-flight request was sent.
     pub(crate) fn oldest_sent_ns(&self) -> Option<u64> {
         self.in_flight.front().map(|request| request.sent_ns)
     }
 
-    /// Skips the next request that was due before `end_ns`, and returns its intended start.
+    /// Skips the next scheduled request, and returns its intended start time if it was due before
+    /// `end_ns`.
     pub(crate) fn skip_unsent(&mut self, end_ns: u64) -> Option<u64> {
         let Pacing::OpenLoop(schedule) = &mut self.pacing else { return None };
         let start_ns = schedule.next_ns();
@@ -112,8 +113,8 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    /// Simulates ten seconds against a server that responds after a millisecond, but stalls from
-    /// the fifth to the sixth second.
+    /// Simulates 10 seconds of load against a server that responds in 1 ms, but stalls between
+    /// seconds 5 and 6.
     fn latencies(mut pipeline: Pipeline) -> Measurements {
         let mut measurements = Measurements::default();
         for now_ns in (0..10_000).map(|ms| ms * MS) {
@@ -137,8 +138,8 @@ mod tests {
     fn open_loop_shows_a_stall_in_the_percentiles() {
         let schedule = Schedule::new(0, 500.0);
         let latency = latencies(Pipeline::new(1, Some(schedule))).writes.latency_ns;
-        // A tenth of the requests falls into the stall and waits for half a second on average, and
-        // as many are delayed after it.
+        // 10% of the requests are due during the stall and wait half a second on average. Another
+        // 10% are delayed after it.
         assert!(latency.value_at_quantile(0.5) < 3 * MS);
         let p95 = latency.value_at_quantile(0.95) / MS;
         assert!((400..900).contains(&p95), "{p95} ms");

@@ -1,4 +1,4 @@
-//! The plan of a run: the workload and its target.
+//! The plan for a run, which describes the workload and the servers to send it to.
 
 use std::time::Duration;
 
@@ -7,64 +7,64 @@ use flin_tls::Connector;
 use crate::key_chooser::KeyDistribution;
 use crate::versions::STAMP_BYTES;
 
-/// The longest value, which is the default limit of a Flin node.
+/// The maximum value size, which is a Flin node's default limit.
 pub const VALUE_BYTES_MAX: usize = 16 << 20;
 
-/// The largest number of keys that can be verified: each takes twelve bytes.
+/// The maximum number of keys that can be verified. Each key uses 12 bytes of memory.
 const VERIFIED_KEYS_MAX: u64 = 100_000_000;
 
-/// A workload and its target.
+/// A workload and the servers to send it to.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The servers as `host:port`. Connections are distributed over them; in a cluster they are
-    /// only used to get the topology.
+    /// The servers, as `host:port`. Connections are spread across them. In cluster mode, they are
+    /// only used to fetch the topology.
     pub servers: Vec<String>,
-    /// Whether to get the leaders of all hash slots, and to send each request to the leader of its
-    /// key.
+    /// Whether to look up the leaders of all hash slots, and send each request to the leader for
+    /// its key.
     pub cluster: bool,
-    /// Whether connections have TLS, and which CAs they trust.
+    /// The connector, which determines whether connections use TLS and which CAs they trust.
     pub connector: Connector,
-    /// The user for AUTH; `None`: the default user.
+    /// The user for `AUTH`, or `None` for the default user.
     pub user: Option<String>,
-    /// The password for AUTH.
+    /// The password for `AUTH`.
     pub password: Option<String>,
-    /// The number of connections of all threads.
+    /// The total number of connections across all threads.
     pub connections: usize,
-    /// The largest number of requests in flight on each connection.
+    /// The maximum number of requests in flight on each connection.
     pub pipeline: usize,
     /// The number of threads.
     pub threads: usize,
-    /// The share of reads.
+    /// The percentage of requests that are reads.
     pub reads_percent: u32,
-    /// The prefix of keys, which is followed by their number.
+    /// The key prefix. A key consists of the prefix followed by the key's number.
     pub prefix: String,
     /// The number of keys.
     pub keys: u64,
     /// How keys are chosen.
     pub distribution: KeyDistribution,
-    /// The length of values.
+    /// The size of each value.
     pub value_bytes: usize,
-    /// Requests per second of all connections (open loop). `None`: each connection sends when it
-    /// has its responses (closed loop).
+    /// The total requests per second across all connections (open loop). If `None`, each connection
+    /// sends more requests once it has received its responses (closed loop).
     pub rate: Option<u32>,
     /// Whether to write every key once before the measured stage.
     pub fill: bool,
     /// How long the workload runs before it is measured.
     pub warm_up: Duration,
-    /// When the run ends.
+    /// The condition that ends the run.
     pub end: End,
     /// Whether to verify the values that are read.
     pub verify: bool,
-    /// How long to wait for a response before the connection is closed.
+    /// How long to wait for a response before closing the connection.
     pub timeout: Duration,
 }
 
-/// When a run ends.
+/// The condition that ends a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// After this time, once all requests in flight have responses.
+    /// End after this duration, once all in-flight requests have responses.
     After(Duration),
-    /// After this many requests.
+    /// End after this many requests.
     Requests(u64),
 }
 
@@ -80,7 +80,8 @@ pub enum Stage {
 }
 
 impl Plan {
-    /// When a stage ends at the latest. The fill ends earlier, once every key is written.
+    /// Returns the condition that ends a stage at the latest. The fill ends earlier, once every key
+    /// has been written.
     pub(crate) fn end_of(&self, stage: Stage) -> End {
         match stage {
             Stage::Fill => End::Requests(u64::MAX),
@@ -89,7 +90,7 @@ impl Plan {
         }
     }
 
-    /// The request that authenticates a connection, if there is a password.
+    /// Returns the request that authenticates a connection, if there is a password.
     pub(crate) fn auth(&self) -> Option<Vec<&str>> {
         let password = self.password.as_deref()?;
         Some(["AUTH"].into_iter().chain(self.user.as_deref()).chain([password]).collect())
@@ -98,7 +99,7 @@ impl Plan {
     /// Checks that the plan is consistent.
     ///
     /// # Errors
-    /// What to change.
+    /// Returns a message that explains what to change.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.servers.is_empty() {
             return Err("there are no servers".into());
@@ -109,6 +110,7 @@ impl Plan {
                 self.connections, self.threads
             ));
         }
+
         if self.verify {
             self.check_verified()?;
         }
@@ -134,7 +136,9 @@ impl Plan {
                 self.value_bytes
             ));
         }
-        // Each key can have one write in flight, and most attempts must find a key without one.
+
+        // A key can only have one write in flight, so there must be enough keys that most attempts
+        // find an idle one.
         if self.keys < 2 * in_flight || self.keys > VERIFIED_KEYS_MAX {
             return Err(format!(
                 "with {in_flight} requests in flight {} to {VERIFIED_KEYS_MAX} keys can be \

@@ -1,4 +1,4 @@
-//! Checks the servers before a run, so that a wrong address or password is reported at once.
+//! Server checks before a run, so that a wrong address or password is reported immediately.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -13,16 +13,18 @@ use crate::plan::Plan;
 use crate::request::encode;
 use crate::topology::Topology;
 
-/// How long a server may take to accept a connection, and to respond.
+/// The timeout for connecting to a server, and for each response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to every server; in a cluster it gets the topology from the first one.
+/// Connects to every server or, in cluster mode, fetches the topology from the first server.
 ///
 /// # Errors
-/// Every reason why a connection cannot be used, and [`LoadError::NoCluster`].
+/// Fails if a connection is unusable, or with [`LoadError::NoCluster`] if the topology is
+/// unavailable.
 pub(crate) fn probe(plan: &Plan) -> Result<Topology, LoadError> {
     let mut topology = Topology::without_slots(&plan.servers)
         .map_err(|(address, source)| LoadError::Connect { address, source })?;
+
     for server in 0..topology.servers() {
         let mut connection = BlockingConnection::open(&topology, server, plan)?;
         if plan.cluster {
@@ -55,6 +57,7 @@ impl BlockingConnection {
             .and_then(|stream| stream.set_read_timeout(Some(TIMEOUT)).map(|()| stream))
             .map_err(failed)?;
         let mut connection = BlockingConnection { address, stream, tls, input: BytesMut::new() };
+
         for request in plan.auth().into_iter().chain([vec!["PING"]]) {
             if let Value::Error(message) = connection.request(&request)? {
                 let address = connection.address;
@@ -89,6 +92,7 @@ fn exchange(
     let mut out = Vec::new();
     encode(request, &mut out);
     stream.write_all(&out)?;
+
     loop {
         if let Some(response) = ReplyDecoder::default().decode(input).map_err(io::Error::other)? {
             return Ok(response);

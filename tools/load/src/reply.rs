@@ -1,9 +1,9 @@
-//! Parses replies, the frequent ones without a copy.
+//! Reply parsing, which avoids copying for the common reply types.
 
 use bytes::BytesMut;
 use flin_resp::{ReplyDecoder, ReplyError, Value};
 
-/// The longest status or header that is parsed without a copy.
+/// The maximum length of a status or header line that is parsed without copying.
 const LINE_BYTES_MAX: usize = 64;
 
 /// One reply.
@@ -19,10 +19,11 @@ pub(crate) enum Reply<'a> {
     Other(Value),
 }
 
-/// Parses the first reply in `input` and returns it with its length; `None` if it is incomplete.
+/// Parses the first reply in `input`, and returns it with its length. Returns `None` if the reply
+/// is incomplete.
 ///
 /// # Errors
-/// [`ReplyError`] if it is not RESP.
+/// Returns [`ReplyError`] if the input is not valid RESP.
 pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyError> {
     let Some(kind @ (b'+' | b'$')) = input.first() else { return other(input) };
     let window = &input[..input.len().min(LINE_BYTES_MAX)];
@@ -30,10 +31,12 @@ pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyErr
     if *kind == b'+' {
         return Ok(Some((Reply::Done, end + 1)));
     }
+
     let digits = std::str::from_utf8(&input[1..end]).unwrap_or_default().trim_end();
     let Ok(len) = digits.parse::<u32>().map(|len| len as usize) else {
         return if digits == "-1" { Ok(Some((Reply::Missing, end + 1))) } else { other(input) };
     };
+
     let body = end + 1..end + 1 + len;
     match input.get(body.end..body.end + 2) {
         None => Ok(None),
@@ -42,7 +45,7 @@ pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyErr
     }
 }
 
-/// Parses the other kinds of replies, with a copy.
+/// Parses any other kind of reply, which requires copying the input.
 fn other(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyError> {
     let mut rest = BytesMut::from(input);
     let Some(value) = ReplyDecoder::default().decode(&mut rest)? else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Encodes requests from prepared templates.
+//! Request encoding from precomputed templates.
 
 use rand::rngs::SmallRng;
 
@@ -7,16 +7,16 @@ use crate::value_pool::ValuePool;
 /// The number of digits in the name of a key.
 const DIGITS: usize = 12;
 
-/// Encodes GET and SET requests.
+/// An encoder for `GET` and `SET` requests.
 #[derive(Debug)]
 pub(crate) struct Encoder {
     prefix_bytes: usize,
-    /// The name of the current key; its last digits are the number.
+    /// The name of the current key, which ends with the key's number.
     name: Vec<u8>,
     get: Vec<u8>,
-    /// A SET request up to the name of the key.
+    /// The start of a `SET` request, up to the key name.
     set: Vec<u8>,
-    /// What comes between the name of the key and the value.
+    /// The bytes between the key name and the value.
     value_header: Vec<u8>,
     pool: ValuePool,
 }
@@ -34,7 +34,7 @@ impl Encoder {
         }
     }
 
-    /// Sets the current key, and returns its name.
+    /// Sets the current key and returns its name.
     pub(crate) fn name(&mut self, key: u64) -> &[u8] {
         let mut rest = key;
         for digit in self.name[self.prefix_bytes..].iter_mut().rev() {
@@ -44,14 +44,14 @@ impl Encoder {
         &self.name
     }
 
-    /// Appends a GET of the current key.
+    /// Appends a `GET` request for the current key.
     pub(crate) fn get(&self, out: &mut Vec<u8>) {
         for part in [&self.get[..], &self.name, b"\r\n"] {
             out.extend_from_slice(part);
         }
     }
 
-    /// Appends a SET of the current key with a random value, into which `stamp` may write.
+    /// Appends a `SET` request for the current key with a random value, which `stamp` may modify.
     pub(crate) fn set(&self, rng: &mut SmallRng, out: &mut Vec<u8>, stamp: impl FnOnce(&mut [u8])) {
         for part in [&self.set[..], &self.name, &self.value_header] {
             out.extend_from_slice(part);
@@ -89,12 +89,14 @@ mod tests {
         let mut encoder = Encoder::new("k:", 100);
         let mut out = Vec::new();
         let mut rng = SmallRng::seed_from_u64(1);
+
         encoder.name(42);
         encoder.get(&mut out);
         encoder.name(KEY);
         encoder.set(&mut rng, &mut out, |value| value[0] = 7);
         encoder.set(&mut rng, &mut out, |_| {});
         encode(&["AUTH", "secret"], &mut out);
+
         let requests = decoded(&out);
         assert_eq!(requests[0], ["GET", "k:000000000042"]);
         assert_eq!(requests[1][..2], ["SET", "k:999999999999"]);

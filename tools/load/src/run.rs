@@ -1,4 +1,4 @@
-//! A whole run: probe, connect, fill, warm up, measure.
+//! The steps of a complete run: probe, connect, fill, warm up and measure.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,29 +23,32 @@ const CEILING_TIME: (Duration, Duration) = (Duration::from_millis(500), Duration
 /// The progress of a stage.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Progress {
-    /// The stage.
+    /// The current stage.
     pub stage: Stage,
-    /// The time since it started.
+    /// The time since the stage started.
     pub elapsed: Duration,
-    /// Responses so far.
+    /// The number of responses so far.
     pub answered: u64,
-    /// Those of them that took 100 ms or more.
+    /// The number of responses that took 100 ms or more.
     pub slow: u64,
-    /// Errors so far.
+    /// The number of errors so far.
     pub failed: u64,
 }
 
-/// Runs a workload, and reports its progress to `watch` twice a second.
+/// Runs a workload, and reports its progress to `watch` twice per second.
 ///
 /// # Errors
-/// [`LoadError`] if the run cannot start. Later errors are counted.
+/// Returns [`LoadError`] if the run cannot start. Errors during the run are counted instead.
 pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, LoadError> {
     plan.check().map_err(LoadError::Plan)?;
     let topology = probe(plan)?;
-    // The start time distinguishes the values of this run from those of others.
+
+    // Use the start time as the run id, which distinguishes this run's values from those written by
+    // other runs.
     let id = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
     let versions = plan.verify.then(|| KeyVersions::new(id, plan.keys));
     let progress = StageProgress::default();
+
     let mut workers = (0..plan.threads)
         .map(|thread| Workload::new(plan, thread, topology.clone(), versions.as_ref()))
         .map(|workload| Worker::new(workload, &progress))
@@ -57,10 +60,10 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
 
     let mut run_stage = |stage: Stage| {
         progress.iter().for_each(|counter| counter.store(0, Relaxed));
-        let began = Instant::now();
+        let started = Instant::now();
         let report = || {
             let [answered, slow, failed] = progress.each_ref().map(|counter| counter.load(Relaxed));
-            watch(Progress { stage, elapsed: began.elapsed(), answered, slow, failed });
+            watch(Progress { stage, elapsed: started.elapsed(), answered, slow, failed });
         };
 
         let mut outcome = Outcome::default();
@@ -75,6 +78,7 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
     let warm_up = (!plan.warm_up.is_zero()).then(|| run_stage(Stage::WarmUp));
     let mut outcome = run_stage(Stage::Measure);
 
+    // The earlier stages contribute no latencies, but their errors still count.
     for Outcome { measurements, .. } in fill.iter().chain(&warm_up) {
         outcome.answered_before += measurements.reads.answered + measurements.writes.answered;
         add_errors(&mut outcome.measurements.errors, &measurements.errors);
@@ -83,14 +87,15 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
     Ok(outcome)
 }
 
-/// Measures the generator itself: runs the same workload against a server in this process that
-/// keeps no data. No real server on this machine can be measured to be faster.
+/// Measures the generator's own maximum throughput, by running the same workload against an
+/// in-process server that stores no data. No real server on this host can score higher.
 ///
 /// # Errors
-/// Those of the machine, and [`LoadError::Plan`].
+/// Fails if a system call fails, or with [`LoadError::Plan`] if the plan is inconsistent.
 pub fn ceiling(plan: &Plan) -> Result<Outcome, LoadError> {
     let null_server = NullServer::start(plan.value_bytes);
     let null_server = null_server.map_err(LoadError::machine("listen on loopback"))?;
+
     let (warm_up, time) = CEILING_TIME;
     let plan = Plan {
         servers: vec![null_server.address.to_string()],
@@ -107,14 +112,15 @@ pub fn ceiling(plan: &Plan) -> Result<Outcome, LoadError> {
     run(&plan, |_| {})
 }
 
-/// Runs `task` for all workers, each in its own thread, and calls `watch` until they are done.
+/// Runs `task` for each worker on its own thread, and calls `watch` periodically until all of them
+/// finish.
 fn run_parallel<T: Send>(
     workers: &mut [Worker<'_>],
     task: impl Fn(&mut Worker<'_>) -> T + Sync,
     mut watch: impl FnMut(),
 ) -> Vec<T> {
     thread::scope(|scope| {
-        // Closed when the last thread has ended, even by a panic.
+        // The channel closes when the last thread exits, even if it panics.
         let (working, done) = channel::<()>();
         let start = |worker| {
             let task = &task;
@@ -126,9 +132,11 @@ fn run_parallel<T: Send>(
         };
         let threads: Vec<_> = workers.iter_mut().map(start).collect();
         drop(working);
+
         while done.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             watch();
         }
+
         let join = |thread: thread::ScopedJoinHandle<'_, T>| {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };

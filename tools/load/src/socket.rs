@@ -1,4 +1,4 @@
-//! A socket that does not block, with its buffers and with or without TLS.
+//! A buffered non-blocking socket with optional TLS.
 
 use std::io::{self, ErrorKind, IoSlice, Write};
 
@@ -8,24 +8,24 @@ use rustls::ClientConnection;
 
 use crate::buffer::{Incoming, Outgoing};
 
-/// A socket whose buffers hold plain text.
+/// A socket whose buffers hold plaintext.
 pub(crate) struct Socket {
     pub(crate) stream: TcpStream,
     pub(crate) incoming: Incoming,
     pub(crate) outgoing: Outgoing,
-    /// `None` without TLS.
+    /// The TLS session, or `None` if TLS is not used.
     session: Option<Box<Session>>,
 }
 
 struct Session {
     tls: ClientConnection,
-    /// A short read into this buffer shows that the socket is empty, which saves a system call for
-    /// each response.
+    /// The received ciphertext. A short read into this buffer shows that the socket is drained,
+    /// which saves one system call per response.
     encrypted: Incoming,
 }
 
 impl Socket {
-    /// A socket without TLS, whose events have this `token`.
+    /// Creates a socket without TLS, and registers it for events under `token`.
     pub(crate) fn new(
         mut stream: TcpStream,
         registry: &Registry,
@@ -38,12 +38,12 @@ impl Socket {
     }
 
     pub(crate) fn begin_tls(&mut self, mut tls: ClientConnection) {
-        // The depth of the pipeline limits what is unsent.
+        // No limit is needed, because the pipeline depth already bounds the unsent data.
         tls.set_buffer_limit(None);
         self.session = Some(Box::new(Session { tls, encrypted: Incoming::new() }));
     }
 
-    /// As [`Incoming::read_from`].
+    /// Reads like [`Incoming::read_from`], and decrypts the data if TLS is enabled.
     pub(crate) fn read(&mut self) -> io::Result<bool> {
         let Socket { stream, incoming, session, .. } = self;
         let Some(Session { tls, encrypted }) = session.as_deref_mut() else {
@@ -65,7 +65,7 @@ impl Socket {
         Ok(more)
     }
 
-    /// As [`Outgoing::write_to`].
+    /// Writes like [`Outgoing::write_to`], and encrypts the data if TLS is enabled.
     pub(crate) fn write(&mut self) -> io::Result<()> {
         let Socket { stream, outgoing, session, .. } = self;
         let Some(session) = session else { return outgoing.write_to(stream) };
@@ -82,8 +82,8 @@ impl Socket {
     }
 }
 
-/// Sends a single record with `send`, as requests without TLS are sent. rustls always calls
-/// `writev`, which takes longer.
+/// A writer that sends a single TLS record with `send`, the same call used for plaintext requests.
+/// On its own, rustls always calls `writev`, which is slower.
 struct Records<'a>(&'a mut TcpStream);
 
 impl Write for Records<'_> {

@@ -1,4 +1,4 @@
-//! A precise timer for the event loop: the timeout of a poll has only a resolution of milliseconds.
+//! A precise timer for the event loop. The poll timeout only has millisecond resolution.
 
 #[cfg(target_os = "linux")]
 pub(crate) use precise::Timer;
@@ -29,8 +29,8 @@ mod precise {
             Ok(Timer(timer))
         }
 
-        /// Ends the next poll after `wait`. The timer need not be read, because the poll is
-        /// edge-triggered.
+        /// Arms the timer to wake the next poll after `wait`. The timer never has to be read,
+        /// because the poll is edge-triggered.
         pub(crate) fn set(&self, wait: Duration) -> io::Result<()> {
             let never = Timespec { tv_sec: 0, tv_nsec: 0 };
             // Zero would disarm the timer.
@@ -50,7 +50,7 @@ mod rough {
 
     use mio::{Registry, Token};
 
-    /// A fallback without a timer, which leaves the resolution of the poll.
+    /// A no-op fallback timer. Waits are then limited to the resolution of the poll timeout.
     #[derive(Debug)]
     pub(crate) struct Timer;
 

@@ -12,7 +12,7 @@ const SLOTS: usize = 16_384;
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
     servers: Vec<Server>,
-    /// The leader of each slot; empty if every server accepts every key.
+    /// The leader of each slot. Empty if every server accepts every key.
     leaders: Vec<usize>,
 }
 
@@ -23,10 +23,10 @@ struct Server {
 }
 
 impl Topology {
-    /// Servers that accept every key.
+    /// Creates a topology in which every server accepts every key.
     ///
     /// # Errors
-    /// The name that cannot be resolved, and the error.
+    /// Returns the name that could not be resolved, and the error.
     pub(crate) fn without_slots(names: &[String]) -> Result<Topology, (String, std::io::Error)> {
         let mut topology = Topology { servers: Vec::new(), leaders: Vec::new() };
         for name in names {
@@ -35,10 +35,10 @@ impl Topology {
         Ok(topology)
     }
 
-    /// Updates the leaders from the response to `CLUSTER SLOTS` of server `asked`.
+    /// Updates the leaders from the `CLUSTER SLOTS` response of the server with index `asked`.
     ///
     /// # Errors
-    /// Why the response is invalid.
+    /// Returns the reason that the response is invalid.
     pub(crate) fn learn(&mut self, answer: &Value, asked: usize) -> Result<(), String> {
         let asked = self.servers[asked].name.clone();
         let ranges = ranges(answer, &asked).ok_or_else(|| match answer {
@@ -54,12 +54,12 @@ impl Topology {
         Ok(())
     }
 
-    /// Whether the server leads the slot of a key.
+    /// Returns whether the server leads the key's slot.
     pub(crate) fn leads(&self, server: usize, key: &[u8]) -> bool {
         self.leaders.is_empty() || self.leaders[slot_of(key)] == server
     }
 
-    /// Whether slots have leaders.
+    /// Returns whether the topology assigns slots to leaders.
     pub(crate) fn is_cluster(&self) -> bool {
         !self.leaders.is_empty()
     }
@@ -76,7 +76,7 @@ impl Topology {
         self.servers.len()
     }
 
-    /// The servers that lead any slot.
+    /// Returns the servers that lead at least one slot.
     pub(crate) fn leaders(&self) -> Vec<usize> {
         (0..self.servers.len())
             .filter(|server| self.leaders.is_empty() || self.leaders.contains(server))
@@ -94,13 +94,14 @@ impl Topology {
     }
 }
 
-/// The hash slot of a key without a hash tag, which our keys never have.
+/// Returns a key's hash slot. Hash tags are not handled, because the generator's keys never contain
+/// them.
 fn slot_of(key: &[u8]) -> usize {
     usize::from(crc16::State::<crc16::XMODEM>::calculate(key)) % SLOTS
 }
 
-/// The first slot, the last slot and the leader of each range. An empty host stands for the server
-/// that was asked.
+/// Parses the first slot, last slot and leader of each range. An empty host refers to the server
+/// that was queried.
 fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
     let Value::Array(ranges) = answer else { return None };
     let asked_host = asked.rsplit_once(':').map_or(asked, |(host, _)| host);
@@ -112,6 +113,7 @@ fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
         };
         let first = usize::try_from(*first).ok()?;
         let last = usize::try_from(*last).ok()?;
+
         let host = match leader.first()? {
             Value::Bulk(host) if !host.is_empty() => std::str::from_utf8(host).ok()?,
             _ => asked_host,
@@ -122,9 +124,9 @@ fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
     ranges.iter().map(range).collect()
 }
 
-/// Assigns connections evenly to the leaders, and moves as few as possible.
+/// Spreads connections evenly across the leaders, moving as few connections as possible.
 ///
-/// `current` has the server of each connection so far; the result has the new one.
+/// `current` holds each connection's current server, and the result holds its new server.
 pub(crate) fn assign(current: &[usize], leaders: &[usize]) -> Vec<usize> {
     let share = current.len() / leaders.len();
     let mut extra = current.len() % leaders.len();
@@ -139,6 +141,9 @@ pub(crate) fn assign(current: &[usize], leaders: &[usize]) -> Vec<usize> {
         }
         admitted
     };
+
+    // Keep each connection on its server while that server has capacity, then assign the rest
+    // round-robin.
     let stays: Vec<Option<usize>> =
         current.iter().map(|&server| admit(server).then_some(server)).collect();
     let mut others = leaders.iter().copied().cycle();
@@ -162,16 +167,19 @@ mod tests {
         assert_eq!(slot_of(b"foo"), 12_182);
         let mut topology = Topology::without_slots(&["127.0.0.1:1".into()]).unwrap();
         assert!(topology.leads(0, b"foo"));
+
         let answer =
             Value::Array(vec![range(0, 9_999, "", 1), range(10_000, 16_383, "127.0.0.2", 2)]);
         topology.learn(&answer, 0).unwrap();
         assert_eq!([topology.leads(0, b"foo"), topology.leads(1, b"foo")], [false, true]);
         assert_eq!(topology.name(1), "127.0.0.2:2");
+
         let answer = Value::Array(vec![range(0, 16_383, "127.0.0.2", 2)]);
         topology.learn(&answer, 0).unwrap();
         assert_eq!(topology.leaders(), [1]);
-        let refusal = Value::error("ERR This instance has cluster support disabled");
-        assert!(topology.learn(&refusal, 0).unwrap_err().contains("disabled"));
+
+        let rejection = Value::error("ERR This instance has cluster support disabled");
+        assert!(topology.learn(&rejection, 0).unwrap_err().contains("disabled"));
         assert!(topology.learn(&Value::Array(vec![range(0, 16_384, "a", 1)]), 0).is_err());
     }
 

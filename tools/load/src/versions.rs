@@ -1,9 +1,10 @@
-//! Verifies the values that are read.
+//! Verification of the values that are read.
 //!
-//! Each value contains its run, its key, its version and a checksum. A key has one write in flight
-//! at a time, so its versions take effect in order, and a read must not return a version older than
-//! the last one that was acknowledged before the read was sent. A write of unknown outcome (an
-//! error, a broken connection) may take effect at any later time, so its version is always allowed.
+//! Each value contains its run id, its key, its version and a checksum. A key has at most one write
+//! in flight, so its versions take effect in order. A read must therefore not return a version
+//! older than the last version that was acknowledged before the read was sent. A write with an
+//! unknown outcome, caused by an error or a broken connection, may take effect at any later time,
+//! so its version is always allowed.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -11,19 +12,19 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 
 use bytes::Buf as _;
 
-/// The length of the header of a verified value: run, key, version and checksum.
+/// The length of a verified value's header, which holds the run id, key, version and checksum.
 pub(crate) const STAMP_BYTES: usize = 24;
 
-/// The position of the checksum.
+/// The position of the checksum within a value.
 const CHECKSUM: std::ops::Range<usize> = 20..STAMP_BYTES;
 
-/// The versions of all keys of a run, shared by all threads.
+/// The versions of all keys in a run, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct KeyVersions {
-    /// Distinguishes the values of this run from those of others.
+    /// The run id, which distinguishes this run's values from values written by other runs.
     run: u64,
     keys: Vec<Key>,
-    /// Keys and versions of writes with an unknown outcome.
+    /// The key and version of each write with an unknown outcome.
     unknown: Mutex<BTreeSet<(u64, u32)>>,
 }
 
@@ -34,19 +35,19 @@ struct Key {
     acknowledged: AtomicU32,
 }
 
-/// What is wrong with a value that was read. It converts into the name of its kind, by which
-/// anomalies are counted.
+/// A problem with a value that was read. It converts into the name of its kind, which is used to
+/// group anomalies in the counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 pub(crate) enum ReadAnomaly {
-    /// It is not a verified value, or its checksum is wrong.
+    /// The value has no valid header, or its checksum is wrong.
     #[error("not a verified value, or a damaged one")]
     #[strum(serialize = "damaged")]
     Damaged,
-    /// It belongs to this other key.
+    /// The value belongs to this other key.
     #[error("the value of key {0}")]
     #[strum(serialize = "exchanged")]
     WrongKey(u64),
-    /// It is an old version.
+    /// The value is an outdated version.
     #[error("version {found}, after version {acknowledged} was acknowledged")]
     #[strum(serialize = "older")]
     Stale {
@@ -55,20 +56,21 @@ pub(crate) enum ReadAnomaly {
         /// The version that was acknowledged before the read was sent.
         acknowledged: u32,
     },
-    /// The key is absent, although this version was acknowledged before the read was sent.
+    /// The key is missing, even though this version was acknowledged before the read was sent.
     #[error("absent, after version {0} was acknowledged")]
     #[strum(serialize = "lost")]
     Lost(u32),
 }
 
 impl KeyVersions {
-    /// Keys that have not been written in this run.
+    /// Creates the state for `keys` keys that have not been written in this run.
     pub(crate) fn new(run: u64, keys: u64) -> KeyVersions {
         let keys = (0..keys).map(|_| Key::default()).collect();
         KeyVersions { run, keys, unknown: Mutex::default() }
     }
 
-    /// Starts a write to `key` and returns its version; `None` while another write is in flight.
+    /// Starts a write to `key` and returns its version, or returns `None` if another write to the
+    /// key is in flight.
     pub(crate) fn begin(&self, key: u64) -> Option<u32> {
         let key = &self.keys[key as usize];
         if key.writing.swap(true, SeqCst) {
@@ -90,12 +92,12 @@ impl KeyVersions {
         self.keys[key as usize].writing.store(false, SeqCst);
     }
 
-    /// The oldest version that a read which is sent now may return.
+    /// Returns the oldest version that a read sent now is allowed to return.
     pub(crate) fn min_version(&self, key: u64) -> u32 {
         self.keys[key as usize].acknowledged.load(SeqCst)
     }
 
-    /// Writes the header of `version` of `key` into `value`.
+    /// Writes the header for this `key` and `version` into `value`.
     pub(crate) fn stamp(&self, key: u64, version: u32, value: &mut [u8]) {
         value[..8].copy_from_slice(&self.run.to_le_bytes());
         value[8..16].copy_from_slice(&key.to_le_bytes());
@@ -104,10 +106,11 @@ impl KeyVersions {
         value[CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Checks the value that a read of `key` returned; `min_version` is from when it was sent.
+    /// Checks the value returned by a read of `key`. `min_version` is the minimum version at the
+    /// time that the read was sent.
     ///
     /// # Errors
-    /// What is wrong with the value.
+    /// Returns the anomaly that was found.
     pub(crate) fn check(
         &self,
         key: u64,
@@ -123,12 +126,13 @@ impl KeyVersions {
 
         let mut stamp = value;
         let run = stamp.get_u64_le();
-        let of_key = stamp.get_u64_le();
+        let stamped_key = stamp.get_u64_le();
         let version = stamp.get_u32_le();
-        if of_key != key {
-            return Err(ReadAnomaly::WrongKey(of_key));
+        if stamped_key != key {
+            return Err(ReadAnomaly::WrongKey(stamped_key));
         }
-        // Values of other runs are older than all of this run.
+
+        // Values from other runs count as older than every value from this run.
         let found = if run == self.run { version } else { 0 };
         if found >= min_version
             || self.unknown.lock().expect("no holder of the lock panics").contains(&(key, found))
@@ -150,7 +154,7 @@ fn checksum(value: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// Writes the next version of a key, and returns its value.
+    /// Writes the next version of a key and returns its value.
     fn write(versions: &KeyVersions, key: u64, acknowledged: bool) -> Vec<u8> {
         let version = versions.begin(key).unwrap();
         let mut value = vec![7; 100];

@@ -1,4 +1,4 @@
-//! A worker thread of the generator, with all of its connections in one event loop.
+//! A generator thread, which drives all of its connections from one event loop.
 
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,16 +17,16 @@ use crate::timer::Timer;
 use crate::topology::assign;
 use crate::workload::Workload;
 
-/// The largest number of events per poll.
+/// The maximum number of events per poll.
 const EVENTS: usize = 256;
-/// The token of the timer; connections have the tokens from 0.
+/// The timer's token. Connections use tokens starting at 0.
 const TIMER: Token = Token(usize::MAX - 1);
-/// How often connections are checked for timeouts, reconnects and changes of the topology.
+/// How often connections are checked for timeouts, reconnects and topology changes.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(100);
-/// How long it may take to establish all connections.
+/// The timeout for establishing all connections.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 
-/// The progress of a stage, summed over all threads: responses, slow responses and errors.
+/// A stage's counts of responses, slow responses and errors, summed across all threads.
 pub(crate) type StageProgress = [AtomicU64; 3];
 
 pub(crate) struct Worker<'a> {
@@ -36,10 +36,10 @@ pub(crate) struct Worker<'a> {
     connections: Vec<Connection>,
     workload: Workload<'a>,
     progress: &'a StageProgress,
-    /// What has been added to `progress` in this stage.
+    /// The counts that this worker has already added to `progress` in the current stage.
     published: [u64; 3],
     maintain_ns: u64,
-    /// The intended starts of the requests on all connections of this thread.
+    /// The intended start times for the requests on all of this thread's connections.
     schedule: Option<Schedule>,
 }
 
@@ -47,21 +47,22 @@ impl<'a> Worker<'a> {
     /// Creates the thread's share of the connections, without opening them.
     ///
     /// # Errors
-    /// Those of the machine.
+    /// Fails if a system call fails.
     pub(crate) fn new(workload: Workload<'a>, progress: &'a StageProgress) -> io::Result<Self> {
         let poll = Poll::new()?;
         let timer = Timer::new(poll.registry(), TIMER)?;
 
-        // Each thread starts with another server, so that all servers are used even if a thread has
-        // few connections.
+        // Each thread starts at a different server, so that all servers are used even if each
+        // thread has few connections.
         let plan = workload.plan;
         let thread = workload.thread;
         let leaders = workload.topology.leaders();
-        let own = (thread..plan.connections).step_by(plan.threads).count();
-        let connections = (0..own).map(|at| {
+        let count = (thread..plan.connections).step_by(plan.threads).count();
+        let connections = (0..count).map(|at| {
             let server = leaders[(thread + at) % leaders.len()];
             Connection::new(Token(at), server, Pipeline::new(plan.pipeline, None))
         });
+
         Ok(Worker {
             poll,
             events: Events::with_capacity(EVENTS),
@@ -78,11 +79,12 @@ impl<'a> Worker<'a> {
     /// Opens all connections.
     ///
     /// # Errors
-    /// [`LoadError::TooFew`].
+    /// Returns [`LoadError::TooFew`] if some connections are not ready in time.
     pub(crate) fn connect(&mut self) -> Result<(), LoadError> {
         for connection in &mut self.connections {
             connection.open(self.poll.registry(), &mut self.workload);
         }
+
         let deadline_ns = CONNECT_TIME.as_nanos() as u64;
         while self.connections.iter().any(|connection| !connection.is_ready()) {
             if self.workload.now_ns() > deadline_ns {
@@ -96,7 +98,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Runs one stage, until all requests have responses.
+    /// Runs one stage until all of its requests have responses.
     pub(crate) fn run(&mut self, stage: Stage) -> Outcome {
         let cpu_before = cpu_seconds(ClockId::ThreadCPUTime);
         let begin_ns = self.begin(stage);
@@ -114,6 +116,7 @@ impl<'a> Worker<'a> {
             }
             End::Requests(_) => (self.workload.answered_ns - begin_ns) as f64 / 1e9,
         };
+
         let measurements = std::mem::take(&mut self.workload.measurements);
         let cpu_seconds = cpu_seconds(ClockId::ThreadCPUTime) - cpu_before;
         Outcome { measurements, seconds, answered_before: 0, cpu_seconds }
@@ -122,11 +125,13 @@ impl<'a> Worker<'a> {
     fn begin(&mut self, stage: Stage) -> u64 {
         let begin_ns = self.workload.begin(stage);
         self.published = [0; 3];
+
         let plan = self.workload.plan;
         let connections = self.connections.len();
         let share = connections as f64 / plan.connections as f64;
         let rate = plan.rate.filter(|_| stage != Stage::Fill).map(|rate| f64::from(rate) * share);
         self.schedule = rate.map(|rate| Schedule::new(begin_ns, rate));
+
         for (at, connection) in self.connections.iter_mut().enumerate() {
             let schedule = self.schedule.map(|schedule| schedule.of(at, connections));
             connection.pipeline = Pipeline::new(plan.pipeline, schedule);
@@ -139,7 +144,8 @@ impl<'a> Worker<'a> {
         if self.workload.in_flight > 0 {
             return false;
         }
-        // A stage that ends with its last request must also end when no more requests can be sent.
+        // A stage that ends after a number of requests must also end if no more requests can be
+        // sent.
         let idle_max_ns = self.workload.plan.timeout.as_nanos() as u64
             + self.schedule.map_or(0, |schedule| schedule.interval_ns());
         let idle_ns = self.workload.now_ns().saturating_sub(self.workload.sent_ns);
@@ -148,7 +154,7 @@ impl<'a> Worker<'a> {
             || self.workload.is_sent(self.connections.iter().map(|connection| connection.server))
     }
 
-    /// Waits for the next event, and handles it.
+    /// Waits for the next events and handles them.
     fn poll_once(&mut self) {
         let now_ns = self.workload.now_ns();
         let mut wait_ns = self.maintain_ns.saturating_sub(now_ns);
@@ -160,6 +166,7 @@ impl<'a> Worker<'a> {
                 set.expect("a timer of this process can be set");
             }
         }
+
         match self.poll.poll(&mut self.events, Some(Duration::from_nanos(wait_ns))) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return,
             polled => polled.expect("sockets of this process can be polled"),
@@ -169,13 +176,14 @@ impl<'a> Worker<'a> {
                 connection.serve(event.is_read_closed(), &mut self.workload);
             }
         }
+
         self.send_due();
         if self.workload.now_ns() >= self.maintain_ns {
             self.maintain();
         }
     }
 
-    /// Lets each connection send whose next request is due.
+    /// Sends on each connection whose next request is due.
     fn send_due(&mut self) {
         let Some(schedule) = &mut self.schedule else { return };
         let now_ns = self.workload.now_ns();
@@ -205,6 +213,7 @@ impl<'a> Worker<'a> {
                 connection.request_topology(&mut self.workload);
             }
         }
+
         for connection in &mut self.connections {
             connection.maintain(self.poll.registry(), &mut self.workload);
         }
@@ -216,10 +225,11 @@ impl<'a> Worker<'a> {
         let failed = measurements.errors.values().map(|failed| failed.count).sum();
         let reads = &measurements.reads;
         let writes = &measurements.writes;
-        let now = [reads.answered + writes.answered, reads.slow + writes.slow, failed];
-        for ((counter, now), published) in self.progress.iter().zip(now).zip(self.published) {
-            counter.fetch_add(now - published, Relaxed);
+        let current = [reads.answered + writes.answered, reads.slow + writes.slow, failed];
+        for ((counter, current), published) in self.progress.iter().zip(current).zip(self.published)
+        {
+            counter.fetch_add(current - published, Relaxed);
         }
-        self.published = now;
+        self.published = current;
     }
 }

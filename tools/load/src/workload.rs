@@ -1,5 +1,5 @@
-//! The workload of one thread: chooses the next requests for all of its connections, and records
-//! the responses.
+//! One thread's workload, which generates the requests for all of the thread's connections and
+//! records the responses.
 
 use std::time::Instant;
 
@@ -16,34 +16,36 @@ use crate::request::{Encoder, encode};
 use crate::topology::Topology;
 use crate::versions::KeyVersions;
 
-/// How many keys are tried to find one that the server leads and that has no write in flight.
+/// The maximum number of attempts to find a key that the server leads and that has no write in
+/// flight.
 const KEY_ATTEMPTS: usize = 10_000;
 
 pub(crate) struct Workload<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) topology: Topology,
-    /// Whether a node has responded with MOVED, or a connection broke, since the topology was
-    /// requested.
+    /// Whether a node has replied with `MOVED`, or a connection has broken, since the topology was
+    /// last requested.
     pub(crate) topology_is_stale: bool,
     pub(crate) measurements: Measurements,
-    /// Requests of all connections without a response.
+    /// The number of requests in flight across all connections.
     pub(crate) in_flight: usize,
-    /// When the last request was sent.
+    /// The time at which the last request was sent.
     pub(crate) sent_ns: u64,
-    /// When the last response arrived.
+    /// The time at which the last response arrived.
     pub(crate) answered_ns: u64,
-    /// The position of this thread among those of the plan.
+    /// This thread's index among the plan's threads.
     pub(crate) thread: usize,
     versions: Option<&'a KeyVersions>,
     encoder: Encoder,
-    /// One per server in a cluster, otherwise one for all.
+    /// The key choosers. There is one per server in cluster mode, and a single shared chooser
+    /// otherwise.
     keys: Vec<KeyChooser>,
     rng: SmallRng,
     clock: Instant,
     stage: Stage,
-    /// When the stage ends; `u64::MAX` if it ends with its last request.
+    /// The time at which the stage ends, or `u64::MAX` if it ends after a number of requests.
     end_ns: u64,
-    /// The number of requests that are left.
+    /// The number of requests left to send.
     left: u64,
 }
 
@@ -74,7 +76,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Nanoseconds since the workload was created.
+    /// Returns the nanoseconds elapsed since the workload was created.
     pub(crate) fn now_ns(&self) -> u64 {
         self.clock.elapsed().as_nanos() as u64
     }
@@ -86,7 +88,7 @@ impl<'a> Workload<'a> {
         let threads = self.plan.threads as u64;
         (self.end_ns, self.left) = match self.plan.end_of(stage) {
             End::After(time) => (now_ns + time.as_nanos() as u64, u64::MAX),
-            // The requests are dealt out to the threads in turns.
+            // The requests are divided among the threads round-robin.
             End::Requests(count) => (u64::MAX, count.saturating_sub(thread).div_ceil(threads)),
         };
         (self.stage, self.sent_ns, self.answered_ns) = (stage, now_ns, now_ns);
@@ -95,7 +97,7 @@ impl<'a> Workload<'a> {
         now_ns
     }
 
-    /// Whether connections to `servers` have no more requests to send in this stage.
+    /// Returns whether the connections to `servers` have no more requests to send in this stage.
     pub(crate) fn is_sent(&self, mut servers: impl Iterator<Item = usize>) -> bool {
         let filled = |server| {
             self.keys.get(self.chooser_index(server)).is_some_and(KeyChooser::is_exhausted)
@@ -105,12 +107,12 @@ impl<'a> Workload<'a> {
             || (self.stage == Stage::Fill && servers.all(filled))
     }
 
-    /// Whether the stage ends at a certain time.
+    /// Returns whether the stage ends at a fixed time.
     pub(crate) fn is_timed(&self) -> bool {
         self.end_ns != u64::MAX
     }
 
-    /// Appends to `out` all requests that are due on a connection to `server`.
+    /// Appends all requests that are due on a connection to `server` to `out`.
     pub(crate) fn send(
         &mut self,
         pipeline: &mut Pipeline,
@@ -130,7 +132,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Appends to `out` a request to `server` for the topology, and returns it.
+    /// Appends a topology request for `server` to `out`, and returns the request.
     pub(crate) fn request_topology(&mut self, server: usize, out: &mut Vec<u8>) -> Request {
         let now_ns = self.now_ns();
         encode(&["CLUSTER", "SLOTS"], out);
@@ -144,9 +146,10 @@ impl<'a> Workload<'a> {
         self.in_flight -= 1;
         let latency_ns = now_ns - request.start_ns;
         let in_time = now_ns <= self.end_ns;
+
         match (request.operation, reply) {
             (Operation::ClusterSlots(server), Reply::Other(answer)) => {
-                // If the response is invalid, the topology is requested again.
+                // If the response is invalid, request the topology again.
                 self.topology_is_stale = self.topology.learn(&answer, server).is_err();
             }
             (Operation::ClusterSlots(_), _) => self.topology_is_stale = true,
@@ -171,10 +174,11 @@ impl<'a> Workload<'a> {
                 self.verify(key, min_version, value);
             }
         }
+
         self.answered_ns = now_ns;
     }
 
-    /// Records that a request will get no response.
+    /// Records that a request will never get a response.
     pub(crate) fn fail_request(&mut self, request: Request, kind: &str, text: &str) {
         self.in_flight -= 1;
         match request.operation {
@@ -183,8 +187,8 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Records the requests that were due on a connection before the end and never sent, with the
-    /// time that they had waited.
+    /// Records a connection's requests that were due before the end but were never sent, using the
+    /// time that they had waited as their latency.
     pub(crate) fn record_unsent(&mut self, pipeline: &mut Pipeline) {
         while let Some(start_ns) = pipeline.skip_unsent(self.end_ns) {
             let is_read = self.choose_read();
@@ -211,7 +215,8 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Appends the next request for `server`; `None` if there is none now.
+    /// Appends the next request for `server` to `out`, or returns `None` if no request is available
+    /// right now.
     fn next(&mut self, server: usize, out: &mut Vec<u8>) -> Option<Operation> {
         let reads = self.stage != Stage::Fill && self.choose_read();
         for _ in 0..KEY_ATTEMPTS {
@@ -219,11 +224,13 @@ impl<'a> Workload<'a> {
             if !self.topology.leads(server, self.encoder.name(key)) {
                 continue;
             }
+
             if reads {
                 self.encoder.get(out);
                 let min_version = self.versions.map_or(0, |versions| versions.min_version(key));
                 return Some(Operation::Read(key, min_version));
             }
+
             let Some(versions) = self.versions else {
                 self.encoder.set(&mut self.rng, out, |_| {});
                 return Some(Operation::Write(key, 0));
@@ -248,7 +255,7 @@ impl<'a> Workload<'a> {
             let thread = self.thread as u64;
             self.keys.push(match self.stage {
                 Stage::Fill => KeyChooser::EachOnce(share(thread)),
-                // Each thread needs a key, also if there are fewer keys than threads.
+                // Each thread needs at least one key, even if there are fewer keys than threads.
                 _ => KeyChooser::new(plan.distribution, plan.keys, share(thread % plan.keys)),
             });
         }

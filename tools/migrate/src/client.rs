@@ -1,4 +1,4 @@
-//! A client that reconnects, and repeats what is safe to repeat.
+//! A client that reconnects automatically and retries requests that are safe to retry.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -12,32 +12,34 @@ use crate::connection::Connection;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 
-/// How long a server may be unavailable.
+/// How long to keep retrying while a server is unavailable.
 const RETRY_TIME: Duration = Duration::from_secs(120);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The databases of Flin, and by default of Redis.
+/// The number of databases in Flin, which is also the Redis default.
 const DATABASES: u64 = 16;
 pub(crate) const SCAN_KEYS: usize = 1_000;
 
 pub(crate) struct Client {
     pub(crate) endpoint: Endpoint,
-    /// The connection, and the database that it has selected.
+    /// The connection and its currently selected database.
     connection: Option<(Connection, u64)>,
-    /// Whether requests were sent whose replies never came.
+    /// Whether any requests were sent but never got a reply.
     has_lost_requests: bool,
 }
 
 impl Client {
-    /// Connects, and fails at once if address or password are wrong, or if it is a Sentinel.
+    /// Connects to a server. Fails immediately if the address or password is wrong, or if the
+    /// server is a Sentinel.
     pub(crate) fn connect(endpoint: &Endpoint) -> Result<Self> {
         let mut client = Self::lazy(endpoint);
         if let Value::Error(reason) = client.attempt(0, [&request!["PING"]])?.remove(0) {
             return Err(endpoint.refused(reason));
         }
+
         let server = client.text(request!["INFO", "server"])?;
-        // Valkey has the second name.
+        // Valkey calls the field `server_mode`.
         match info_field(&server, "redis_mode").or(info_field(&server, "server_mode")) {
             Some("sentinel") => {
                 let primaries = client.monitored_primaries()?;
@@ -47,7 +49,8 @@ impl Client {
         }
     }
 
-    /// The primaries of a Sentinel as the end of a sentence, if it tells them.
+    /// Returns a Sentinel's primaries, formatted as the end of an error message, or an empty string
+    /// if it does not report any.
     fn monitored_primaries(&mut self) -> Result<String> {
         let describe = |primary| {
             let map = reply::items(primary)?;
@@ -60,12 +63,13 @@ impl Client {
         Ok(if primaries.is_empty() { primaries } else { format!(": {primaries}") })
     }
 
-    /// Connects at the first request.
+    /// Creates a client that connects on the first request.
     pub(crate) fn lazy(endpoint: &Endpoint) -> Self {
         Self { endpoint: endpoint.clone(), connection: None, has_lost_requests: false }
     }
 
-    /// Sends requests once. If the database cannot be selected, that is the reply to each.
+    /// Sends requests once, without retrying. If the database cannot be selected, that error is
+    /// returned as the reply to every request.
     pub(crate) fn attempt<'a>(
         &mut self,
         database: u64,
@@ -74,26 +78,29 @@ impl Client {
         if std::mem::take(&mut self.has_lost_requests) {
             sleep(self.endpoint.reconnect_delay);
         }
+
         let (mut connection, selected) = match self.connection.take() {
             Some(open) => open,
             None => (Connection::open(&self.endpoint)?, 0),
         };
         let unavailable = |error| self.endpoint.broken(error);
         if selected != database {
-            // Not in the pipeline: after a refusal the requests would go to another database.
+            // Send `SELECT` separately. If it failed inside the pipeline, the requests would run
+            // against the wrong database.
             let reply = connection.call(&request!["SELECT", database]).map_err(unavailable)?;
             if reply.is_error() {
                 self.connection = Some((connection, selected));
                 return Ok(requests.into_iter().map(|_| reply.clone()).collect());
             }
         }
+
         let replies = connection.pipeline(requests).map_err(unavailable);
         self.has_lost_requests = replies.is_err();
         self.connection = replies.is_ok().then_some((connection, database));
         replies
     }
 
-    /// Sends idempotent requests until no reply is a transient error.
+    /// Sends idempotent requests, and retries them until no reply is a transient error.
     pub(crate) fn pipeline(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Value>> {
         retry(|| {
             let replies = self.attempt(database, requests)?;
@@ -104,7 +111,7 @@ impl Client {
         })
     }
 
-    /// As [`Client::pipeline`], for requests that must all succeed.
+    /// Sends requests like [`Client::pipeline`], but fails if any reply is an error.
     pub(crate) fn execute(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Value>> {
         let replies = self.pipeline(database, requests)?;
         match replies.iter().find(|reply| reply.is_error()) {
@@ -133,7 +140,7 @@ impl Client {
         Ok(String::from_utf8_lossy(&self.query(0, request, reply::string)?).into_owned())
     }
 
-    /// A field of `INFO`.
+    /// Returns a field from a section of `INFO`.
     pub(crate) fn info(&mut self, section: &'static str, name: &str) -> Result<Option<String>> {
         Ok(info_field(&self.text(request!["INFO", section])?, name).map(str::to_owned))
     }
@@ -146,13 +153,13 @@ impl Client {
         Ok(self.info("cluster", "cluster_enabled")?.as_deref() == Some("1"))
     }
 
-    /// Fails if the server redirects its clients.
+    /// Fails if the server is in cluster mode, where it redirects clients.
     pub(crate) fn require_single(mut self) -> Result<Self> {
         let address = self.endpoint.address.clone();
         if self.is_cluster()? { Err(Error::ClusterTarget(address)) } else { Ok(self) }
     }
 
-    /// The databases that have keys.
+    /// Returns the databases that contain keys.
     pub(crate) fn databases(&mut self) -> Result<Vec<u64>> {
         if !self.is_flin()? {
             let keyspace = self.text(request!["INFO", "keyspace"])?;
@@ -161,13 +168,14 @@ impl Client {
                 return Ok(databases);
             }
         }
-        // Flin's INFO leaves out partitions that do not reply, and some proxies have no such
-        // section.
+
+        // Fall back to `DBSIZE`. Flin's `INFO` omits partitions that do not reply, and some proxies
+        // have no keyspace section.
         let mut databases = Vec::new();
         for database in 0..DATABASES {
             match self.call(database, request!["DBSIZE"])? {
                 Value::Integer(0) => {}
-                // Clusters at feature level 1 and proxies have only one.
+                // Proxies and clusters at feature level 1 have only one database.
                 Value::Error(reason) if database > 0 && reason.starts_with("ERR") => break,
                 Value::Error(reason) => return Err(self.endpoint.refused(reason)),
                 _ => databases.push(database),
@@ -176,7 +184,7 @@ impl Client {
         Ok(databases)
     }
 
-    /// Visits the keys of all databases, a page at a time.
+    /// Visits the keys in all databases, one page at a time.
     pub(crate) fn scan(
         &mut self,
         visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result,
@@ -184,8 +192,8 @@ impl Client {
         self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_KEYS], reply::scan_page, visit)
     }
 
-    /// Visits the pages of a command with a cursor, in all databases. `parse` returns the next
-    /// cursor and the page.
+    /// Visits the pages of a cursor-based command in all databases. `parse` returns the next cursor
+    /// and the page.
     pub(crate) fn walk<T>(
         &mut self,
         request: impl Fn(Bytes) -> Request,
@@ -204,7 +212,7 @@ impl Client {
     }
 }
 
-/// Repeats `attempt` with growing pauses while its server is unavailable.
+/// Retries `attempt` with exponential backoff while the server is unavailable.
 pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let start = Instant::now();
     let mut pause = PAUSE_MIN;
@@ -217,34 +225,35 @@ pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
-/// The text of an error that goes away by itself.
+/// Returns the error message if the reply is a transient error.
 pub(crate) fn transient_error(reply: &Value) -> Option<&str> {
     let Value::Error(reason) = reply else { return None };
     let codes = ["TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "BUSY ", "UNKNOWNOUTCOME "];
     codes.iter().any(|code| reason.starts_with(code)).then_some(reason)
 }
 
-/// The value of a field in the text of `INFO` or `CLUSTER INFO`.
+/// Returns the value of a field in the output of `INFO` or `CLUSTER INFO`.
 pub(crate) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// The databases that the text of `INFO` lists.
+/// Returns the databases listed in the output of `INFO`.
 pub(crate) fn info_databases(info: &str) -> impl Iterator<Item = u64> {
     info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok())
 }
 
-/// A request of `command` for each of the keys.
+/// Builds one `command` request for each key.
 pub(crate) fn for_each_key(command: &'static str, names: &[Bytes]) -> Vec<Request> {
     names.iter().map(|name| request![command, name]).collect()
 }
 
-/// Whether an error says that this user may not run the command.
+/// Returns whether an error means that this user is not allowed to run the command.
 pub(crate) fn is_forbidden(reason: &str) -> bool {
     ["NOPERM ", "ERR unknown command"].iter().any(|start| reason.starts_with(start))
 }
 
-/// Whether an error is about one key, unlike a full disk or missing rights.
+/// Returns whether an error is specific to one key, as opposed to a full disk or missing
+/// permissions.
 pub(crate) fn concerns_key(reason: &str) -> bool {
     ["ERR ", "WRONGTYPE ", "NOGROUP ", "BUSYGROUP "].iter().any(|code| reason.starts_with(code))
 }

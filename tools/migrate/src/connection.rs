@@ -1,4 +1,4 @@
-//! A [`flin_resp_client::Connection`] for threads that block.
+//! A blocking wrapper around [`flin_resp_client::Connection`].
 
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::runtime::{Builder, Runtime};
 use crate::endpoint::Endpoint;
 use crate::error::Result;
 
-/// How long a server may be silent, as `repl-timeout` of Redis.
+/// How long a server may stay silent. This matches the Redis `repl-timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The limits of Redis, which are wider than those of Flin.
+/// The Redis protocol limits, which are higher than Flin's.
 pub(crate) const REDIS_LIMITS: Limits = Limits {
     request_bytes_max: 1 << 30,
     bulk_bytes_max: 1 << 30,

@@ -11,16 +11,16 @@ use crate::error::Error;
 /// A server that speaks the Redis protocol.
 #[derive(Clone)]
 pub struct Endpoint {
-    /// `HOST:PORT`
+    /// The address, as `HOST:PORT`.
     pub address: String,
-    /// The user, unless it is `default`.
+    /// The user, or `None` for the default user.
     pub user: Option<Bytes>,
     /// The password.
     pub password: Option<Bytes>,
-    /// With or without TLS.
+    /// The connector, which determines whether TLS is used.
     pub connector: Connector,
-    /// How long the server may go on executing the writes of a lost connection. Nothing is sent for
-    /// this time, so that they cannot undo later ones.
+    /// How long the server may keep executing writes from a lost connection. Nothing is sent during
+    /// this time, so that those writes cannot overwrite later ones.
     pub reconnect_delay: Duration,
 }
 
@@ -29,7 +29,8 @@ impl Endpoint {
         Error::Unavailable { address: self.address.clone(), reason: reason.to_string() }
     }
 
-    /// The error for a failed connection. In TLS 1.3 a missing certificate fails the first request.
+    /// Converts a connection failure to an error. In TLS 1.3, a missing client certificate only
+    /// shows up as a failure of the first request.
     pub(crate) fn broken(&self, error: io::Error) -> Error {
         match Refusal::of(&error) {
             Refusal::NoCertificate => self.refused(

@@ -1,105 +1,108 @@
-//! Why a migration ends early.
+//! The errors that abort a migration.
 
 use std::io;
 
-/// The rules of `ACL SETUSER` that allow every command that an import sends to Redis.
+/// The `ACL SETUSER` rules that allow every command that an import sends to Redis.
 pub(crate) const ACL_RULES: &str = "~* +@read +ping +info +time +select +psync +replconf \
                                     +function|list +command|getkeys +cluster|nodes +cluster|info";
 
 pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 
-/// Why a migration ends early. A second line of the message says what to do.
+/// An error that aborts a migration. If the message has a second line, it tells the user what to
+/// do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The source could be overwritten while it is read.
+    /// The source and target may be the same server, so the source could be overwritten while it is
+    /// being read.
     #[error(
         "source and target may be the same server\ncheck the addresses; from Flin to Flin, use an \
          empty target and no --replace"
     )]
     SameServer,
-    /// A server cannot be reached or cannot answer now.
+    /// A server is unreachable or temporarily unable to respond.
     #[error("{address} is not available: {reason}")]
     Unavailable {
-        /// The server.
+        /// The server's address.
         address: String,
         /// The last error.
         reason: String,
     },
-    /// A server replied with an error that concerns more than one key.
+    /// A server replied with an error that is not specific to one key.
     #[error("{address} refused: {reason}")]
     Refused {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// Its reply.
+        /// The server's error message.
         reason: String,
     },
     /// The file cannot be opened or written.
     #[error("cannot use the file: {0}")]
     File(#[source] io::Error),
-    /// The temporary file with the fingerprints of the copied keys cannot be used.
+    /// The temporary file that holds the fingerprints of the copied keys cannot be used.
     #[error("cannot use a temporary file: {0}; TMPDIR names their folder")]
     Ledger(#[source] io::Error),
-    /// The file, or the snapshot of a server, cannot be read.
+    /// The file or the server's snapshot cannot be read.
     #[error("cannot read the RDB data: {0}")]
     Rdb(#[from] flin_rdb::Error),
-    /// There is more after the end of the RDB data.
+    /// The file contains more data after the end of the RDB data.
     #[error(
         "the file continues after its RDB data, as an append-only file does\nstart Redis with it, \
          and import from that server"
     )]
     TrailingData,
-    /// The target has data.
+    /// The target already contains data.
     #[error(
         "{0} already has data, and nothing was changed\nadd --replace to overwrite what has the \
          same name"
     )]
     NotEmpty(String),
-    /// The target has a library of functions with the name of one in the source, and other code.
+    /// The target has a function library with the same name as one in the source, but with
+    /// different code.
     #[error(
         "{address} already has another library {name}, and nothing was changed\nadd --replace to \
          overwrite what has the same name"
     )]
     OtherLibrary {
-        /// The server.
+        /// The server's address.
         address: String,
         /// The name of the library.
         name: String,
     },
-    /// The target redirects clients.
+    /// The target is in cluster mode, and would redirect clients.
     #[error(
         "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single \
          Redis, and run `redis-cli --cluster import` from there"
     )]
     ClusterTarget(String),
-    /// The server has no data of its own.
+    /// The server is a Sentinel, which has no data of its own.
     #[error("{address} is a Sentinel, which has no data\nname a primary instead{primaries}")]
     Sentinel {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// The primaries that it monitors, as the end of a sentence.
+        /// The primaries that the Sentinel monitors, formatted as the end of the error message.
         primaries: String,
     },
-    /// The source may lack keys, or have old values.
+    /// The source may be missing keys or have stale values.
     #[error("{address} may not have all of its data: {reason}")]
     Incomplete {
-        /// The server.
+        /// The server's address.
         address: String,
-        /// Why, and what to do.
+        /// The reason, and advice for the user.
         reason: String,
     },
-    /// The comparison found this many keys that differ, and has named them.
+    /// The comparison found this many keys that differ, and has reported them.
     #[error(
         "source and target differ in {0} of their keys\nthe lines above name them; check that \
          nobody else writes to either side and that the target evicts no keys, then copy again"
     )]
     Different(u64),
-    /// Keys may have moved between the shards of the source.
+    /// Keys may have moved between the source's shards.
     #[error(
         "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or \
          failover is in progress"
     )]
     Resharding,
-    /// The source does not replicate to us.
+    /// The source does not accept this client as a replica.
     #[error(
         "the source cannot be followed: {0}\nallow PSYNC and REPLCONF, or stop its writers and \
          import without --follow; an import needs: ACL SETUSER NAME {rules}",
@@ -109,7 +112,8 @@ pub enum Error {
     /// The target no longer mirrors the source.
     #[error("cannot follow the source any longer: {0}\nremove the imported keys, and import again")]
     Diverged(String),
-    /// Another thread has failed, whose error is returned in place of this one.
+    /// Another thread has failed. That thread's error is returned to the caller instead of this
+    /// one.
     #[error("another part of the migration failed")]
     Aborted,
 }

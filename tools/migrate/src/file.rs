@@ -15,33 +15,38 @@ use crate::monitor::{Monitor, Stage};
 use crate::source::read_all;
 
 const BUFFER_BYTES: usize = 1 << 20;
-/// How much of an export is written before the system is told to move it to the disk.
+/// The number of bytes that an export writes before it asks the kernel to flush them to disk.
 const WRITEBACK_BYTES: usize = 32 << 20;
-/// The hexadecimal digits that end a transfer from Redis. `redis-cli --rdb -` cannot cut them off.
+/// The length of the hexadecimal end mark that follows a transfer from Redis. `redis-cli --rdb -`
+/// cannot strip it.
 const END_MARK_BYTES: usize = 40;
 
-/// Copies the content of an RDB file to a server. Nothing is written unless all of the file is
+/// Copies the contents of an RDB file to a server. Nothing is written unless the entire file is
 /// intact.
 ///
 /// # Errors
-/// [`Error`]; keys that were written before it stay.
+/// Returns an [`Error`] on failure. Keys that were already written remain in the target.
 pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
     require_regular_file(path)?;
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path).map_err(Error::File)?);
+
+    // This first pass over the file also checks that it is intact.
     target.check()?;
     target.check_libraries(|emit| read_file(&mut file, emit))?;
     require_end(&mut file)?;
+
     file.rewind().map_err(Error::File)?;
     monitor.update(|progress| progress.stage = Stage::Copying);
     load(&target.endpoint, monitor, &|_| {}, |emit| read_file(&mut file, emit))?;
     if !target.compare {
         return Ok(());
     }
+
     file.rewind().map_err(Error::File)?;
     compare::imported_file(&mut file, &target.endpoint, monitor)
 }
 
-/// Fails if anything but the mark of a transfer follows the RDB data.
+/// Fails if the RDB data is followed by anything other than a transfer's end mark.
 fn require_end(file: impl Read) -> Result {
     let mut rest = Vec::new();
     file.take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest).map_err(Error::File)?;
@@ -52,20 +57,22 @@ fn require_end(file: impl Read) -> Result {
 /// The file that an export writes.
 #[derive(Clone, Debug)]
 pub struct FileTarget {
-    /// Its name.
+    /// The file's path.
     pub path: PathBuf,
-    /// The server that is to load it.
+    /// The server that will load the file.
     pub flavor: Flavor,
-    /// Whether it may exist already.
+    /// Whether an existing file may be replaced.
     pub replace: bool,
-    /// Whether it is read back and compared before it gets its name.
+    /// Whether to read the file back and compare it before giving it its final name.
     pub compare: bool,
 }
 
-/// Writes the content of a Flin cluster to an RDB file, which gets its name once it is complete.
+/// Writes the contents of a Flin cluster to an RDB file. The file only gets its final name once it
+/// is complete.
 ///
 /// # Errors
-/// [`Error`]; [`Error::NotEmpty`] if the file exists, unless it is to be replaced.
+/// Returns an [`Error`] on failure, such as [`Error::NotEmpty`] if the file exists and may not be
+/// replaced.
 pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) -> Result {
     let path = &target.path;
     if path.exists() {
@@ -74,11 +81,13 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
             return Err(Error::NotEmpty(path.display().to_string()));
         }
     }
+
     let mut client = Client::connect(source)?.require_single()?;
     let path = std::path::absolute(path).map_err(Error::File)?;
     let folder = path.parent().unwrap_or(&path);
     let partial =
         tempfile::NamedTempFile::with_prefix_in("partial-export-", folder).map_err(Error::File)?;
+
     monitor.update(|progress| progress.stage = Stage::Copying);
     let ledger = write(&mut client, partial.as_file(), target, monitor)?;
     if target.compare {
@@ -86,11 +95,13 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
             BufReader::with_capacity(BUFFER_BYTES, partial.reopen().map_err(Error::File)?);
         compare::exported_file(&mut file, ledger, monitor)?;
     }
+
     partial.persist(&path).map_err(|failure| Error::File(failure.error))?;
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(Error::File)
 }
 
-/// Returns the ledger of what was read, which is empty unless the file is to be compared.
+/// Writes all data to `file`. Returns the ledger of the keys that were read, which is empty unless
+/// the file will be compared.
 fn write(
     client: &mut Client,
     file: &File,
@@ -101,6 +112,7 @@ fn write(
     let mut writer = FileWriter::new(output, target.flavor).map_err(Error::File)?;
     let mut ledger = Ledger::new();
     let mut current = None;
+
     read_all(client, &mut |event| {
         if target.compare {
             ledger.record(&event);
@@ -116,6 +128,7 @@ fn write(
             Event::Library(_) => monitor.update(|progress| progress.libraries += 1),
             Event::Property(..) => {}
         }
+
         if let Some(loss) = writer.write(event).map_err(Error::File)?
             && let Some(key) = &current
         {
@@ -124,6 +137,7 @@ fn write(
         }
         Ok(())
     })?;
+
     let length = writer.finish().map_err(Error::File)?;
     file.set_len(length).and_then(|()| file.sync_all()).map_err(Error::File)?;
     Ok(ledger)
@@ -140,10 +154,10 @@ fn describe(loss: Loss) -> String {
     }
 }
 
-/// A file that goes to the disk while it is written, and does not fill the page cache.
+/// A file writer that flushes to disk as it goes, so that it does not fill the page cache.
 struct Uncached<'a> {
     file: &'a File,
-    /// What was written since the last writeback.
+    /// The number of bytes written since the last writeback.
     bytes: usize,
 }
 
@@ -151,7 +165,7 @@ impl Write for Uncached<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.bytes >= WRITEBACK_BYTES {
             self.bytes = 0;
-            // This begins to write the dirty pages, and drops the others.
+            // Start writing back the dirty pages, and drop the clean ones.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(self.file, 0, None, rustix::fs::Advice::DontNeed);
         }
@@ -169,7 +183,8 @@ impl Seek for Uncached<'_> {
     }
 }
 
-/// Pipes do not work: an import reads its file twice, and an export goes back in it.
+/// Fails unless `path` is a regular file. Pipes do not work, because an import reads its file twice
+/// and an export seeks backwards.
 fn require_regular_file(path: &Path) -> Result {
     match path.metadata().map_err(Error::File)?.is_file() {
         true => Ok(()),

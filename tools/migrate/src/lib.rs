@@ -6,8 +6,8 @@
 //! a server, with SCAN and DUMP /                     \ an RDB file
 //! ```
 //!
-//! Whatever is left out is named to the [`Monitor`], and the rest is compared at the end. All
-//! functions block, and must not be called on a thread of an asynchronous runtime.
+//! Anything that is omitted is reported to the [`Monitor`], and everything else is compared at the
+//! end. All functions are blocking, and must not be called on an async runtime's thread.
 
 mod client;
 mod compare;

@@ -1,4 +1,4 @@
-//! What a running migration and its caller tell each other.
+//! Communication between a running migration and its caller.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
@@ -9,13 +9,13 @@ use flin_rdb::Key;
 
 use crate::error::{Error, Result};
 
-/// So many omissions are remembered, in order to name each only once.
+/// The maximum number of omissions that are remembered so that each is reported only once.
 const REMEMBERED_MAX: usize = 1 << 20;
-/// Longer names of keys are shortened in notices.
+/// The maximum length of a key name in a notice. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Shows the progress of a migration, and ends one that follows its source. The default one drops
-/// its notices.
+/// A handle for observing a migration's progress, and for cutting over a migration that follows its
+/// source. The default monitor discards notices.
 #[derive(Default)]
 pub struct Monitor {
     notify: Option<Box<dyn Fn(Notice) + Send + Sync>>,
@@ -31,11 +31,11 @@ struct State {
     progress: Progress,
     sources: BTreeMap<String, SourceProgress>,
     omissions: HashSet<u64>,
-    /// Hashes of the keys that lack something.
+    /// The hashes of the keys that were omitted in whole or in part.
     omitted_keys: HashSet<u64>,
 }
 
-/// The part of [`Progress`] that each shard of a source has for itself.
+/// The part of [`Progress`] that is tracked separately for each source shard.
 #[derive(Default)]
 pub(crate) struct SourceProgress {
     pub(crate) stage: Stage,
@@ -43,81 +43,82 @@ pub(crate) struct SourceProgress {
     pub(crate) stale_keys: u64,
 }
 
-/// Something that the user must know.
+/// A message that the user needs to see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Notice {
-    /// This was not carried over.
+    /// This item was not copied.
     #[error("not carried over: {0}")]
     Omitted(String),
-    /// The source is scanned, because it does not replicate for this reason.
+    /// The source is scanned instead, because replication is unavailable for this reason.
     #[error(
         "the source does not replicate ({0}); it is scanned, which can miss writes that happen \
          meanwhile"
     )]
     Scanning(String),
-    /// This key differs between source and target.
+    /// This key differs between the source and the target.
     #[error("differs: {0}")]
     Differs(String),
-    /// The target has what was read from the source, but could not be shown to equal the source as
-    /// it is now, for this reason.
+    /// The target matches the data that was read from the source, but could not be shown to match
+    /// the source's current state, for this reason.
     #[error("the target equals the source as it was read, but {0}")]
     ComparedAsRead(String),
-    /// The comparison is not possible, for this reason.
+    /// The comparison is not possible for this reason.
     #[error("source and target are not compared: {0}")]
     NotCompared(String),
-    /// The user of the source lacks these rights, which later writes may make necessary.
+    /// The source user lacks these permissions, which later writes may require.
     #[error("the import may fail later or be incomplete, because {0}")]
     LacksRights(String),
 }
 
-/// What a migration is doing.
+/// The current stage of a migration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// It checks a file, or waits for a snapshot.
+    /// Checking a file, or waiting for a snapshot.
     #[default]
     Preparing,
-    /// It copies keys.
+    /// Copying keys.
     Copying,
-    /// It replays the writes of the source.
+    /// Replaying the source's writes.
     Following,
-    /// It was asked to cut over, and waits until the source gets no more writes.
+    /// Waiting for the source to stop receiving writes, after a cut-over was requested.
     Draining,
-    /// It sets the final expiry times.
+    /// Setting the final expiry times.
     Finishing,
-    /// It compares source and target.
+    /// Comparing the source and the target.
     Comparing,
 }
 
-/// The counters of a migration.
+/// A migration's progress counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The stage; that of the slowest shard of a Redis Cluster.
+    /// The current stage. For a Redis Cluster, this is the stage of the slowest shard.
     pub stage: Stage,
-    /// The keys that were copied.
+    /// The number of keys copied.
     pub keys: u64,
-    /// About their size.
+    /// The approximate size of the copied keys.
     pub bytes: u64,
-    /// The libraries of functions that were copied.
+    /// The number of function libraries copied.
     pub libraries: u64,
-    /// The writes of the source after its snapshot.
+    /// The number of writes replayed from the source since its snapshot.
     pub writes: u64,
-    /// The bytes of writes that are not replayed yet.
+    /// The size of the writes that have not been replayed yet, in bytes.
     pub lag_bytes: u64,
-    /// The keys whose writes could not be replayed, and which are yet to be copied again.
+    /// The number of keys whose writes could not be replayed, and which still have to be copied
+    /// again.
     pub stale_keys: u64,
-    /// The keys that were compared.
+    /// The number of keys compared.
     pub compared: u64,
-    /// How many things were not carried over.
+    /// The number of items that were not copied.
     pub omitted: u64,
 }
 
 impl Monitor {
-    /// A monitor that passes each notice to `notify` at once.
+    /// Creates a monitor that passes each notice to `notify` immediately.
     pub fn new(notify: impl Fn(Notice) + Send + Sync + 'static) -> Self {
         Self { notify: Some(Box::new(notify)), ..Self::default() }
     }
 
-    /// The counters now.
+    /// Returns the current counters.
     pub fn progress(&self) -> Progress {
         let state = self.state();
         let stages = state.sources.values().map(|source| source.stage);
@@ -131,12 +132,13 @@ impl Monitor {
         }
     }
 
-    /// Lets a migration that follows end, as soon as its source gets no more writes.
+    /// Tells a migration that follows its source to finish as soon as the source stops receiving
+    /// writes.
     pub fn cut_over(&self) {
         self.is_cutting_over.store(true, Relaxed);
     }
 
-    /// Whether [`Monitor::cut_over`] was called.
+    /// Returns whether [`Monitor::cut_over`] has been called.
     pub fn is_cutting_over(&self) -> bool {
         self.is_cutting_over.load(Relaxed)
     }
@@ -181,7 +183,7 @@ impl Monitor {
         self.omit(format!("{}: {reason}", key_name(key.database, &key.name)));
     }
 
-    /// Whether the key, or a part of it, was named as not carried over.
+    /// Returns whether the key, or part of it, has been reported as omitted.
     pub(crate) fn is_omitted(&self, database: u64, name: &[u8]) -> bool {
         let keys = &self.state().omitted_keys;
         keys.contains(&keys.hasher().hash_one((database, name)))
@@ -202,7 +204,7 @@ impl Monitor {
     }
 }
 
-/// A key as notices name it.
+/// Formats a key for use in notices.
 pub(crate) fn key_name(database: u64, name: &[u8]) -> String {
     let name = name[..name.len().min(NAME_BYTES_MAX)].escape_ascii();
     format!("key \"{name}\" of database {database}")

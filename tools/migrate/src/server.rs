@@ -1,4 +1,4 @@
-//! Copies from one server to another.
+//! Copies data from one server to another.
 
 use crate::client::Client;
 use crate::compare::{self, Ledger};
@@ -14,10 +14,10 @@ use crate::source::shards::{Shard, shards};
 use crate::source::{Method, read_all, rights};
 use crate::threads::in_parallel;
 
-/// Copies all keys and functions of a server, or of all shards of its Redis Cluster.
+/// Copies all keys and functions from a server, or from all shards of its Redis Cluster.
 ///
 /// # Errors
-/// [`Error`]; keys that were written before it stay.
+/// Returns an [`Error`] on failure. Keys that were already written remain in the target.
 pub fn copy_server(
     source: &Endpoint,
     target: &Target,
@@ -31,6 +31,7 @@ pub fn copy_server(
     if target.replace && may_be_same_server(&mut client, &mut Client::lazy(&target.endpoint))? {
         return Err(Error::SameServer);
     }
+
     let before = shards(&mut client)?;
     let endpoint = |shard: &Shard| Endpoint { address: shard.address.clone(), ..source.clone() };
     let sources: Vec<_> = before.iter().map(endpoint).collect();
@@ -42,7 +43,8 @@ pub fn copy_server(
         if method == Method::Follow {
             rights::warn_follower(&mut client, monitor);
         }
-        // Only the two shards of a migrating slot know of it.
+        // Check every shard for resharding, because only the two shards involved know that a slot
+        // is migrating.
         shards(&mut client)?;
         healths.push(Health::check(&mut client)?);
         monitor.set_source_stage(&source.address, Stage::Preparing);
@@ -65,6 +67,7 @@ pub fn copy_server(
     })?;
     require_same_shards(&mut client, &before)?;
     check_again(&sources, &healths)?;
+
     if !target.compare {
         return Ok(());
     }
@@ -76,8 +79,8 @@ fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
     if before.len() > 1 && shards(client)? != before { Err(Error::Resharding) } else { Ok(()) }
 }
 
-/// Fails if a source may have lost data meanwhile. Returns whether all are known to have had no
-/// writes.
+/// Fails if a source may have lost data during the copy. Returns whether all sources are known to
+/// have received no writes.
 fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     let mut is_unwritten = true;
     for (source, before) in sources.iter().zip(before) {
@@ -86,15 +89,17 @@ fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     Ok(is_unwritten)
 }
 
-/// A large key would be deleted while it is read. The ids of Flin's nodes do not tell their
-/// cluster.
+/// Returns whether the source and target may be the same server, in which case a large key would be
+/// deleted while it is being read. Two Flin servers always count as possibly the same, because node
+/// ids do not identify their cluster.
 fn may_be_same_server(source: &mut Client, target: &mut Client) -> Result<bool> {
     let id = source.info("server", "run_id")?;
     let has_same_id = id.is_some() && id == target.info("server", "run_id")?;
     Ok(has_same_id || source.is_flin()? && target.is_flin()?)
 }
 
-/// Returns the ledger of what was read, which is empty unless the target is to be compared.
+/// Copies one source without following it. Returns the ledger of the keys that were read, which is
+/// empty unless the target will be compared.
 fn copy_once(
     source: &Endpoint,
     target: &Target,
@@ -110,6 +115,8 @@ fn copy_once(
             }
             write(event)
         };
+
+        // Prefer a snapshot, but fall back to scanning if the source does not allow replication.
         if method == Method::Snapshot {
             let replica = Replica::start(source, false);
             match replica.and_then(|mut replica| replica.read_snapshot(&mut emit)) {

@@ -1,15 +1,15 @@
-//! Joins the threads of a migration.
+//! Helpers for running and joining a migration's threads.
 
 use crate::error::{Error, Result};
 
-/// All values in their order, or the error that has caused the others.
+/// Returns all values in order or, if any result is an error, the error that caused the others.
 pub(crate) fn root_cause<T>(results: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut results: Vec<_> = results.into_iter().collect();
     results.sort_by_key(|result| matches!(result, Err(Error::Aborted)));
     results.into_iter().collect()
 }
 
-/// Runs `task` for each item on a thread of its own, and returns the results in their order.
+/// Runs `task` for each item on its own thread, and returns the results in order.
 pub(crate) fn in_parallel<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
     task: impl Fn(I) -> Result<T> + Sync,
@@ -22,7 +22,7 @@ pub(crate) fn in_parallel<I: Send, T: Send>(
     })
 }
 
-/// Waits for a thread, and passes its panic on.
+/// Waits for a thread, and propagates its panic.
 pub(crate) fn join<T>(thread: std::thread::ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

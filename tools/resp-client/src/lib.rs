@@ -1,7 +1,7 @@
-//! One connection to a RESP server, with or without TLS, for the commands of `flin`.
+//! A single connection to a RESP server, with optional TLS, for use by the `flin` CLI.
 //!
-//! It returns replies as they are, and neither reconnects nor retries. Applications use
-//! `flin-client`.
+//! It returns replies unchanged, and neither reconnects nor retries. Applications should use
+//! `flin-client` instead.
 
 use std::io;
 use std::time::Duration;
@@ -18,47 +18,50 @@ const READ_BYTES: usize = 256 << 10;
 pub struct Connection {
     stream: Stream,
     options: Options,
-    /// What was received and not decoded yet. A replica reads the stream after `PSYNC` from here.
+    /// The bytes that have been received but not decoded yet. A replica reads the stream after
+    /// `PSYNC` from this buffer.
     pub input: BytesMut,
 }
 
-/// The deadlines and limits of a connection.
+/// A connection's timeouts and limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// How long connecting may take, with the TLS handshake.
+    /// The timeout for connecting, including the TLS handshake.
     pub connect_timeout: Duration,
-    /// How long sending may take, and how long the server may be silent while a reply is due.
+    /// The timeout for sending, which is also how long the server may stay silent while a reply is
+    /// expected.
     pub io_timeout: Duration,
-    /// The limits of one reply.
+    /// The size limits for a single reply.
     pub limits: Limits,
 }
 
-/// Why a request got no reply.
+/// The reason that a request got no reply.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The network or TLS failed, or a deadline passed.
+    /// A network or TLS error occurred, or a timeout expired.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The server closed the connection.
     #[error("unexpected end of file")]
     Closed,
-    /// The server sent something that is not a reply within the limits.
+    /// The server sent an invalid reply, or a reply that exceeds the limits.
     #[error(transparent)]
     Protocol(#[from] ReplyError),
 }
 
 impl Connection {
-    /// Connects to `address`, host and port.
+    /// Connects to `address`, given as host and port.
     ///
     /// # Errors
-    /// Those of [`Connector::connect`], and [`io::ErrorKind::TimedOut`].
+    /// Returns any error from [`Connector::connect`], or [`io::ErrorKind::TimedOut`] if the timeout
+    /// expires.
     pub async fn open(connector: &Connector, address: &str, options: Options) -> io::Result<Self> {
         let stream = tokio::time::timeout(options.connect_timeout, connector.connect(address));
         Ok(Connection { stream: stream.await??, options, input: BytesMut::new() })
     }
 
-    /// Logs in, as the default user without `user`. Returns the reply, which is an error if the
-    /// server refuses.
+    /// Logs in as `user`, or as the default user if it is `None`. Returns the reply, which is an
+    /// error if the server rejects the credentials.
     pub async fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> Result<Value, Error> {
         let request: Vec<_> = ["AUTH".into()].into_iter().chain(user).chain([password]).collect();
         self.call(&request).await
@@ -69,8 +72,8 @@ impl Connection {
         Ok(self.pipeline([request]).await?.remove(0))
     }
 
-    /// Returns one reply for each request. It reads while it writes, because a server may stop
-    /// reading until its replies are taken.
+    /// Sends the requests, and returns one reply for each. Reads and writes concurrently, because a
+    /// server may stop reading until its replies have been consumed.
     pub async fn pipeline(
         &mut self,
         requests: impl IntoIterator<Item = impl AsRef<[Bytes]>>,
@@ -104,7 +107,7 @@ impl Connection {
         send(&mut self.stream, &output, self.options.io_timeout).await
     }
 
-    /// Waits for more [`input`](Self::input). The connection stays usable if `timeout` passes.
+    /// Waits for more [`input`](Self::input). The connection remains usable if `timeout` expires.
     pub async fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
         receive(&mut self.stream, &mut self.input, timeout).await
     }

@@ -1,5 +1,5 @@
-//! The table of values in the chart's README: descriptions from the schema, defaults from
-//! `values.yaml`.
+//! Generates the table of values in the chart's README, taking descriptions from the schema and
+//! defaults from `values.yaml`.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// The table is the end of the README.
+/// The table's header. The table extends from this header to the end of the README.
 const HEADER: &str = "| Value | Default | Meaning |\n|---|---|---|\n";
 
-/// The README of the chart in this folder, with a current table.
+/// Returns the README of the chart in the directory `chart`, with an up-to-date table.
 pub(super) fn readme(chart: &Path) -> Result<String> {
     let read = |name| read_to_string(chart.join(name)).with_context(|| format!("read {name}"));
     let schema = serde_json::from_str(&read("values.schema.json")?)?;

@@ -1,4 +1,4 @@
-//! The libraries, and the program in `e2e/clients` that runs scenarios with each.
+//! Defines the client libraries, each of which has a program in `e2e/clients` that runs scenarios.
 
 use anyhow::{Context, Result};
 
@@ -15,7 +15,7 @@ pub(crate) struct Library {
     program: &'static str,
 }
 
-/// Every library that there is a program for.
+/// All libraries that have a test program.
 pub(crate) const LIBRARIES: [Library; 5] = [
     Library { name: "redis-py", language: Language::Python, program: "run.py" },
     Library { name: "go-redis", language: Language::Go, program: "clients" },
@@ -25,19 +25,20 @@ pub(crate) const LIBRARIES: [Library; 5] = [
 ];
 
 impl Library {
-    /// The library of this name, or a word on which there are.
+    /// Looks up a library by name. If there is no such library, the error lists the valid names.
     pub(crate) fn named(name: &str) -> Result<&'static Self> {
         let found = LIBRARIES.iter().find(|library| library.name == name);
         let names = || LIBRARIES.iter().map(|library| library.name).collect::<Vec<_>>().join(", ");
         found.with_context(|| format!("no library is called `{name}`; there is: {}", names()))
     }
 
-    /// Makes sure of the library and its program. Returns whether that took any work.
+    /// Installs the library and builds its test program. Returns false if they were already cached.
     pub(super) fn install(&self, workspace: &Workspace, step: &Step) -> Result<bool> {
         Programs::new(workspace, "clients", self.language)?.install(step)
     }
 
-    /// The program. Its arguments are address, mode, protocol and scenario.
+    /// Prepares a command that runs the test program. Its arguments are the address, mode, protocol
+    /// and scenario.
     pub(super) fn program(&self, workspace: &Workspace) -> Result<Run> {
         Ok(Programs::new(workspace, "clients", self.language)?.command(self.program))
     }

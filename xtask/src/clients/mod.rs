@@ -1,5 +1,5 @@
-//! Runs one scenario with client libraries of five languages: against a Redis, to check the
-//! scenario itself, and against Flin, which must give the same results.
+//! Runs one scenario with client libraries in five languages. It runs against Redis to validate the
+//! scenario itself, and against Flin, which must return the same results.
 
 mod library;
 mod reply_matcher;
@@ -19,17 +19,17 @@ use crate::workspace::Workspace;
 pub(crate) use library::{LIBRARIES, Library};
 use scenario::Scenario;
 
-/// A run takes a few seconds. A library without a timeout of its own may wait for ever for a
-/// missing answer.
+/// The timeout for one run, which normally takes a few seconds. A library that has no timeout of
+/// its own could otherwise wait forever for a missing reply.
 const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Which libraries run which parts of the scenario, against which servers.
+/// The selection of libraries, scenario files and servers to test.
 #[derive(Debug)]
 pub(crate) struct Selection {
     pub(crate) libraries: Vec<&'static Library>,
     pub(crate) servers: Vec<Kind>,
     pub(crate) options: ServerOptions,
-    /// Names of the files of the scenario; all when empty.
+    /// The names of the scenario files to run. If empty, all files are run.
     pub(crate) chapters: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ impl Selection {
     }
 }
 
-/// One run of the scenario: a library, a server, and the way to connect.
+/// One run of the scenario, with a specific library, server, connection mode and protocol.
 #[derive(Debug, Clone, Copy)]
 struct ClientRun {
     library: &'static Library,
@@ -60,26 +60,34 @@ impl std::fmt::Display for ClientRun {
     }
 }
 
-/// Installs the libraries in their pinned versions and makes the programs that use them.
+/// Installs the pinned versions of the libraries, and builds the test programs that use them.
 pub(crate) fn install(workspace: &Workspace, step: &Step, selection: &Selection) -> Result<()> {
-    let made = selection.libraries.iter().map(|library| library.install(workspace, step));
-    let made = made.collect::<Result<Vec<bool>>>()?.into_iter().filter(|made| *made).count();
-    step.note(if made == 0 { "cached".to_owned() } else { format!("{made} installed") });
+    let installed = selection.libraries.iter().map(|library| library.install(workspace, step));
+    let installed = installed
+        .collect::<Result<Vec<bool>>>()?
+        .into_iter()
+        .filter(|installed| *installed)
+        .count();
+    step.note(if installed == 0 { "cached".to_owned() } else { format!("{installed} installed") });
     Ok(())
 }
 
-/// Runs the scenario. Each run of a library counts as a test, which fails when one reply differs.
+/// Runs the scenario. Each run of a library counts as one test, which fails if any reply differs
+/// from the expected reply.
 pub(crate) fn run(workspace: &Workspace, step: &Step, selection: &Selection) -> Result<Tests> {
     let scenario =
         Scenario::read(&workspace.root.join("e2e/clients/scenario"), &selection.chapters)?;
     let data = workspace.cache.join("clients/data");
     std::fs::remove_dir_all(&data).ok();
-    // One after the other: each listens on its free ports before the next one looks for some.
+
+    // Start the servers sequentially, so that each has bound its ports before the next looks for
+    // free ports.
     let start =
         |kind: &Kind| Server::start(workspace, *kind, &selection.options, &data.join(kind.name()));
     let servers = selection.servers.iter().map(start).collect::<Result<Vec<_>>>()?;
-    // The servers are tested in parallel; on each, one run follows the other because all use the
-    // same keys.
+
+    // Test the servers in parallel. The runs against each server are sequential, because they all
+    // use the same keys.
     let results: Vec<Result<Tests>> = std::thread::scope(|scope| {
         let run_all = |(kind, server)| {
             let scenario = &scenario;
@@ -96,14 +104,16 @@ pub(crate) fn run(workspace: &Workspace, step: &Step, selection: &Selection) -> 
         };
         results.into_iter().map(joined).collect()
     });
+
     let mut all = Tests { programs: 1, ..Tests::default() };
-    for run_all in results {
-        let run_all = run_all?;
-        all.passed += run_all.passed;
-        all.failed += run_all.failed;
-        all.failures.extend(run_all.failures);
+    for result in results {
+        let result = result?;
+        all.passed += result.passed;
+        all.failed += result.failed;
+        all.failures.extend(result.failures);
     }
-    // What the servers wrote explains a failure.
+
+    // Keep the servers' logs and data after a failure, for debugging.
     if all.failed == 0 {
         std::fs::remove_dir_all(&data).ok();
     }
@@ -143,8 +153,8 @@ fn run_all(
     Ok(tests)
 }
 
-/// Runs the steps with one library. Returns their number, and the mismatches or the failure of the
-/// program.
+/// Runs the scenario with one library. Returns the number of steps and the mismatches, which
+/// include the program's error if it failed.
 fn run_client(
     workspace: &Workspace,
     scenario: &Scenario,
@@ -157,18 +167,20 @@ fn run_client(
     let script = data.join("scenario.json");
     std::fs::write(&script, serde_json::to_vec(&steps)?)
         .with_context(|| format!("write {}", script.display()))?;
-    // In a file, because a library that hangs has answered the steps before.
+
+    // Send the output to a file, so that the earlier replies are preserved if the library hangs.
     let log = data.join(format!("{client_run}.log").replace(' ', "-"));
-    let ended = client_run
+    let result = client_run
         .library
         .program(workspace)?
         .args([&server.address(client_run.mode), client_run.mode, &client_run.protocol.to_string()])
         .arg(&script)
         .timeout(RUN_TIMEOUT)
         .logged(&log);
-    let said = std::fs::read(&log).with_context(|| format!("read {}", log.display()))?;
-    let mut mismatches = reply_matcher::mismatches(&steps, &String::from_utf8_lossy(&said));
-    if let Err(error) = ended {
+
+    let output = std::fs::read(&log).with_context(|| format!("read {}", log.display()))?;
+    let mut mismatches = reply_matcher::mismatches(&steps, &String::from_utf8_lossy(&output));
+    if let Err(error) = result {
         mismatches.push(error.to_string());
     }
     Ok((steps.len(), mismatches))

@@ -1,4 +1,4 @@
-//! Compares the replies of a library with those that the scenario expects.
+//! Compares a library's replies with the replies that the scenario expects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::scenario::Step;
 
-/// The mismatches between the steps and the replies in `said`, which has one line of JSON for each
-/// step among other output.
+/// Returns the mismatches between the steps and the replies. `said` is the program's output, which
+/// contains one line of JSON for each step, mixed with other lines.
 pub(super) fn mismatches(steps: &[&Step], said: &str) -> Vec<String> {
     let mut matcher = ReplyMatcher::default();
     let mut answers = said.lines().filter_map(|line| serde_json::from_str(line).ok());
@@ -31,7 +31,7 @@ fn describe(step: &Step) -> String {
     Value::Object(step.clone()).to_string()
 }
 
-/// Matches replies, and keeps the parts that later steps refer to.
+/// Matches replies against expectations, and stores the values that later steps refer to.
 #[derive(Default)]
 struct ReplyMatcher {
     kept: BTreeMap<String, Value>,
@@ -40,10 +40,10 @@ struct ReplyMatcher {
 /// How strictly a reply is compared.
 #[derive(Clone, Copy)]
 struct Comparison {
-    /// The library returned the reply as it came: hashes are flat lists in RESP2. Otherwise it
-    /// converted types, and may return true for 1 and for OK.
+    /// Whether the library returned the reply unmodified, in which case hashes are flat lists in
+    /// RESP2. Otherwise, the library converted types, and may return true for both 1 and OK.
     raw: bool,
-    /// Maps may hold more than is expected.
+    /// Whether maps may contain additional entries besides the expected ones.
     some: bool,
 }
 
@@ -52,8 +52,10 @@ impl ReplyMatcher {
         if let Some(expected) = step.get("fails") {
             return answer.get("error").is_some_and(|error| same_error(expected, error));
         }
+
         let Some(reply) = answer.get("reply") else { return false };
         self.keep(step, reply);
+
         let raw = answer.get("raw") == Some(&Value::Bool(true));
         let comparison = Comparison { raw, some: false };
         if let Some(expected) = step.get("is") {
@@ -62,7 +64,11 @@ impl ReplyMatcher {
             self.equal(expected, reply, Comparison { some: true, ..comparison })
         } else if let Some(expected) = step.get("holds") {
             let all = |value: &Value| -> Option<BTreeSet<String>> {
-                value.as_array()?.iter().map(|one| one.as_str().map(str::to_owned)).collect()
+                value
+                    .as_array()?
+                    .iter()
+                    .map(|element| element.as_str().map(str::to_owned))
+                    .collect()
             };
             all(reply).is_some_and(|found| Some(found) == all(expected))
         } else if let Some([from, to]) =
@@ -121,10 +127,10 @@ impl ReplyMatcher {
     }
 }
 
-/// Names and values from a flat list or from a list of pairs.
+/// Builds a map from either a flat list of names and values or a list of pairs.
 fn paired(list: &[Value]) -> Option<Map<String, Value>> {
     let in_lists = !list.is_empty()
-        && list.iter().all(|one| one.as_array().is_some_and(|pair| pair.len() == 2));
+        && list.iter().all(|element| element.as_array().is_some_and(|pair| pair.len() == 2));
     let flat: Vec<&Value> = if in_lists {
         list.iter().filter_map(Value::as_array).flatten().collect()
     } else {
@@ -134,7 +140,7 @@ fn paired(list: &[Value]) -> Option<Map<String, Value>> {
     pairs.map(|pair| Some((pair[0].as_str()?.to_owned(), (*pair.get(1)?).clone()))).collect()
 }
 
-/// Some libraries remove the prefix `ERR`.
+/// Compares two error messages, ignoring the `ERR` prefix because some libraries remove it.
 fn same_error(expected: &Value, found: &Value) -> bool {
     let words = |error: &Value| {
         error.as_str().map(|text| text.strip_prefix("ERR ").unwrap_or(text).to_owned())
@@ -146,12 +152,12 @@ fn same_error(expected: &Value, found: &Value) -> bool {
 mod tests {
     use super::*;
 
-    /// Each pair is a step and its answer.
+    /// Returns the mismatches for the given pairs of step and reply.
     fn judged(pairs: &[(&str, &str)]) -> Vec<String> {
         let steps: Vec<Step> =
             pairs.iter().map(|(step, _)| serde_json::from_str(step).unwrap()).collect();
-        let said: Vec<&str> = pairs.iter().map(|(_, answer)| *answer).collect();
-        mismatches(&steps.iter().collect::<Vec<_>>(), &said.join("\n"))
+        let replies: Vec<&str> = pairs.iter().map(|(_, answer)| *answer).collect();
+        mismatches(&steps.iter().collect::<Vec<_>>(), &replies.join("\n"))
     }
 
     fn accepted(step: &str, answer: &str) -> bool {

@@ -1,5 +1,5 @@
-//! The scenario: files of steps, each with the expected reply. `e2e/clients/README.md` describes
-//! the format.
+//! Reads the scenario, which consists of files of steps, each step with its expected reply.
+//! `e2e/clients/README.md` describes the format.
 
 use std::path::Path;
 
@@ -7,14 +7,14 @@ use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// A step in JSON, as the programs read it.
+/// A step in the JSON form that the test programs read.
 pub(super) type Step = Map<String, Value>;
 
 /// All files of the scenario, in order.
 #[derive(Debug)]
 pub(super) struct Scenario(Vec<ScenarioFile>);
 
-/// One file. The fields beside `steps` apply to all of them.
+/// A scenario file. The fields other than `steps` apply to all of its steps.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ScenarioFile {
@@ -26,7 +26,7 @@ struct ScenarioFile {
 }
 
 impl Scenario {
-    /// Reads all files, or those with these names.
+    /// Reads the named scenario files, or all files if `names` is empty.
     pub(super) fn read(folder: &Path, names: &[String]) -> Result<Self> {
         let names = if names.is_empty() { all(folder)? } else { names.to_vec() };
         let chapter = |name: &String| {
@@ -37,8 +37,9 @@ impl Scenario {
         names.iter().map(chapter).collect::<Result<_>>().map(Self)
     }
 
-    /// The steps for a library that is connected in this way to this server. `client_run` names the
-    /// library first, then the mode and the protocol; steps may leave out any beginning of that.
+    /// Returns the steps that apply to the given server, connection mode and client run.
+    /// `client_run` consists of the library, the mode and the protocol, in that order, and a step
+    /// can exclude runs by any prefix of that string.
     pub(super) fn steps_for(&self, server: &str, mode: &str, client_run: &str) -> Vec<&Step> {
         let is = |wanted: Option<&str>, found: &str| wanted.is_none_or(|wanted| wanted == found);
         let left_out =
@@ -56,7 +57,7 @@ impl Scenario {
     }
 }
 
-/// The names of all files.
+/// Returns the sorted names of all scenario files.
 fn all(folder: &Path) -> Result<Vec<String>> {
     let entries =
         std::fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))?;
@@ -101,8 +102,8 @@ mod tests {
         let Scenario(chapters) = Scenario::read(&folder, &[]).unwrap();
         for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
             let expectations = ["is", "has", "holds", "between", "fails", "wait"];
-            let said = expectations.iter().filter(|name| step.contains_key(**name)).count();
-            assert_eq!(said, 1, "{step:?}");
+            let count = expectations.iter().filter(|name| step.contains_key(**name)).count();
+            assert_eq!(count, 1, "{step:?}");
         }
     }
 }

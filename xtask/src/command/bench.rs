@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: benchmarks of Flin and its peers, in the kind cluster, on loopback, or of
-//! the embedded library.
+//! `cargo xtask bench`: benchmarks Flin and comparable systems (peers) in the kind cluster or on
+//! loopback, or benchmarks the embedded library.
 
 use std::fs;
 use std::path::PathBuf;
@@ -23,13 +23,13 @@ use crate::shell::{Run, run};
 use crate::versions::{self, Versions};
 use crate::workspace::Workspace;
 
-/// The module that is etcd, in the Go module of the node image.
+/// The path of the etcd module in the node image's `go.mod`.
 const ETCD: &str = "go.etcd.io/etcd/server/v3";
 
-/// The length of a measurement, unless the benchmark or the user asks for another.
+/// The default duration of a measurement. The benchmark or the user can override it.
 const SECONDS: u32 = 5;
 
-/// The benchmarks that do not take the options of `--scaling`.
+/// The benchmarks that do not accept the options of `--scaling`.
 const OTHER_THAN_SCALING: [&str; 10] = [
     "kind",
     "local",
@@ -47,63 +47,68 @@ const OTHER_THAN_SCALING: [&str; 10] = [
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("place").required(true).args(OTHER_THAN_SCALING).arg("scaling"))]
 pub(crate) struct Options {
-    /// Measure in the kind cluster
+    /// Run the benchmarks in the kind cluster
     #[arg(long)]
     kind: bool,
-    /// Measure nodes and a Redis on loopback, without Kubernetes
+    /// Benchmark Flin nodes and Redis on loopback, without Kubernetes
     #[arg(long)]
     local: bool,
-    /// Measure commands, scripts and BullMQ on one node and three, beside Redis 8, PostgreSQL and
-    /// the least that a synced write costs
+    /// Benchmark commands, scripts and BullMQ on one and three nodes, compared with Redis 8,
+    /// PostgreSQL and the minimum cost of a synced write
     #[arg(long, conflicts_with = "peers")]
     redis: bool,
-    /// Measure the commands that name one element on small and large keys, beside Redis 8
+    /// Benchmark single-element commands on small and large keys, compared with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     elements: bool,
-    /// Measure how long commands on a whole large key hold up another client, beside Redis 8
+    /// Measure how long commands that process an entire large key block another client, compared
+    /// with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     whole_keys: bool,
-    /// Measure the hit rate of a cache, beside Redis 8
+    /// Measure the cache hit rate, compared with Redis 8
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds"])]
     cache: bool,
-    /// Measure a node whose data are ten times as large as its memory, beside Kvrocks
+    /// Benchmark a node with ten times as much data as memory, compared with Kvrocks
     #[arg(long, conflicts_with_all = ["peers", "only"])]
     larger_than_memory: bool,
-    /// Measure the replacement of a node, and 3 -> 5 -> 3 nodes, with gigabytes on loopback
+    /// Measure replacing a node, and scaling from 3 to 5 nodes and back, with gigabytes of data on
+    /// loopback
     #[arg(long, conflicts_with_all = ["peers", "rounds"])]
     scaling: bool,
-    /// With --scaling: the size of the data, in percent
+    /// With --scaling: the amount of data, as a percentage of the default
     #[arg(long, default_value_t = 100, conflicts_with_all = OTHER_THAN_SCALING)]
     percent: u32,
-    /// With --scaling: measure the nodes of the last release
+    /// With --scaling: measure the latest release instead of this checkout
     #[arg(long, conflicts_with_all = OTHER_THAN_SCALING)]
     released: bool,
-    /// Measure what more nodes buy, compared with three nodes of the last release; needs root
+    /// Measure the gain from adding nodes, compared with three nodes of the latest release
+    /// (requires root)
     #[arg(long, conflicts_with = "peers")]
     scale_out: bool,
-    /// Measure the lag of a standby under load, and its promotion
+    /// Measure a standby's replication lag under load, and its promotion
     #[arg(long, conflicts_with_all = ["peers", "only", "rounds"])]
     standby: bool,
-    /// Measure the embedded library beside RocksDB; there is nothing else to choose but --rounds
+    /// Benchmark the embedded library against RocksDB (accepts only --rounds)
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds", "out"])]
     embedded: bool,
-    /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq
-    /// (Q1) and kafka (T1, T2)
+    /// Also benchmark clusters of these systems in the same run: etcd and nats, or with --local
+    /// also rabbitmq (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1,
-    /// T1 or T2 with --local, a row such as set-pipe with --redis or --scale-out, a data type with
-    /// --elements or --whole-keys, values, keys or collections with --scaling
+    /// Run only this subject (listed by `flin-e2e bench --help`) or workload. With --local: S1 to
+    /// S3, C1 to C3, Q1, T1 or T2. With --redis or --scale-out: a row such as set-pipe. With
+    /// --elements or --whole-keys: a data type. With --scaling: values, keys or collections
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, 3 with
-    /// --scale-out, else 5. With --scaling, the most that a step may take: 600
+    /// The duration of each measurement. Defaults to 20 with --kind, 10 with --local, 600 with
+    /// --standby, 3 with --scale-out, and 5 otherwise. With --scaling, this is the time limit for
+    /// each step and defaults to 600
     #[arg(long)]
     seconds: Option<u32>,
-    /// How often everything is measured, in alternation; 7 with --scale-out
+    /// The number of rounds, each of which measures every subject in turn. Defaults to 7 with
+    /// --scale-out
     #[arg(long, default_value_t = 3, default_value_if("scale_out", "true", "7"))]
     rounds: u32,
-    /// Where the figures go, as JSON; by default to a file in docs/reference/benchmarks
+    /// The JSON file to write the results to. Defaults to a file in docs/reference/benchmarks
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -121,9 +126,10 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
     bench.shown()
 }
 
-/// Runs the benchmarks in a kind cluster that is up, as a test: they fail if a write is lost. The
-/// figures go to the cache, and the published ones stay as they are. So the nodes of the tests will
-/// do.
+/// Runs the benchmarks as a test in a running kind cluster. They fail if a write is lost.
+///
+/// The results are written to the cache and do not replace the published results, so the test build
+/// of the nodes is good enough.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     let folder = workspace.cache.join("benchmarks");
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
@@ -144,7 +150,7 @@ fn refuse_unknown(peers: &[String], local: bool) -> Result<()> {
     }
 }
 
-/// Compiles the programs, and returns the command that measures without Kubernetes.
+/// Compiles the binaries, and returns the command that runs a benchmark without Kubernetes.
 fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let purpose = match options {
         _ if options.has_messaging_peer() => Purpose::CompareMessaging,
@@ -155,17 +161,19 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     progress.step("packages", |step| packages::ensure(step, purpose))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     progress.step("compile programs", |step| compile(workspace, step, options))?;
+
     if options.scaling {
         return scaling(workspace, progress, options);
     }
 
-    // All stores of a benchmark must have their data on one disk.
+    // All systems in a benchmark must keep their data on the same disk.
     let cache =
         if options.redis { peers::postgres_cache(workspace) } else { workspace.cache.clone() };
     let program = |name: &str, seconds| {
         let bench = options.program(workspace, &format!("bench-{name}"), seconds, name);
         bench.arg("--data").arg(cache.join("bench"))
     };
+
     if options.embedded {
         return Ok(program("embedded", SECONDS));
     }
@@ -178,9 +186,10 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
 
     progress.step("Redis 8", |step| conda::ensure(workspace, step))?;
     let redis_8 = conda::programs(workspace).map(|folder| folder.join("redis-server"));
-    // The commands of `--local` are also those of the older Redis that Debian has.
+    // `--local` only uses commands that Debian's older Redis also supports.
     let redis = redis_8.or_else(|| packages::redis_server().filter(|_| options.local));
     let redis = redis.with_context(|| format!("Redis 8 is missing: {}", conda::REMEDY))?;
+
     let bench = if options.redis {
         let postgres =
             progress.step("PostgreSQL", |step| peers::ensure_postgres(workspace, step))?;
@@ -202,7 +211,8 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     Ok(bench.arg("--redis").arg(redis))
 }
 
-/// Builds what is measured as a release builds it, and the program that measures as for tests.
+/// Builds the binaries under test with the profile of a release, and the benchmark runner with the
+/// profile of the tests.
 fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> {
     if options.embedded {
         cargo::build_optimized_example(workspace, step, "throughput")?;
@@ -221,7 +231,7 @@ fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> 
     Ok(())
 }
 
-/// Builds the last release if it is wanted, and returns the command that measures scaling.
+/// Builds the latest release if requested, and returns the command that runs the scaling benchmark.
 fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let mut bench = options
         .command(workspace, "bench-scaling", "scaling")
@@ -236,7 +246,7 @@ fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Res
     Ok(bench)
 }
 
-/// Builds the last release, installs the frameworks, and tells `bench` where they are.
+/// Builds the latest release, installs the frameworks, and passes their locations to `bench`.
 fn scale_out(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
     let last =
         progress.step("last release", |step| released::ensure_last_optimized(workspace, step))?;
@@ -247,7 +257,7 @@ fn scale_out(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<R
     with_bullmq(workspace, progress, bench)
 }
 
-/// Installs the peers of `--local`, and tells `bench` where they are.
+/// Installs the peers requested for `--local`, and passes their locations to `bench`.
 fn with_peers(
     workspace: &Workspace,
     progress: &Progress,
@@ -277,7 +287,7 @@ fn with_peers(
     Ok(bench)
 }
 
-/// Installs BullMQ, and tells `bench` where it is.
+/// Installs BullMQ, and passes its location to `bench`.
 fn with_bullmq(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
     let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
     progress.step("Node.js", |step| packages::ensure(step, Purpose::Generate))?;
@@ -285,12 +295,14 @@ fn with_bullmq(workspace: &Workspace, progress: &Progress, bench: Run) -> Result
     Ok(bench.env("NODE_PATH", bullmq.node_modules()))
 }
 
-/// Brings the peers into a cluster that is up, and returns the command that measures there.
+/// Loads the peers' images into a running cluster, and returns the command that runs the benchmarks
+/// there.
 fn in_kind(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let mut bench = options.program(workspace, "bench", 20, "kind").arg("--kind");
     if options.only.as_ref().is_none_or(|only| only == "bullmq") {
         bench = with_bullmq(workspace, progress, bench)?;
     }
+
     if options.has_peer("etcd") {
         let binary = progress.step("etcd", |step| nodeimage::ensure_etcd(workspace, step))?;
         load(workspace, progress, "etcd", &versions::go_module(workspace, ETCD)?, binary)?;
@@ -299,13 +311,15 @@ fn in_kind(workspace: &Workspace, progress: &Progress, options: &Options) -> Res
         let binary = progress.step("NATS server", |step| gotools::ensure_nats(workspace, step))?;
         load(workspace, progress, "nats-server", &Versions::read(workspace)?.nats, binary)?;
     }
+
     if !options.peers.is_empty() {
         bench = bench.args(["--peers", &options.peers.join(",")]);
     }
     Ok(bench)
 }
 
-/// Brings the program of a peer into the cluster, as an image with its name and version.
+/// Builds an image from a peer's binary, tagged with its name and version, and loads it into the
+/// cluster.
 fn load(
     workspace: &Workspace,
     progress: &Progress,
@@ -321,7 +335,7 @@ fn load(
 }
 
 impl Options {
-    /// Every benchmark in kind, once and briefly.
+    /// Returns options for one short round of every benchmark in the kind cluster.
     fn brief(out: PathBuf) -> Self {
         Self {
             kind: true,
@@ -353,20 +367,23 @@ impl Options {
         self.has_peer("rabbitmq") || self.has_peer("kafka")
     }
 
-    /// Where the program that measures is. On loopback it starts the programs in its own folder.
+    /// Returns the path of the benchmark runner. On loopback, the runner starts the binaries that
+    /// are in its own directory.
     fn runner(&self, workspace: &Workspace) -> PathBuf {
         let profile = if self.kind { Profile::Tested } else { Profile::Shipped };
         profile.folder(workspace).join(E2E.name)
     }
 
-    /// The program that measures in rounds of `seconds`, unless the options say otherwise.
+    /// Prepares the runner command for a benchmark that runs in rounds. Each measurement lasts
+    /// `seconds`, unless `--seconds` overrides it.
     fn program(&self, workspace: &Workspace, command: &str, seconds: u32, name: &str) -> Run {
         self.command(workspace, command, name)
             .args(["--seconds", &self.seconds.unwrap_or(seconds).to_string()])
             .args(["--rounds", &self.rounds.to_string()])
     }
 
-    /// The program that measures, with the common options. `name` is that of its file of figures.
+    /// Prepares the runner command with the common options. `name` is the base name of the default
+    /// results file.
     fn command(&self, workspace: &Workspace, command: &str, name: &str) -> Run {
         let published = || PathBuf::from(format!("docs/reference/benchmarks/{name}.json"));
         let out = self.out.clone().unwrap_or_else(published);
@@ -386,7 +403,8 @@ mod tests {
     #[test]
     fn peer_that_is_not_there_is_refused_with_the_names_of_those_that_are() {
         let check = |peer: &str, local| {
-            refuse_unknown(&["etcd".to_owned(), peer.to_owned()], local).map_err(|e| e.to_string())
+            refuse_unknown(&["etcd".to_owned(), peer.to_owned()], local)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(check("nats", false), Ok(()));
         assert_eq!(check("nats", true), Ok(()));

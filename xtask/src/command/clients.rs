@@ -1,4 +1,4 @@
-//! `cargo xtask clients`: runs client libraries of five languages against Flin and a Redis.
+//! `cargo xtask clients`: runs client libraries in five languages against Flin and Redis.
 
 use std::process::ExitCode;
 
@@ -16,13 +16,13 @@ use crate::workspace::Workspace;
 /// Options of `clients`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only these libraries: redis-py, go-redis, ioredis, jedis, redis-rs
+    /// Run only these libraries: redis-py, go-redis, ioredis, jedis, redis-rs
     #[arg(long, value_delimiter = ',', value_parser = Library::named)]
     only: Vec<&'static Library>,
-    /// Only these parts of the scenario: names of files in e2e/clients/scenario
+    /// Run only these parts of the scenario, given as names of files in e2e/clients/scenario
     #[arg(long, value_delimiter = ',')]
     chapters: Vec<String>,
-    /// Only against this server
+    /// Run only against this server
     #[arg(long, value_enum)]
     server: Option<Kind>,
     #[command(flatten)]
@@ -37,6 +37,7 @@ pub(crate) fn clients(workspace: &Workspace, options: Options) -> Result<ExitCod
         selection.libraries = options.only;
     }
     selection.servers.retain(|server| options.server.is_none_or(|only| only == *server));
+
     progress.step("packages", |step| packages::ensure(step, Purpose::Clients))?;
     if selection.servers.contains(&Kind::Flin) {
         progress.step("compile flin-node", |step| {
@@ -44,13 +45,15 @@ pub(crate) fn clients(workspace: &Workspace, options: Options) -> Result<ExitCod
         })?;
     }
     progress.step("client libraries", |step| clients::install(workspace, step, &selection))?;
+
     let stages = Stages::new(&progress);
     stages.tests("clients", |step| clients::run(workspace, step, &selection));
     println!("\n{}", std::fs::read_to_string(workspace.log("clients"))?.trim_end());
     Ok(stages.finish("clients"))
 }
 
-/// All libraries, the whole scenario, both servers. Each run of a library counts as a test.
+/// Runs the whole scenario with all libraries against both servers. Each run of a library counts as
+/// a test.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let selection = Selection::all();
     selection.options.build(workspace, step, Kind::Flin)?;

@@ -15,10 +15,10 @@ use crate::workspace::Workspace;
 /// Options of `console`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Also replace the pictures in docs/images
+    /// Also update the screenshots in docs/images
     #[arg(long)]
     screenshots: bool,
-    /// Instead of the tests, measure how much ten open consoles delay writes
+    /// Instead of running the tests, measure how much ten open consoles delay writes
     #[arg(long, conflicts_with = "screenshots")]
     bench: bool,
     #[command(flatten)]
@@ -30,10 +30,12 @@ pub(crate) fn console(workspace: &Workspace, options: &Options) -> Result<ExitCo
     let servers = &options.servers;
     progress.step("packages", |step| packages::ensure(step, Purpose::Console))?;
     progress.step("console bundle", |step| console::build(workspace, step))?;
+
     if options.bench {
         progress.step("compile", |step| console::benchmark(workspace, step, servers))?.shown()?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let screenshots = options.screenshots.then(|| workspace.root.join("docs/images"));
     let stages = Stages::new(&progress);
     stages.check("console sources", |step| console::check(workspace, step));

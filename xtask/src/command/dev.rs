@@ -1,4 +1,4 @@
-//! `cargo xtask dev`: three nodes on loopback, without Kubernetes.
+//! `cargo xtask dev`: runs three nodes on loopback, without Kubernetes.
 
 use anyhow::Result;
 use clap::Args;
@@ -12,16 +12,16 @@ use crate::workspace::Workspace;
 
 const PROGRAMS: [&str; 2] = ["flin-node", "flin"];
 
-/// Passed on to `flin-node dev`.
+/// Options that are passed through to `flin-node dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Options of `flin-node dev`, for example `--nodes 1`
+    /// Options for `flin-node dev`, for example `--nodes 1`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<String>,
 }
 
-/// Builds the node and `flin`, links both into the folder of tools, and replaces this process by
-/// the node.
+/// Builds `flin-node` and `flin`, links both into the tools directory, and replaces this process
+/// with the node.
 pub(crate) fn dev(workspace: &Workspace, options: Options) -> Result<()> {
     {
         let _lock = workspace.lock()?;

@@ -1,4 +1,4 @@
-//! `cargo xtask docs`: builds the manual as a site, and tests it.
+//! `cargo xtask docs`: builds the manual as a website, and tests it.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ use crate::workspace::Workspace;
 /// Options of `docs`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Test these parts of the manual, separated by commas; all if none is named
+    /// Test these parts of the manual (comma-separated), or all parts if no value is given
     #[arg(long, value_name = "PART", value_delimiter = ',', num_args = 0..=1)]
     #[arg(default_missing_values = ["site", "commands"])]
     test: Vec<Part>,
@@ -23,12 +23,12 @@ pub(crate) struct Options {
     servers: ServerOptions,
 }
 
-/// What can be tested.
+/// A part of the manual that can be tested.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Part {
     /// Open the site in Chromium
     Site,
-    /// Run the commands of the README and the start pages
+    /// Run the commands in the README and the getting-started pages
     Commands,
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask down`: removes what `up` created, but for the caches.
+//! `cargo xtask down`: removes everything that `up` created, except for the caches.
 
 use anyhow::Result;
 use clap::Args;
@@ -15,7 +15,7 @@ use crate::progress::{Progress, format_duration};
 use crate::released;
 use crate::workspace::Workspace;
 
-/// What else to remove.
+/// Options of `down`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Also remove the caches, so that the next build starts from scratch
@@ -44,6 +44,7 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
             Ok(())
         })?;
     }
+
     loaded_images::forget(workspace)?;
     progress.step("network isolation", |_| network::remove_isolation(workspace))?;
     progress.step("docker daemon", |step| {
@@ -51,9 +52,11 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
         step.note(if stopped { "ended" } else { "not started by us" });
         Ok(())
     })?;
+
     if options.caches {
         progress.step("caches", |_| remove_caches(workspace))?;
     }
+
     println!("{:>8}  down", format_duration(progress.elapsed()));
     if !options.caches {
         println!("kept: the caches in {} and Debian's packages", workspace.cache.display());
@@ -61,8 +64,8 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
     Ok(())
 }
 
-/// Go makes the folders of its cache read-only, so they are first made writable by their own
-/// command.
+/// Removes everything in the cache directory. Go makes its cache directories read-only, so
+/// `go clean` has to run first.
 fn remove_caches(workspace: &Workspace) -> Result<()> {
     gotools::go(workspace).args(["clean", "-cache"]).succeeds();
     for entry in std::fs::read_dir(&workspace.cache)? {

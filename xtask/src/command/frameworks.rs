@@ -1,4 +1,5 @@
-//! `cargo xtask frameworks`: runs programs that use frameworks, or the frameworks' own test suites.
+//! `cargo xtask frameworks`: runs test programs that use frameworks, or the frameworks' own test
+//! suites.
 
 use std::process::ExitCode;
 
@@ -18,10 +19,10 @@ use crate::workspace::Workspace;
 /// Options of `frameworks`.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Options {
-    /// Only these frameworks or suites, such as bullmq,celery
+    /// Run only these frameworks or suites, such as bullmq,celery
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only against this server
+    /// Run only against this server
     #[arg(long, value_enum)]
     server: Option<Setup>,
     /// Run the frameworks' own test suites instead, by default against Flin
@@ -47,7 +48,7 @@ pub(crate) fn frameworks(workspace: &Workspace, options: &Options) -> Result<Exi
     Ok(stages.finish("frameworks"))
 }
 
-/// Runs the programs. Each counts as one test for each setup.
+/// Runs the test programs. Each program counts as one test per setup.
 pub(super) fn stage(workspace: &Workspace, step: &Step, options: &Options) -> Result<Tests> {
     let selected = Framework::select(&options.only)?;
     frameworks::install(workspace, step, &selected)?;

@@ -1,9 +1,9 @@
 //! `cargo xtask fuzz`: runs the fuzz targets of all decoders.
 //!
-//! The targets are in `testing/fuzz/`, a package outside of the workspace, because everything below
-//! them is compiled with the counters that guide the fuzzer. That needs neither nightly Rust nor
-//! cargo-fuzz: the flags are those that cargo-fuzz passes for a build without a sanitizer, and
-//! `libfuzzer-sys` brings libFuzzer.
+//! The targets are in `testing/fuzz/`. That package is outside the workspace, because all of its
+//! dependencies must be compiled with the coverage counters that guide the fuzzer. Neither nightly
+//! Rust nor cargo-fuzz is required: xtask passes the same flags that cargo-fuzz uses for a build
+//! without a sanitizer, and `libfuzzer-sys` bundles libFuzzer.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ use crate::record::Units;
 use crate::shell::{Run, run, tail_of_file};
 use crate::workspace::Workspace;
 
-/// Flags of rustc for the instrumentation that guides libFuzzer: branches and comparisons.
+/// The rustc flags that instrument branches and comparisons to guide libFuzzer.
 const RUSTFLAGS: [&str; 9] = [
     "-Cpasses=sancov-module",
     "-Cllvm-args=-sanitizer-coverage-level=4",
@@ -33,25 +33,26 @@ const RUSTFLAGS: [&str; 9] = [
     "-Coverflow-checks",
 ];
 
-/// The folder in the cache that the targets are built in.
+/// The directory in the cache that the targets are built in.
 const TARGET_DIR: &str = "fuzz-target";
 
-/// Targets that depend on the types of Kubernetes, which take longest to compile.
+/// The targets that depend on the Kubernetes types, which are the slowest to compile.
 const KUBERNETES: [&str; 1] = ["flincluster"];
 
-/// An input that takes longer than this is as bad as one that panics.
+/// The time limit for a single input. Exceeding it counts as a failure, just like a panic.
 const INPUT_SECONDS_MAX: u32 = 10;
-/// The memory that a target may take in all.
+/// The total memory limit of a target.
 const TARGET_MEBIBYTES_MAX: u32 = 1024;
-/// How long a target may take beyond its time, for the committed inputs and to end.
+/// The extra time that a target gets, beyond its fuzzing time, to run the committed inputs and
+/// exit.
 const GRACE: Duration = Duration::from_secs(120);
 
 /// What to fuzz, and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only this target, one of the files in testing/fuzz/fuzz_targets
+    /// Run only this target, named after a file in testing/fuzz/fuzz_targets
     target: Option<String>,
-    /// How long each target runs
+    /// How long to run each target
     #[arg(long, default_value_t = 10)]
     seconds: u32,
 }
@@ -66,14 +67,16 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
             bail!("no target is called `{only}`; there are: {all}");
         }
     }
+
     let folder = progress.step("fuzz targets", |step| build(workspace, step, &chosen))?;
     let runs = on_each_core(&chosen, |target| {
         progress.step(target, |step| {
-            let found = run_target(workspace, &folder, target, options.seconds, step.log())?;
-            step.note(found.summary());
+            let stats = run_target(workspace, &folder, target, options.seconds, step.log())?;
+            step.note(stats.summary());
             Ok(())
         })
     });
+
     let failed = runs.iter().filter(|(_, run)| run.is_err()).count();
     for (_, run) in &runs {
         if let Err(error) = run {
@@ -84,8 +87,8 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs all targets over their committed inputs and for `seconds` more. Each counts as a test, and
-/// is a unit.
+/// Runs every target on its committed inputs, and then fuzzes it for `seconds`. Each target counts
+/// as one test and is one unit.
 pub(crate) fn stage(
     workspace: &Workspace,
     step: &Step,
@@ -106,7 +109,7 @@ pub(crate) fn stage(
     Ok(all)
 }
 
-/// Runs clippy on all targets, which shows that they compile without the time of their build.
+/// Runs clippy on all targets, which checks that they compile without paying for a full build.
 pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
     cargo(workspace)
         .args(["clippy", "--locked", "--all-features", "--", "-D", "warnings"])
@@ -114,14 +117,14 @@ pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
         .logged(step.log())
 }
 
-/// Cargo in the workspace of the targets.
+/// Prepares a cargo command that runs in the fuzz targets' workspace.
 fn cargo(workspace: &Workspace) -> Run {
     cargo_without_rocksdb(workspace)
         .dir(workspace.root.join("testing/fuzz"))
         .env("CARGO_TARGET_DIR", workspace.cache.join(TARGET_DIR))
 }
 
-/// The names of all targets.
+/// Returns the sorted names of all targets.
 fn targets(workspace: &Workspace) -> Result<Vec<String>> {
     let folder = workspace.root.join("testing/fuzz/fuzz_targets");
     let mut names = Vec::new();
@@ -135,11 +138,13 @@ fn targets(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Builds targets, and returns the folder that they are in.
+/// Builds the chosen targets, and returns the directory that contains them.
 fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBuf> {
     let host = host()?;
-    // Only with a named target are build scripts and macros compiled without the counters, which
-    // they could not be linked with. A rewritten lock file would end the record of the long tier.
+
+    // An explicit `--target` keeps cargo from instrumenting build scripts and macros, which would
+    // fail to link. `--locked` is needed because a rewritten lock file would stop the long tier
+    // from recording its results.
     let mut cargo = cargo(workspace).env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F")).args([
         "build",
         "--locked",
@@ -153,18 +158,19 @@ fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBu
     if chosen.iter().any(|target| KUBERNETES.contains(&target.as_str())) {
         cargo = cargo.args(["--features", "kubernetes"]);
     }
+
     cargo.logged(step.log())?;
     Ok(workspace.cache.join(TARGET_DIR).join(host).join("release"))
 }
 
-/// The platform that rustc compiles for by itself.
+/// Returns the target triple that rustc compiles for by default.
 fn host() -> Result<String> {
-    let said = run("rustc").arg("-vV").output()?;
-    let host = said.lines().find_map(|line| line.strip_prefix("host: "));
+    let output = run("rustc").arg("-vV").output()?;
+    let host = output.lines().find_map(|line| line.strip_prefix("host: "));
     host.map(str::to_owned).context("rustc names no host")
 }
 
-/// Runs one target over its inputs, and on from them for `seconds`.
+/// Runs one target on its existing inputs, and then fuzzes from those inputs for `seconds`.
 fn run_target(
     workspace: &Workspace,
     folder: &Path,
@@ -173,23 +179,25 @@ fn run_target(
     log: &Path,
 ) -> Result<FuzzStats> {
     let program = folder.join(target);
-    let own = workspace.root.join("testing/fuzz");
-    let kept = workspace.cache.join("fuzz").join(target);
-    std::fs::create_dir_all(&kept).with_context(|| format!("make {}", kept.display()))?;
+    let fuzz_dir = workspace.root.join("testing/fuzz");
+    let corpus = workspace.cache.join("fuzz").join(target);
+    std::fs::create_dir_all(&corpus).with_context(|| format!("make {}", corpus.display()))?;
     std::fs::remove_file(log).ok();
+
     let mut fuzzer = run(&program)
-        // What is new goes into the first folder; the others are only read.
-        .arg(&kept)
+        // libFuzzer writes new inputs to the first directory, and only reads the others.
+        .arg(&corpus)
         .timeout(Duration::from_secs(seconds.into()) + GRACE);
-    for folder in ["corpus", "crashes"].map(|name| own.join(name).join(target)) {
+    for folder in ["corpus", "crashes"].map(|name| fuzz_dir.join(name).join(target)) {
         if folder.is_dir() {
             fuzzer = fuzzer.arg(folder);
         }
     }
-    let dictionary = own.join("dictionaries").join(format!("{target}.dict"));
+    let dictionary = fuzz_dir.join("dictionaries").join(format!("{target}.dict"));
     if dictionary.is_file() {
         fuzzer = fuzzer.arg(format!("-dict={}", dictionary.display()));
     }
+
     let artifacts = workspace.cache.join("fuzz").join(format!("{target}-"));
     let status = fuzzer
         .arg(format!("-max_total_time={seconds}"))
@@ -199,25 +207,28 @@ fn run_target(
         .arg("-print_final_stats=1")
         .env("RUST_BACKTRACE", "1")
         .status_logged(log)?;
-    let said = std::fs::read(log).with_context(|| format!("read {}", log.display()))?;
-    let said = String::from_utf8_lossy(&said);
+
+    let output = std::fs::read(log).with_context(|| format!("read {}", log.display()))?;
+    let output = String::from_utf8_lossy(&output);
     if status.success() {
-        return Ok(FuzzStats::read(&said));
+        return Ok(FuzzStats::read(&output));
     }
-    let Some(input) = found_input(&said) else {
+
+    let Some(input) = found_input(&output) else {
         bail!("{target} ended with {status}; the end of {}:\n{}", log.display(), tail_of_file(log));
     };
-    let kept = keep(&own, target, input)?;
+    let kept = keep(&fuzz_dir, target, input)?;
     bail!(
         "{target}: {}\n  the input is {}\n  once more: {} {}",
-        reason(&said),
+        reason(&output),
         kept.display(),
         program.display(),
         kept.display()
     )
 }
 
-/// Copies an input that a target failed on to `crashes`, to be committed with the fix.
+/// Copies an input that a target failed on into `crashes`, so that it can be committed with the
+/// fix.
 fn keep(own: &Path, target: &str, input: &Path) -> Result<PathBuf> {
     let folder = own.join("crashes").join(target);
     std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
@@ -227,14 +238,14 @@ fn keep(own: &Path, target: &str, input: &Path) -> Result<PathBuf> {
     Ok(kept)
 }
 
-/// What libFuzzer prints at its end.
+/// The statistics that libFuzzer prints when it exits.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct FuzzStats {
-    /// How many inputs were run.
+    /// The number of inputs that were run.
     runs: u64,
-    /// How many places of the program were reached.
+    /// The number of coverage points that were reached.
     coverage: u64,
-    /// How many inputs reached something new.
+    /// The number of inputs that increased coverage.
     inputs: u64,
 }
 
@@ -258,13 +269,13 @@ impl FuzzStats {
     }
 }
 
-/// Where libFuzzer wrote the input that made it stop.
+/// Returns the path where libFuzzer saved the failing input.
 fn found_input(said: &str) -> Option<&Path> {
     let line = said.lines().rev().find_map(|line| line.split_once("Test unit written to "));
     line.map(|(_, path)| Path::new(path.trim()))
 }
 
-/// Why it stopped: the message of the panic or of libFuzzer.
+/// Returns the reason why the target failed: the panic message, or libFuzzer's error message.
 fn reason(said: &str) -> String {
     let panic = said.lines().skip_while(|line| !line.contains(" panicked at "));
     let panic: Vec<&str> =
@@ -293,9 +304,9 @@ artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\
 
     #[test]
     fn figures_of_a_run_are_those_of_its_end() {
-        let found = FuzzStats::read(ENDED);
-        assert_eq!(found, FuzzStats { runs: 4096, coverage: 456, inputs: 3 });
-        assert_eq!(found.summary(), "4096 runs, coverage 456, 3 new inputs");
+        let stats = FuzzStats::read(ENDED);
+        assert_eq!(stats, FuzzStats { runs: 4096, coverage: 456, inputs: 3 });
+        assert_eq!(stats.summary(), "4096 runs, coverage 456, 3 new inputs");
         assert_eq!(found_input(ENDED), None);
     }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask images`: the container images of a node and of the operator, in Docker.
+//! `cargo xtask images`: builds the node and operator images, and loads them into Docker.
 
 use anyhow::Result;
 

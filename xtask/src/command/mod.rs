@@ -1,4 +1,4 @@
-//! The commands, one file each.
+//! The xtask subcommands, one per module.
 
 pub(crate) mod bench;
 pub(crate) mod clients;

@@ -1,4 +1,5 @@
-//! `cargo xtask package`: the chart, the images and their SBOMs, without Docker or a registry.
+//! `cargo xtask package`: packages the chart, the images and their SBOMs, without needing Docker or
+//! a registry.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,17 +16,17 @@ use crate::{cargo, distribution, gotools, rocksdb};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// An empty or new folder
+    /// The output directory, which must be empty or not exist yet
     #[arg(long, value_name = "FOLDER", default_value = "target/dist")]
     output: PathBuf,
-    /// The architectures of the images, separated by commas
+    /// The architectures to build images for, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_value = Architecture::HOST.name())]
     architecture: Vec<Architecture>,
-    /// Add the images that this command wrote on a machine with another architecture
+    /// Also include the images that this command wrote on a host with a different architecture
     #[arg(long, value_name = "FOLDER")]
     merge: Vec<PathBuf>,
-    /// Take the programs from here instead of building them; they must be built from this checkout,
-    /// for this machine
+    /// Use the binaries in this directory instead of building them. They must have been built from
+    /// this checkout for this host's architecture
     #[arg(long, value_name = "FOLDER", conflicts_with = "architecture")]
     programs: Option<PathBuf>,
 }
@@ -34,6 +35,7 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
     let progress = Progress::start(workspace);
     let output = std::path::absolute(options.output)?;
     distribution::create_folder(&output)?;
+
     let builds = match options.programs {
         Some(folder) => vec![Build { architecture: Architecture::HOST, folder }],
         None => compile(
@@ -42,6 +44,7 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
             &options.architecture.into_iter().collect::<BTreeSet<_>>(),
         )?,
     };
+
     progress.step("helm", |step| gotools::ensure_helm(workspace, step))?;
     progress.step("chart", |_| distribution::write_chart(workspace, &output))?;
     for program in [OPERATOR, NODE] {
@@ -49,8 +52,9 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
             distribution::write_image(workspace, program, &builds, &options.merge, &output)
         })?;
     }
+
     println!(
-        "The packages are in {}; docs/internals/development.md says how to push them.",
+        "The packages are in {}; docs/internals/releasing.md says how to push them.",
         output.display()
     );
     Ok(())
@@ -66,6 +70,7 @@ fn compile(
         architectures.iter().try_for_each(|architecture| architecture.check_tools())?;
         packages::ensure(step, Purpose::Build)
     })?;
+
     let build = |&architecture: &Architecture| {
         let name = architecture.name();
         progress.step(&format!("compile RocksDB for {name}"), |step| {

@@ -1,9 +1,10 @@
-//! `cargo xtask record-release`: everything that follows a release (docs/internals/formats.md).
+//! `cargo xtask record-release`: performs all the bookkeeping that follows a release (see
+//! docs/internals/formats.md).
 //!
-//! The tests of stored data write the samples. They are taken from this checkout and compiled
-//! against the crates of the release: the release's code stores every byte, and the content is what
-//! today's tests read. The release enters the list last, so the command can be repeated after a
-//! failure.
+//! The stored-data tests write the samples. These tests are taken from this checkout and compiled
+//! against the release's crates, so that the release's code writes every byte, while the content is
+//! what the current tests expect to read. The release is added to the list last, so that the
+//! command can be rerun after a failure.
 
 use std::fs;
 use std::path::Path;
@@ -18,32 +19,32 @@ use crate::rocksdb;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-/// The packages with tests that write samples, and the folder of these tests in each.
+/// The packages whose tests write samples, each with the directory of those tests.
 const WRITING_TESTS: [(&str, &str); 2] =
     [("node", "tests/it/processes/stored_data"), ("crates/flin", "tests/it/stored_data")];
 
-/// The folder of the samples of backups, from the root.
+/// The directory of the backup samples, relative to the repository root.
 const STORED_BACKUPS: &str = "crates/backup/tests/stored-data";
 
-/// The files that name the version of the workspace, with the text before and after the version.
+/// The files that mention the workspace version, each with the text before and after the version.
 const VERSION_MENTIONS: [(&str, &str, &str); 9] = [
     ("Cargo.toml", "\nversion = \"", "\""),
     ("charts/flin/Chart.yaml", "\nversion: ", "\n"),
     ("charts/flin/Chart.yaml", "\nappVersion: ", "\n"),
     ("docs/operate/install.md", ":", ""),
-    ("docs/internals/development.md", "flin-", ".tgz"),
-    ("docs/internals/development.md", "$name:", ""),
+    ("docs/internals/releasing.md", "flin-", ".tgz"),
+    ("docs/internals/releasing.md", "$name:", ""),
     ("docs/operate/install.md", "`", "`, the version of the chart"),
     ("images/node/Dockerfile", "flin-node:", ""),
     ("images/operator/Dockerfile", "flin-operator:", ""),
 ];
-/// The lock files that have packages of the workspace.
+/// The lock files that list workspace packages.
 const LOCK_FILES: [&str; 2] = ["Cargo.lock", "testing/fuzz/Cargo.lock"];
 
-/// What was released.
+/// Options of `record-release`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The commit of the release, or its tag
+    /// The release's commit or tag
     commit: String,
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn record_release(workspace: &Workspace, options: &Options) -> Result
     Ok(())
 }
 
-/// Reads the version and the formats from the sources of a commit.
+/// Reads the version and format numbers from a commit's sources.
 fn read_release(workspace: &Workspace, name: &str) -> Result<Release> {
     let resolve = git(workspace).args(["rev-parse", "--verify", "--end-of-options"]);
     let commit = resolve.arg(format!("{name}^{{commit}}")).output().ok();
@@ -97,7 +98,8 @@ fn read_release(workspace: &Workspace, name: &str) -> Result<Release> {
     })
 }
 
-/// The digits and dots that follow `before`, in the first line that begins with it.
+/// Finds the first line that starts with `before`, and returns the digits and dots that follow that
+/// prefix.
 fn number_after(lines: &str, before: &str) -> Option<String> {
     let rest = lines.lines().find_map(|line| line.strip_prefix(before))?;
     Some(rest.chars().take_while(|c| c.is_ascii_digit() || *c == '.').collect())
@@ -105,8 +107,12 @@ fn number_after(lines: &str, before: &str) -> Option<String> {
 
 fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
     let version = &release.version;
-    for other in recorded {
-        ensure!(other.version != *version, "{version} is already recorded, as {}", other.commit);
+    for existing in recorded {
+        ensure!(
+            existing.version != *version,
+            "{version} is already recorded, as {}",
+            existing.commit
+        );
     }
     if let Some(last) = recorded.last() {
         ensure!(
@@ -118,8 +124,8 @@ fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
     Ok(())
 }
 
-/// The version of the workspace after a release: the next minor version, unless the workspace is
-/// ahead already.
+/// Returns the workspace version to use after a release: the next minor version, unless the
+/// workspace is already ahead of the release.
 fn next_version(released: &str, current: &str) -> Result<String> {
     let numbers = version_numbers(released)?;
     let current_numbers = version_numbers(current)?;
@@ -131,14 +137,15 @@ fn next_version(released: &str, current: &str) -> Result<String> {
     Ok(if current_numbers > numbers { current.into() } else { format!("{major}.{}.0", minor + 1) })
 }
 
-/// Stored data of one format, which one test writes.
+/// A sample of stored data in one format, written by a single test.
 #[derive(Debug, PartialEq, Eq)]
 struct Sample {
     test: &'static str,
-    /// Where it is kept, from the root.
+    /// The directory that holds the sample, relative to the repository root.
     folder: &'static str,
     name: String,
-    /// What follows the name in the name of each file or folder.
+    /// The suffixes that are appended to `name` to form the names of the sample's files and
+    /// directories.
     suffixes: &'static [&'static str],
 }
 
@@ -148,7 +155,8 @@ impl Sample {
     }
 }
 
-/// The samples that show what a release stores. Releases with the same formats share them.
+/// Returns the samples of the data that a release stores. Releases with the same formats share
+/// samples.
 fn samples(release: &Release) -> Vec<Sample> {
     let cluster = Sample {
         test: "new_data_have_the_content_of_stored_data",
@@ -165,19 +173,22 @@ fn samples(release: &Release) -> Vec<Sample> {
         name: cluster.name.clone(),
         suffixes: &[".tar.zst"],
     };
-    // The rows and log entries in a backup are those of a feature level.
+
+    // The encoding of a backup's rows and log entries depends on the feature level, so the name
+    // includes the level too.
     let backup = release.backup_format.map(|backup_format| Sample {
         test: "new_backup_is_complete",
         folder: STORED_BACKUPS,
         name: format!("format-{backup_format}-level-{}", release.format),
         suffixes: &["", ".txt"],
     });
+
     // The backup comes first, because one of the embedded databases is restored from it.
     backup.into_iter().chain([cluster, embedded]).collect()
 }
 
-/// The samples of a release that have no file yet. It is an error if a sample has only some of its
-/// files.
+/// Returns the release's samples that have not been written yet. Fails if only some of a sample's
+/// files exist.
 fn missing_samples(root: &Path, release: &Release) -> Result<Vec<Sample>> {
     let mut missing = Vec::new();
     for sample in samples(release) {
@@ -203,8 +214,9 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
         let path = checkout.source.join(package).join("tests/samples.rs");
         fs::write(&path, program).with_context(|| format!("write {}", path.display()))?;
     }
+
     for sample in samples {
-        // A test that fails leaves nothing in the repository.
+        // Write outside the repository first, so that a failed test leaves nothing behind in it.
         let written = checkout.work.join(sample.test);
         fs::create_dir(&written).with_context(|| format!("make {}", written.display()))?;
         let test = checkout.cargo_test("samples").args([sample.test, "--", "--include-ignored"]);
@@ -216,8 +228,8 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
     Ok(())
 }
 
-/// Names `next` wherever the released version stood for that of the workspace, and opens its
-/// section of the changelog.
+/// Replaces the released version with `next` wherever the workspace version is mentioned, and
+/// starts a changelog section for `next`.
 fn move_version(root: &Path, released: &str, next: &str) -> Result<()> {
     for (file, before, after) in VERSION_MENTIONS {
         let [old, new] = [released, next].map(|version| format!("{before}{version}{after}"));
@@ -238,7 +250,8 @@ fn edit(path: &Path, change: impl FnOnce(&str) -> String) -> Result<()> {
     Ok(())
 }
 
-/// Changes the version of the packages without a source, which are those of the repository.
+/// Updates the version of the repository's own packages in a lock file. These are the packages that
+/// have no `source`.
 fn with_locked_version(lock: &str, released: &str, next: &str) -> String {
     let [old, new] = [released, next].map(|version| format!("\nversion = \"{version}\"\n"));
     let packages = lock.split_inclusive("[[package]]").map(|package| {
@@ -282,7 +295,11 @@ mod tests {
     fn only_a_new_format_needs_new_samples() {
         let root = Workspace::open().unwrap().root;
         let missing = |release| -> Vec<_> {
-            missing_samples(&root, &release).unwrap().into_iter().map(|it| it.name).collect()
+            missing_samples(&root, &release)
+                .unwrap()
+                .into_iter()
+                .map(|sample| sample.name)
+                .collect()
         };
         assert_eq!(missing(release("9.0.0", 99)), ["format-1-level-99", "format-99", "format-99"]);
         let new_backups = Release { backup_format: Some(99), ..release("9.0.0", 1) };
@@ -334,8 +351,9 @@ mod tests {
     #[test]
     fn recorded_or_older_version_is_refused() {
         let recorded = [release("0.1.0", 1), release("0.9.0", 2)];
-        let check =
-            |version| check_is_new(&release(version, 2), &recorded).map_err(|it| it.to_string());
+        let check = |version| {
+            check_is_new(&release(version, 2), &recorded).map_err(|error| error.to_string())
+        };
         assert_eq!(check("0.1.0").unwrap_err(), "0.1.0 is already recorded, as abc");
         assert_eq!(check("0.8.1").unwrap_err(), "0.8.1 is older than the last release, 0.9.0");
         assert_eq!(check("0.10.0"), Ok(()));

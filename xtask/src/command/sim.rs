@@ -1,4 +1,5 @@
-//! `cargo xtask sim`: simulates whole clusters under faults, one for each seed, on all cores.
+//! `cargo xtask sim`: simulates whole clusters with injected faults, one cluster per seed, using
+//! all CPU cores.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,32 +16,34 @@ use crate::rocksdb;
 use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
-/// The prefix of a line with the seed that found a deliberate bug.
+/// The prefix of an output line that reports which seed found a deliberate bug.
 const MUTANT: &str = "MUTANT ";
 
-/// Seeds that failed once.
+/// The file that lists the seeds that have failed in the past.
 const RECORDED: &str = "testing/sim/seeds.txt";
 
-/// The seeds of one unit, which take a few minutes. `flin-sim` begins at a seed that follows the
-/// clock, with 1,000 seeds for each second, so no two batches share a seed.
+/// The number of seeds in one unit, which takes a few minutes to run. `flin-sim` derives its first
+/// seed from the clock, advancing by 1,000 seeds per second, so no two batches share a seed.
 const BATCH_SEEDS: u64 = 250;
 
 /// Options of `sim`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How many seeds
+    /// The number of seeds to simulate
     #[arg(long, default_value_t = 1_000)]
     seeds: u64,
-    /// The first one; without it any
+    /// The first seed. If omitted, an arbitrary seed is chosen
     #[arg(long)]
     from: Option<u64>,
-    /// Print what happens with this seed instead; if it fails, with as few events as possible
+    /// Instead, print the events of this seed. If the seed fails, they are shrunk to as few events
+    /// as possible
     #[arg(long, conflicts_with_all = ["seeds", "from", "out"])]
     story: Option<u64>,
-    /// Where the figures go, as JSON
+    /// The JSON file to write statistics to
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Test the simulation instead: it must find each of a list of deliberate bugs
+    /// Instead, test the simulation itself by checking that it finds each of a list of deliberate
+    /// bugs
     #[arg(long, conflicts_with_all = ["seeds", "from", "out", "story"])]
     mutants: bool,
 }
@@ -49,14 +52,16 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let progress = Progress::start(workspace);
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
+
     if options.mutants {
         let tests = progress.step("mutants", |step| mutants(workspace, step))?;
         let found = std::fs::read_to_string(workspace.log("mutants")).unwrap_or_default();
-        // A test's own line may begin on that of its name.
+        // A test's output may start on the same line as the test's name.
         let found = found.lines().filter_map(|line| line.split_once(MUTANT));
         found.for_each(|(_, found)| println!("{found}"));
         return Ok(if tests.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
+
     progress.step("compile flin-sim", |step| build(workspace, step, &["flin-sim"]))?;
     println!();
     let program = match options.story {
@@ -73,12 +78,13 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             }
         }
     };
-    // The program has printed the failures.
+
+    // `flin-sim` has already printed the failures.
     Ok(if program.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test, and each
-/// batch is a unit.
+/// Simulates every seed that has ever failed, plus `seeds` new seeds. Each seed counts as a test,
+/// and each batch is a unit.
 pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64, units: Units) -> Result<Tests> {
     let mut all = Tests::default();
     for (index, batch) in batches(seeds).enumerate() {
@@ -92,7 +98,7 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64, units: Units
     Ok(all)
 }
 
-/// One unit of the simulation.
+/// A batch of seeds, which runs as one unit.
 pub(crate) struct Batch {
     pub(crate) name: String,
     seeds: u64,
@@ -108,14 +114,14 @@ pub(crate) fn batches(seeds: u64) -> impl Iterator<Item = Batch> {
 
 fn run_batch(program: Run, step: &Step) -> Result<Tests> {
     let start = step.log_len();
-    let ended = program.when_idle().logged(step.log());
-    let said = step.log_from(start)?;
+    let result = program.when_idle().logged(step.log());
+    let output = step.log_from(start)?;
 
-    let tests = count(&said);
-    match ended {
+    let tests = count(&output);
+    match result {
         Err(error) if tests.failed == 0 => Err(error),
         Err(_) => {
-            println!("{said}");
+            println!("{output}");
             Ok(tests)
         }
         Ok(()) => Ok(tests),
@@ -127,17 +133,18 @@ pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run_when_idle(mutation_tests(workspace)?, &["--nocapture"], step)
 }
 
-/// Compiles what [`mutants`] runs.
+/// Compiles the tests that [`mutants`] runs.
 pub(crate) fn compile_mutants(workspace: &Workspace, step: &Step) -> Result<()> {
     mutation_tests(workspace)?.arg("--no-run").logged(step.log())
 }
 
-/// `cargo test` with the hooks of the bugs.
+/// Prepares a `cargo test` command with the hooks for the deliberate bugs enabled.
 ///
-/// It selects the whole workspace and compiles in the folder of all builds, to share their
-/// third-party crates. What has the hooks gets other hashes there. But cargo also builds the
-/// program `flin-sim`, and puts it into the target folder without a hash. So that is another
-/// folder, and no program with hooks takes the place of a normal one.
+/// The command selects the whole workspace and uses the shared build directory, in order to reuse
+/// the third-party crates. Crates with hooks get different hashes there, so they don't conflict
+/// with normal builds. However, cargo also builds the `flin-sim` binary, and copies it into the
+/// target directory without a hash. A separate target directory keeps that binary from replacing
+/// the normal one.
 fn mutation_tests(workspace: &Workspace) -> Result<Run> {
     Ok(cargo(workspace, "test")?
         .env("CARGO_TARGET_DIR", workspace.cache.join("mutants-target"))
@@ -154,7 +161,7 @@ fn play(workspace: &Workspace, seeds: u64) -> Run {
     program(workspace).args(["play", "--recorded", RECORDED, "--seeds", &seeds.to_string()])
 }
 
-/// The results in the output of the program.
+/// Parses the test results from the output of `flin-sim`.
 fn count(said: &str) -> Tests {
     let mut failures = Vec::new();
     let mut lines = said.lines();
@@ -162,7 +169,8 @@ fn count(said: &str) -> Tests {
         let failed = line.strip_prefix("seed ").and_then(|rest| rest.split_once(" FAILED: "));
         let Some((seed, violations)) = failed else { continue };
 
-        // Violations can have several lines. They end at the next seed, count of seeds or panic.
+        // Violations can span several lines. They end at the next line that reports a seed, a seed
+        // count or a panic.
         let is_more = |line: &&str| {
             !line.starts_with("seed ") && !line.contains(" seeds") && !line.starts_with("thread '")
         };
@@ -181,8 +189,9 @@ fn count(said: &str) -> Tests {
     Tests { programs: 1, passed, failed, failures, ..Tests::default() }
 }
 
-/// Where the panic among `violations` happened. They have only its message; the location is above
-/// the same message elsewhere in the output.
+/// Returns the source location of the panic reported in `violations`. The violations only contain
+/// the panic message, so this finds the same message elsewhere in the output, where the location
+/// precedes it.
 fn panic_location<'a>(said: &'a str, violations: &str) -> Option<&'a str> {
     let (_, message) = violations.split_once("a node panicked: ")?;
     let mut pairs = said.lines().zip(said.lines().skip(1));
@@ -197,20 +206,20 @@ mod tests {
 
     #[test]
     fn seeds_count_as_tests() {
-        let said = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: \
+        let output = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: \
                     1\n100 of 102 seeds\n\n102 seeds, 1 failed; 9 operations checked (0 of unknown \
                     outcome) in 3 s of simulated time\n";
-        let tests = count(said);
+        let tests = count(output);
         assert_eq!((tests.passed, tests.failed), (101, 1));
         assert_eq!(tests.failures, [Failure::new("sim::seed_7", "two leaders\n  left: 1")]);
     }
 
     #[test]
     fn seed_that_panics_has_the_location() {
-        let said = "thread '<unnamed>' (8) panicked at a.rs:1:5:\nother\n\
+        let output = "thread '<unnamed>' (8) panicked at a.rs:1:5:\nother\n\
                     thread '<unnamed>' (9) panicked at b.rs:2:5:\nno entry\n\
                     seed 7 FAILED: a node panicked: no entry\n100 of 102 seeds\n";
         let cause = "panicked at b.rs:2:5:\na node panicked: no entry";
-        assert_eq!(count(said).failures, [Failure::new("sim::seed_7", cause)]);
+        assert_eq!(count(output).failures, [Failure::new("sim::seed_7", cause)]);
     }
 }

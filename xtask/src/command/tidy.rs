@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: checks the rules that no compiler checks.
+//! `cargo xtask tidy`: checks the project rules that the compiler cannot check.
 
 use std::process::ExitCode;
 
@@ -8,10 +8,10 @@ use clap::Args;
 use crate::tidy;
 use crate::workspace::Workspace;
 
-/// What to check.
+/// Options of `tidy`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only list the import cycles between files, those that are still allowed too
+    /// Only list the import cycles between files, including the cycles that are currently allowed
     #[arg(long)]
     cycles: bool,
 }

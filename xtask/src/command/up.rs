@@ -1,4 +1,4 @@
-//! `cargo xtask up`: creates a kind cluster with Flin in it, or updates it.
+//! `cargo xtask up`: creates or updates a kind cluster that runs Flin.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -22,23 +22,24 @@ use crate::rocksdb;
 use crate::shell::{find, run};
 use crate::workspace::Workspace;
 
-/// The programs that run in the cluster.
+/// The binaries that run in the cluster.
 pub(super) const PRODUCT: [Program; 2] = [NODE, OPERATOR];
 
-/// The memory that compiling RocksDB and Kubernetes at the same time takes, in bytes.
+/// The memory needed to compile RocksDB and Kubernetes concurrently, in bytes.
 const PARALLEL_MEMORY_BYTES: u64 = 10 << 30;
 
-/// Where clients outside of the cluster reach the example: the NodePorts in `kind-config.yaml`.
+/// The ports where clients outside the cluster can reach the example. They match the NodePorts in
+/// `kind-config.yaml`.
 const RESP_PORT: u16 = 6380;
 const GRPC_PORT: u16 = 6381;
 
-/// How long these ports may stay closed: kube-proxy learns about a new Service with a delay.
+/// How long to wait for these ports to open. kube-proxy takes a while to notice a new Service.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How far to go.
+/// Options of `up`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Stop when the kind cluster is there, with nothing of Flin in it
+    /// Only create the kind cluster, without installing Flin
     #[arg(long)]
     cluster_only: bool,
 }
@@ -56,7 +57,7 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
     print_what_next(workspace)
 }
 
-/// Makes sure of an up-to-date cluster that serves.
+/// Ensures that an up-to-date cluster is running and serving requests.
 pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     prepare(workspace, progress)?;
     let (node_image, compiled) =
@@ -69,10 +70,10 @@ pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Prof
     deploy(workspace, progress, profile)
 }
 
-/// Does both at the same time if there is enough memory, else one after the other.
+/// Runs two functions concurrently if there is enough memory, and sequentially otherwise.
 ///
-/// That is faster even on two cores: each side waits for downloads, for single threads such as
-/// linkers, and for programs to start.
+/// Running them concurrently is faster even on two cores, because each spends time waiting for
+/// downloads, for single-threaded work such as linking, and for processes to start.
 pub(super) fn both<A: Send, B>(
     one: impl FnOnce() -> A + Send,
     other: impl FnOnce() -> B,
@@ -83,7 +84,8 @@ pub(super) fn both<A: Send, B>(
     Ok(parallel::join(one, other))
 }
 
-/// As [`bring_up`], with what end-to-end tests and benchmarks run inside the cluster.
+/// Brings the cluster up like [`bring_up`], and also loads the image that end-to-end tests and
+/// benchmarks run inside the cluster.
 pub(crate) fn bring_up_for_tests(
     workspace: &Workspace,
     progress: &Progress,
@@ -100,14 +102,14 @@ pub(super) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<()> 
     progress.step("docker daemon", |step| docker::ensure(workspace, step))
 }
 
-/// Compiles what runs in the cluster.
+/// Compiles the binaries that run in the cluster.
 pub(super) fn compile(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     let programs: Vec<&str> = PRODUCT.iter().flat_map(Program::programs).collect();
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     progress.step("compile Flin", |step| profile.build(workspace, step, &programs))
 }
 
-/// Makes the images of these programs. Returns their names and the keys of what they are made from.
+/// Builds the images of the given binaries. Returns each image's name and the key of its inputs.
 pub(super) fn make_images(
     workspace: &Workspace,
     progress: &Progress,
@@ -132,10 +134,12 @@ fn available_memory_bytes() -> Result<u64> {
     Ok(kibibytes << 10)
 }
 
-/// Brings images, operator and the example into the cluster, and restarts what runs an older image.
+/// Deploys the images, the operator and the example to the cluster, and restarts any pods that run
+/// an older image.
 fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     let images = make_images(workspace, progress, &PRODUCT, profile)?;
     progress.step("load images", |step| cluster::load_images(workspace, step, &images))?;
+
     let node = NODE.image(workspace);
     let operator = OPERATOR.image(workspace);
     progress.step("operator", |step| {
@@ -146,6 +150,7 @@ fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Resul
         }
         loaded_images::is_current_now(workspace, &operator)
     })?;
+
     progress.step("flincluster", |step| flincluster::apply(workspace, step))?;
     progress.step("available", |step| flincluster::wait_available(workspace, step))?;
     if loaded_images::is_outdated(workspace, &node) {
@@ -153,10 +158,11 @@ fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Resul
         progress.step("available again", |step| flincluster::wait_available(workspace, step))?;
         loaded_images::is_current_now(workspace, &node)?;
     }
+
     progress.step("write and read a key", |step| write_and_read(workspace, step, profile))
 }
 
-/// Writes a key as a Redis client, and reads it with `flin`, which speaks gRPC.
+/// Writes a key with a Redis client, and reads it back over gRPC with `flin`.
 fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Result<()> {
     let key = "cargo-xtask-up";
     let value = "works";
@@ -165,6 +171,7 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
     std::fs::write(&ca, flincluster::ca_certificates(workspace)?)?;
     let host = IpFamily::chosen()?.loopback();
     let grpc = SocketAddr::new(host, GRPC_PORT).to_string();
+
     let redis = |words: &[&str]| {
         let client = run("redis-cli").env("REDISCLI_AUTH", &password).args([
             "-h",
@@ -178,6 +185,7 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
         let client = run(profile.folder(workspace).join("flin")).env("FLIN_PASSWORD", &password);
         client.args(["--address", &grpc, "--ca-file"]).arg(&ca).args(words).output()
     };
+
     let attempt = || {
         let reply = redis(&["set", key, value, "ex", "60"])?;
         ensure!(reply == "OK", "redis-cli on port {RESP_PORT} said: {reply}");
@@ -185,6 +193,7 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
         ensure!(found == value, "flin on {grpc} read: {found}");
         Ok(())
     };
+
     let deadline = Instant::now() + PORTS_TIMEOUT;
     while let Err(error) = attempt() {
         if Instant::now() > deadline {
@@ -192,11 +201,12 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
         }
         std::thread::sleep(Duration::from_millis(500));
     }
+
     step.note("RESP and gRPC");
     Ok(())
 }
 
-/// Where the CA of the cluster is kept for clients on this machine.
+/// Returns the path where the cluster's CA certificate is saved for clients on this host.
 fn ca_file(workspace: &Workspace) -> std::path::PathBuf {
     workspace.cache.join("demo-ca.crt")
 }
@@ -208,6 +218,7 @@ fn print_what_next(workspace: &Workspace) -> Result<()> {
         "redis-cli -h {host} -p {RESP_PORT} --tls --cacert {}",
         ca_file(workspace).display()
     );
+
     let kubectl = gotools::kubectl_program(workspace);
     let kubectl = if find("kubectl").is_some() {
         "kubectl".to_owned()
@@ -219,6 +230,7 @@ fn print_what_next(workspace: &Workspace) -> Result<()> {
          go-template='{{{{index .data \"client-password\" | base64decode}}}}'",
         flincluster::NAMESPACE
     );
+
     println!(
         "Flin serves Redis clients on {resp} and gRPC clients on {grpc}, with TLS.\n\
          \n\

@@ -1,5 +1,5 @@
-//! `cargo xtask with-server`: runs a program while a new server runs. The suites call it in their
-//! network namespace.
+//! `cargo xtask with-server`: starts a fresh server and runs a command while the server is up. The
+//! framework test suites call it inside their network namespace.
 
 use std::path::PathBuf;
 
@@ -17,10 +17,10 @@ pub(crate) struct Options {
     server: Kind,
     #[command(flatten)]
     servers: ServerOptions,
-    /// The folder for the server's data and logs
+    /// The directory for the server's data and logs
     #[arg(long, value_name = "PATH")]
     data: PathBuf,
-    /// The program and its arguments
+    /// The command to run, and its arguments
     #[arg(last = true)]
     command: Vec<String>,
 }

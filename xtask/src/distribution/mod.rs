@@ -1,5 +1,5 @@
-//! What a release consists of: the chart, and the images with their SBOMs, as files that any
-//! registry client can push.
+//! Writes the release artifacts: the chart, the images and their SBOMs. They are plain files that
+//! any registry client can push.
 
 mod oci;
 mod sbom;
@@ -24,6 +24,7 @@ pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {
     let archive = output.join(format!("flin-{}.tgz", workspace.version));
     let metadata = chart::helm(workspace).args(["show", "chart"]).arg(&archive).output()?;
     let metadata: Value = serde_yaml::from_str(&metadata)?;
+
     let layout = Layout::create(output.join("oci/flin"))?;
     let config = layout.add_json("application/vnd.cncf.helm.config.v1+json", &metadata)?;
     let content =
@@ -31,14 +32,14 @@ pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {
     layout.tag(layout.add_manifest(config, content)?, &workspace.version)
 }
 
-/// The compiled programs for one architecture.
+/// The compiled binaries for one architecture.
 pub(crate) struct Build {
     pub(crate) architecture: Architecture,
     pub(crate) folder: PathBuf,
 }
 
-/// Writes the image of a program and its SBOM for each build. The images in `others`, which are
-/// outputs of other machines, get the same tag.
+/// Writes an image and an SBOM of `program` for each build. `others` lists output directories from
+/// other hosts, whose images are merged in under the same tag.
 pub(crate) fn write_image(
     workspace: &Workspace,
     program: Program,
@@ -50,6 +51,7 @@ pub(crate) fn write_image(
     let layout = Layout::create(output.join(&folder))?;
     let sboms = output.join("sbom");
     fs::create_dir_all(&sboms)?;
+
     let mut manifests = Vec::new();
     for &Build { architecture, ref folder } in builds {
         let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
@@ -68,11 +70,13 @@ pub(crate) fn write_image(
         fs::write(&file, format!("{sbom:#}\n"))
             .with_context(|| format!("write {}", file.display()))?;
     }
+
     for other in others {
         let imported = layout.import(&other.join(&folder), &workspace.version);
         manifests.extend(imported.with_context(|| format!("merge {}", other.display()))?);
         copy_files(&other.join("sbom"), &sboms)?;
     }
+
     layout.tag(layout.add_index(&manifests)?, &workspace.version)
 }
 
@@ -87,6 +91,7 @@ fn add_image(
     let config =
         archive::configuration(&program.config(), &archive::sha256sum(&layer)?, architecture);
     run("gzip").arg("--no-name").arg(&layer).quiet()?;
+
     let mut manifest = layout.add_manifest(
         layout.add_json("application/vnd.oci.image.config.v1+json", &config)?,
         layout.add_file(
@@ -95,11 +100,13 @@ fn add_image(
         )?,
     )?;
     manifest["platform"] = json!({"os": "linux", "architecture": architecture.name()});
+
     fs::remove_dir_all(work)?;
     Ok(manifest)
 }
 
-/// Creates the folder of a release, which must not have files of an earlier one.
+/// Creates the output directory. Fails if it is not empty, so that no files from an earlier release
+/// are included.
 pub(crate) fn create_folder(output: &Path) -> Result<()> {
     fs::create_dir_all(output).with_context(|| format!("make {}", output.display()))?;
     let is_empty = fs::read_dir(output)?.next().is_none();

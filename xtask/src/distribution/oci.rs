@@ -1,4 +1,5 @@
-//! A folder in the OCI image layout, with one tag. Whatever adds content returns its descriptor.
+//! Writes a directory in the OCI image layout, with a single tag. Each method that adds content
+//! returns the content's descriptor.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -62,7 +63,7 @@ impl Layout {
         Ok(fs::write(self.0.join("index.json"), index(&[descriptor]).to_string())?)
     }
 
-    /// Copies the multi-platform image of another layout, and returns its manifests.
+    /// Copies the multi-platform image from another layout, and returns its manifests.
     pub(super) fn import(&self, other: &Path, tag: &str) -> Result<Vec<Value>> {
         let tagged = manifests(&other.join("index.json"))?;
         let tagged = tagged.iter().find(|descriptor| descriptor["annotations"][TAG] == tag);
@@ -102,6 +103,7 @@ mod tests {
             layout.tag(layout.add_index(&[image.clone()]).unwrap(), "1.0.0").unwrap();
             (layout, image)
         });
+
         assert!(amd.import(&arm.0, "2.0.0").is_err());
         assert_eq!(amd.import(&arm.0, "1.0.0").unwrap(), std::slice::from_ref(&arm_image));
         let blob = arm_image["digest"].as_str().unwrap().replace(':', "/");

@@ -1,5 +1,5 @@
-//! The software bill of materials of an image, in CycloneDX: its crates, and the Debian packages of
-//! its shared libraries.
+//! Generates an image's software bill of materials (SBOM) in CycloneDX format. It lists the image's
+//! crates and the Debian packages that provide its shared libraries.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -31,6 +31,7 @@ pub(super) fn of_image(
         .args(packages.map(|name| format!("--package={name}")))
         .args(architecture.cross_target().map(|target| format!("--target={target}")))
         .output()?;
+
     Ok(json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
@@ -40,8 +41,8 @@ pub(super) fn of_image(
     }))
 }
 
-/// Reads lines such as `serde v1.0.0|MIT|`. Crates of this workspace have their folder after the
-/// version, and no package URL.
+/// Parses lines such as `serde v1.0.0|MIT|`. Workspace crates, whose directory follows the version,
+/// get no package URL.
 fn crates(tree: &str) -> Vec<Value> {
     let lines: BTreeSet<_> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
     let component = |line: &str| {
@@ -49,6 +50,7 @@ fn crates(tree: &str) -> Vec<Value> {
         let mut words = package.split(' ');
         let name = words.next()?;
         let version = words.next()?.strip_prefix('v')?;
+
         let mut component = json!({"type": "library", "name": name, "version": version});
         if words.next().is_none() {
             component["purl"] = package_url("cargo", name, version).into();
@@ -67,18 +69,20 @@ fn debian_packages(binaries: &[PathBuf], architecture: Architecture) -> Result<V
     let libraries = binaries.iter().map(|binary| architecture.libraries(binary));
     for library in libraries.collect::<Result<Vec<_>>>()?.iter().flatten() {
         let library = library.file.display();
-        // The package may have it below /usr.
+        // Use a wildcard prefix, because the package may list the file under `/usr`.
         let owners = run("dpkg-query").args(["--search", &format!("*{library}")]).output();
         let owners = owners.with_context(|| format!("find the Debian package of {library}"))?;
         let owners = owners.lines().filter(|line| !line.starts_with("diversion"));
         packages.extend(owners.filter_map(|line| Some(line.split_once(": ")?.0.to_owned())));
     }
+
     let vendor =
         format!("deb/{}", run("dpkg-vendor").args(["--query", "vendor"]).output()?.to_lowercase());
     let versions = run("dpkg-query")
         .args(["--show", "--showformat=${Package} ${Version}\n"])
         .args(packages)
         .output()?;
+
     let component = |(name, version)| json!({"type": "library", "name": name, "version": version, "purl": package_url(&vendor, name, version)});
     Ok(versions.lines().filter_map(|line| line.split_once(' ')).map(component).collect())
 }

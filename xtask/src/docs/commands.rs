@@ -1,17 +1,17 @@
-//! Runs the commands of the README and of the pages in `docs/start`, as a reader would type them.
+//! Runs the commands in the README and the pages in `docs/start`, just as a reader would type them.
 //!
-//! All blocks of a page run in one shell, in an empty folder. The language of a block says what it
-//! is:
+//! All code blocks on a page run in a single shell, in an empty directory. A block's language
+//! determines how it is treated:
 //!
 //! | block | meaning |
 //! |---|---|
 //! | `sh` | commands, which must succeed |
-//! | `text` | lines that the commands before it must print, in this order; `...` stands for anything |
+//! | `text` | lines that the preceding commands must print, in order; `...` matches anything |
 //! | `js` | a file, named in its first line |
 //! | `rust` | code that `crates/flin/tests/it/guide.rs` runs |
 //!
-//! Only the ports of local clusters are changed, to free ones. `prelude.sh` has the commands that
-//! the test has to stand in for.
+//! The only change made to a page is that the ports of local clusters are replaced with free ports.
+//! `prelude.sh` defines substitutes for the commands that the test cannot run as written.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,28 +27,31 @@ use crate::shell::{Run, run};
 use crate::workspace::{Workspace, files_below};
 use crate::{cargo, cluster, gotools};
 
-/// The one page that needs the cluster of `cargo xtask up`.
+/// The only page that needs the cluster created by `cargo xtask up`.
 const KUBERNETES_PAGE: &str = "docs/start/kubernetes.md";
-/// The section of the README that needs it too.
+/// The heading of the README section that also needs that cluster.
 const KUBERNETES_SECTION: &str = "\n## On Kubernetes\n";
-/// The first ports of the clusters that pages start, and how many ports each takes.
+/// The base ports of the clusters that the pages start.
 const BASE_PORTS: [u16; 2] = [6380, 7380];
+
+/// The number of ports that each cluster uses.
 const PORTS_PER_CLUSTER: u16 = 25;
-/// The script prints this line after each block of commands.
+/// The line that the script prints after each block of commands.
 const END_OF_BLOCK: &str = "--- end of block ---";
-/// A page whose commands take longer than this has failed.
+/// The time limit for running all commands on a page.
 const PAGE_TIME: Duration = Duration::from_secs(180);
-/// The same for the page that scales a cluster up and down.
+/// The time limit for the Kubernetes page, which scales a cluster up and down.
 const KUBERNETES_PAGE_TIME: Duration = Duration::from_secs(900);
 
-/// Runs the pages that need only this machine.
+/// Runs the pages that do not need Kubernetes.
 pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions) -> Result<Tests> {
     servers.build(workspace, step, Kind::Flin)?;
     let node = servers.node(workspace);
     if node == workspace.binary("flin-node") {
         cargo::build(workspace, step, &["flin"])?;
     }
-    // A node that was given with `--node` needs its `flin` beside it.
+
+    // A node binary passed with `--node` must have its `flin` in the same directory.
     let programs = node.parent().context("flin-node is in no folder")?;
     let packages = Programs::new(workspace, "frameworks", Language::Node)?;
     packages.install(step)?;
@@ -64,6 +67,7 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
             .env("FIRST_PORT", first_port.to_string())
             .env("FLIN_ADDRESS", format!("127.0.0.1:{}", first_port + 1))
             .env("NODE_PATH", packages.node_modules());
+
         match run_page(workspace, step, shell, &text) {
             Ok(()) => tests.passed += 1,
             Err(error) => {
@@ -76,7 +80,7 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
     Ok(tests)
 }
 
-/// Runs the page about Kubernetes and that section of the README in the kind cluster.
+/// Runs the Kubernetes page and the README's Kubernetes section in the kind cluster.
 pub(crate) fn kubernetes(workspace: &Workspace, step: &Step) -> Result<()> {
     gotools::ensure_helm(workspace, step)?;
     let read = |page| fs::read_to_string(workspace.root.join(page));
@@ -90,7 +94,7 @@ pub(crate) fn kubernetes(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// A page without its section about Kubernetes, and that section.
+/// Splits off a page's Kubernetes section. Returns the rest of the page, and the section.
 fn divide(page: &str) -> (String, String) {
     let (before, rest) = page.split_once(KUBERNETES_SECTION).unwrap_or((page, ""));
     let (section, after) = rest.split_once("\n## ").unwrap_or((rest, ""));
@@ -105,10 +109,10 @@ fn pages(root: &Path) -> Result<Vec<String>> {
     Ok(pages)
 }
 
-/// A shell that finds the programs in the folder `programs`.
+/// Prepares a shell that has the directory `programs` on its `PATH`.
 fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-    // Not `current_exe`: the stages before this one may have compiled xtask again, and replaced its
+    // Don't use `current_exe`, because earlier stages may have recompiled xtask and replaced its
     // file.
     let xtask = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     ensure!(xtask.exists(), "{} does not exist", xtask.display());
@@ -123,18 +127,18 @@ fn run_page(workspace: &Workspace, step: &Step, shell: Run, text: &str) -> Resul
     fs::write(folder.join("page.sh"), [include_str!("prelude.sh"), &script.commands].concat())?;
 
     let log = folder.join("output.log");
-    let ended = shell.dir(&folder).arg("page.sh").logged(&log);
+    let result = shell.dir(&folder).arg("page.sh").logged(&log);
     let output = fs::read_to_string(&log).unwrap_or_default();
     step.append(&output)?;
-    ended?;
+    result?;
     script.compare(&output)
 }
 
-/// What a page tells its reader to type, and what it says that they will see.
+/// The commands that a page tells the reader to type, and the output that it says to expect.
 #[derive(Debug, Default)]
 struct Script {
     commands: String,
-    /// One for each block of commands; empty if the page shows no output.
+    /// The expected output of each block of commands, which is empty if the page shows no output.
     outputs: Vec<String>,
 }
 
@@ -170,21 +174,26 @@ impl Script {
             let block = block.context("the shell ended before the page")?;
             let mut lines = block.lines();
             for line in expected.lines() {
-                ensure!(lines.any(|it| fits(line, it)), "`{line}` is not printed in:\n{block}");
+                ensure!(
+                    lines.any(|actual| fits(line, actual)),
+                    "`{line}` is not printed in:\n{block}"
+                );
             }
         }
         Ok(())
     }
 }
 
-/// Whether `line` is `pattern`, in which `...` stands for anything.
+/// Returns whether `line` matches `pattern`, in which `...` matches anything.
 fn fits(pattern: &str, line: &str) -> bool {
-    let Some((start, more)) = pattern.split_once("...") else { return pattern == line.trim_end() };
+    let Some((start, suffix)) = pattern.split_once("...") else {
+        return pattern == line.trim_end();
+    };
     let Some(rest) = line.strip_prefix(start) else { return false };
-    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| fits(more, end))
+    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| fits(suffix, end))
 }
 
-/// `page` with the ports of its clusters moved to those from `first_port` on.
+/// Returns `page` with its cluster ports remapped to the range that starts at `first_port`.
 fn with_ports(page: &str, first_port: u16) -> String {
     let moved = |number: &str| {
         let port: u16 = number.parse().ok()?;

@@ -1,9 +1,9 @@
-//! Links in Markdown, which have to work both in the repository and on the site.
+//! Resolves and rewrites Markdown links, which must work both in the repository and on the website.
 
-/// Where the files of the repository are on the web. Alerts and the site link there.
+/// The base URL of the repository's files on the web. Alerts and the website link to it.
 pub(crate) const REPOSITORY: &str = "https://github.com/flin-io/flin/blob/main/";
 
-/// The path from the root of what a page at `from` calls `link`.
+/// Resolves a relative `link` on the page `from` to a path from the repository root.
 pub(crate) fn resolve(from: &str, link: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
@@ -17,8 +17,8 @@ pub(crate) fn resolve(from: &str, link: &str) -> String {
     parts.join("/")
 }
 
-/// The page at `from` with links for the site, which has only the files for which `is_on_site`
-/// holds.
+/// Rewrites the links on the page `from` for the website, which only contains the files that
+/// satisfy `is_on_site`. Links to other files point to the repository instead.
 pub(super) fn for_site(from: &str, text: &str, is_on_site: impl Fn(&str) -> bool) -> String {
     let target = |link: &str| {
         let (file, anchor) = link.split_at(link.find('#').unwrap_or(link.len()));
@@ -26,12 +26,13 @@ pub(super) fn for_site(from: &str, text: &str, is_on_site: impl Fn(&str) -> bool
         if file.is_empty() || link.contains("://") {
             link.to_owned()
         } else if is_on_site(&path) {
-            // mdBook renames a README to `index.html`, but does not change the links to it.
+            // mdBook renames a README to `index.html`, but does not update the links to it.
             link.replace("README.md", "index.md")
         } else {
             format!("{REPOSITORY}{path}{anchor}")
         }
     };
+
     let prose = |text: &str| {
         let mut parts = text.split("](");
         let mut changed = parts.next().unwrap_or_default().to_owned();
@@ -41,8 +42,11 @@ pub(super) fn for_site(from: &str, text: &str, is_on_site: impl Fn(&str) -> bool
         }
         changed
     };
+
+    // Every second part is a code block, which must stay unchanged.
     let parts = text.split("```").enumerate();
-    let parts = parts.map(|(at, part)| if at % 2 == 0 { prose(part) } else { part.to_owned() });
+    let parts =
+        parts.map(|(index, part)| if index % 2 == 0 { prose(part) } else { part.to_owned() });
     parts.collect::<Vec<_>>().join("```")
 }
 

@@ -1,7 +1,6 @@
-//! The manual in `docs/`: builds it as a [site], and runs the [commands] that it shows to
-//! newcomers.
+//! Builds the manual in `docs/` as a [site], and runs the [commands] on its getting-started pages.
 //!
-//! The links between the pages, and their paths into the code, are checked in `tidy/docs.rs`.
+//! `tidy/docs.rs` checks the links between pages and their references to source files.
 
 pub(crate) mod commands;
 pub(crate) mod links;

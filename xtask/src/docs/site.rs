@@ -1,4 +1,4 @@
-//! Builds the manual as a site with mdBook, and tests it in a browser.
+//! Builds the manual as a website with mdBook, and tests it in a browser.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::{conda, console};
 
 const MDBOOK_VERSION: &str = "0.5.2";
 
-/// Builds the site in `target/site`, and returns that folder.
+/// Builds the site in `target/site`, and returns that directory.
 pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let mdbook = ensure_mdbook(workspace, step)?;
     let sources = workspace.cache.join("site-sources");
@@ -26,7 +26,8 @@ pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     Ok(site)
 }
 
-/// Builds the site and opens it in Chromium. The tests save pictures in `target/site-screenshots`.
+/// Builds the site and tests it in Chromium. The tests save screenshots in
+/// `target/site-screenshots`.
 pub(crate) fn test(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let site = build(workspace, step)?;
     let screenshots = workspace.root.join("target/site-screenshots");
@@ -46,7 +47,8 @@ fn ensure_mdbook(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     Ok(prefix.join("bin/mdbook"))
 }
 
-/// Copies `docs/` to `sources`, in the layout of a book and with links that work on the site.
+/// Copies `docs/` to `sources` in the layout that mdBook expects, and rewrites the links for the
+/// site.
 fn copy_sources(root: &Path, sources: &Path) -> Result<()> {
     fs::remove_dir_all(sources).ok();
     let is_on_site = |path: &str| path.starts_with("docs/") && root.join(path).is_file();

@@ -1,4 +1,4 @@
-//! The frameworks, and the program in `e2e/frameworks` that uses each.
+//! Lists the frameworks, each with its test program in `e2e/frameworks`.
 
 use anyhow::{Context, Result};
 
@@ -6,7 +6,7 @@ use crate::programs::Language::{self, Go, Java, Node, Php, Python, Ruby};
 use crate::programs::Programs;
 use crate::workspace::Workspace;
 
-/// A framework that keeps its data in Redis.
+/// A framework that stores its data in Redis.
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(super) name: &'static str,
@@ -34,7 +34,7 @@ const FRAMEWORKS: [Framework; 16] = [
 ];
 
 impl Framework {
-    /// The frameworks with these names, or all if there are no names.
+    /// Returns the named frameworks, or all frameworks if `names` is empty.
     pub(crate) fn select(names: &[String]) -> Result<Vec<&'static Self>> {
         if names.is_empty() {
             return Ok(FRAMEWORKS.iter().collect());
@@ -47,7 +47,7 @@ impl Framework {
         names.iter().map(named).collect()
     }
 
-    /// The programs of its language.
+    /// Returns the test programs for the framework's language.
     pub(super) fn programs<'a>(&self, workspace: &'a Workspace) -> Result<Programs<'a>> {
         Programs::new(workspace, "frameworks", self.language)
     }

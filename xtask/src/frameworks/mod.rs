@@ -1,5 +1,5 @@
-//! Runs programs that use frameworks such as Celery and Sidekiq. The same checks must pass on
-//! Redis, on Flin, and on Flin when it loses a node, has six nodes, or grows to six.
+//! Runs test programs that use frameworks such as Celery and Sidekiq. The same checks must pass on
+//! Redis and on Flin, including when Flin loses a node, has six nodes, or grows to six nodes.
 
 mod catalog;
 mod process;
@@ -16,22 +16,22 @@ use crate::workspace::Workspace;
 pub(crate) use catalog::Framework;
 use process::Process;
 
-/// For the start of all programs, and again for their end. Longer than their own timeouts, which
-/// say what is missing.
+/// The timeout for all programs to start, and separately for them to finish. It is longer than the
+/// programs' own timeouts, which report what they were waiting for.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
-/// What the programs run against.
+/// The server setup that the programs run against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Setup {
-    /// One Redis
+    /// A single Redis server
     Redis,
-    /// Three nodes of Flin
+    /// Three Flin nodes
     Flin,
-    /// Three nodes of Flin, of which the leader is killed during the work
+    /// Three Flin nodes, with the leader killed during the test
     Failover,
-    /// Six nodes of Flin
+    /// Six Flin nodes
     Six,
-    /// Three nodes of Flin, which become six during the work
+    /// Three Flin nodes, scaled up to six during the test
     ScaleUp,
 }
 
@@ -53,7 +53,7 @@ impl Setup {
     }
 }
 
-/// Installs the frameworks in their pinned versions and compiles their programs.
+/// Installs the pinned versions of the frameworks, and compiles their test programs.
 pub(crate) fn install(workspace: &Workspace, step: &Step, frameworks: &[&Framework]) -> Result<()> {
     for framework in frameworks {
         framework.programs(workspace)?.install(step)?;
@@ -61,7 +61,7 @@ pub(crate) fn install(workspace: &Workspace, step: &Step, frameworks: &[&Framewo
     Ok(())
 }
 
-/// Runs all programs at the same time against new servers. Each counts as a test.
+/// Runs all programs concurrently against fresh servers. Each program counts as a test.
 pub(crate) fn run(
     workspace: &Workspace,
     step: &Step,
@@ -81,7 +81,7 @@ pub(crate) fn run(
 
     let stop_file = data.join("stop");
     let start = |framework: &&Framework| {
-        // The programs must not starve the nodes, or those elect new leaders without a reason.
+        // Run at low priority, because starving the nodes of CPU would cause spurious elections.
         let mut command = (framework.programs(workspace)?.command(framework.program))
             .low_priority()
             .dir(&data)
@@ -94,6 +94,8 @@ pub(crate) fn run(
         Process::start(command, data.join(format!("{}.log", framework.name)))
     };
     let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);
+
+    // Change the cluster while all programs are working, and then tell them to stop.
     match setup {
         Setup::Failover => server.kill_leader()?,
         Setup::ScaleUp => server.scale_up(&node)?,

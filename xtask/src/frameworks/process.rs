@@ -1,4 +1,4 @@
-//! The running program of a framework. `e2e/frameworks/README.md` describes what it prints.
+//! Manages a framework's running test program. `e2e/frameworks/README.md` describes its output.
 
 use std::path::PathBuf;
 use std::process::Child;
@@ -10,7 +10,7 @@ use crate::shell::{Run, kill_tree, tail_of_file};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A program that runs until it ends or this is dropped.
+/// A running test program, which is killed on drop if it has not exited.
 #[derive(Debug)]
 pub(super) struct Process {
     child: Child,
@@ -22,7 +22,7 @@ impl Process {
         Ok(Self { child: command.background(&log)?, log })
     }
 
-    /// Waits until the program has begun its steady work.
+    /// Waits until the program has started its steady workload.
     pub(super) fn wait_until_working(&mut self, deadline: Instant) -> Result<()> {
         while !self.output().lines().any(|line| line == "working") {
             ensure!(self.child.try_wait()?.is_none(), self.failure("ended early"));
@@ -32,7 +32,7 @@ impl Process {
         Ok(())
     }
 
-    /// Waits until the program has succeeded, and returns a summary of what it did.
+    /// Waits for the program to exit successfully, and returns a summary of what it did.
     pub(super) fn finish(mut self, deadline: Instant) -> Result<String> {
         loop {
             match self.child.try_wait()? {

@@ -1,5 +1,5 @@
-//! Tests the alerts and dashboards of the chart with `promtool` and with a Prometheus that scrapes
-//! a node.
+//! Tests the chart's alerts and dashboards, using `promtool` and a Prometheus server that scrapes a
+//! node.
 
 mod prometheus;
 
@@ -32,12 +32,15 @@ pub(crate) fn check(workspace: &Workspace, step: &Step, options: &ServerOptions)
 
     let rules = render(workspace, "alerts")?.pop().context("the chart has no alerts")?;
     test_alerts(workspace, &programs, &rules["spec"], &work)?;
+
     let alerts = fields(&rules, "expr");
     let panels = dashboard_queries(workspace)?;
     let prometheus = Prometheus::start(workspace, &programs, options, &work)?;
     let names: BTreeSet<_> =
         alerts.iter().chain(&panels).flat_map(|query| metric_names(query)).collect();
-    // The operator needs Kubernetes. One of its tests compares this page with its metrics.
+
+    // The operator cannot run without Kubernetes, so look up its metrics in the reference page
+    // instead. One of the operator's tests checks that page against its actual metrics.
     let page = fs::read_to_string(workspace.root.join("docs/reference/metrics.md"))?;
     for name in &names {
         if name.starts_with(OPERATOR_PREFIX) {
@@ -46,6 +49,7 @@ pub(crate) fn check(workspace: &Workspace, step: &Step, options: &ServerOptions)
             prometheus.await_data(name)?;
         }
     }
+
     for query in &panels {
         if query.contains(OPERATOR_PREFIX) {
             prometheus.has_data(query)?;
@@ -53,6 +57,7 @@ pub(crate) fn check(workspace: &Workspace, step: &Step, options: &ServerOptions)
             prometheus.await_data(query)?;
         }
     }
+
     step.note(format!(
         "{} alerts, {} queries, {} metrics",
         alerts.len(),
@@ -83,13 +88,14 @@ fn test_alerts(workspace: &Workspace, programs: &Path, rules: &Value, work: &Pat
             "{alert} has no runbook in {RUNBOOKS}"
         );
     }
+
     fs::write(work.join("rules.yaml"), serde_yaml::to_string(rules)?)?;
     fs::write(work.join("tests.yaml"), tests)?;
     let promtool = run(programs.join("promtool")).dir(work).args(["test", "rules", "tests.yaml"]);
     promtool.logged(&work.join("promtool.log"))
 }
 
-/// The queries of all panels, with values for Grafana's variables.
+/// Returns the queries of all dashboard panels, with Grafana's variables substituted.
 fn dashboard_queries(workspace: &Workspace) -> Result<Vec<String>> {
     let mut queries = Vec::new();
     for config_map in render(workspace, "dashboards")? {
@@ -104,7 +110,7 @@ fn dashboard_queries(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(queries)
 }
 
-/// The texts of all fields with this name, at any depth.
+/// Returns the string values of all fields called `name`, at any depth.
 fn fields(value: &Value, name: &str) -> Vec<String> {
     let children = value.as_array().into_iter().flatten();
     let children = children.chain(value.as_object().into_iter().flat_map(|object| object.values()));

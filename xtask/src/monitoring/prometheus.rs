@@ -1,5 +1,5 @@
-//! A Prometheus that scrapes a node as the PodMonitor of a cluster with TLS tells it to: over HTTPS
-//! and with a password.
+//! Runs a Prometheus server that scrapes a node over HTTPS with a password, as the PodMonitor of a
+//! TLS-enabled cluster would configure it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::workspace::Workspace;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const CA_FILE: &str = "node/tls/ca.crt";
 
-/// Both run until this is dropped.
+/// A running Prometheus server and the node that it scrapes. Both are killed on drop.
 pub(super) struct Prometheus {
     processes: Vec<Child>,
     promtool: PathBuf,
@@ -35,6 +35,7 @@ impl Prometheus {
         let port = options.free_ports(&[0, 1, 2, 3, 4, 5])?;
         fs::write(work.join("password"), "only-for-this-test")?;
         fs::write(work.join("prometheus.yaml"), configuration(port + 2).to_string())?;
+
         let node = run(options.node(workspace))
             .dir(work)
             .args(["dev", "--tls", "--nodes=1", "--partitions=2", "--data=node"])
@@ -48,6 +49,7 @@ impl Prometheus {
             work: work.to_owned(),
         };
         this.wait_for("the node", || Ok(this.request(&["set", "key", "text"])? == "OK"))?;
+
         let server = run(programs.join("prometheus"))
             .dir(work)
             .args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"])
@@ -57,7 +59,7 @@ impl Prometheus {
         Ok(this)
     }
 
-    /// Fails if the query is invalid.
+    /// Returns whether the query yields any data. Fails if the query is invalid.
     pub(super) fn has_data(&self, query: &str) -> Result<bool> {
         let url = format!("http://{}", self.address);
         Ok(!run(&self.promtool).args(["query", "instant", &url, query]).output()?.is_empty())
@@ -65,8 +67,8 @@ impl Prometheus {
 
     pub(super) fn await_data(&self, query: &str) -> Result<()> {
         self.wait_for(query, || {
-            // A write with an error as its reply, so that the rates of commands and errors are
-            // above zero.
+            // Send a write that fails, so that both the command rate and the error rate are above
+            // zero.
             self.request(&["incr", "key"])?;
             self.has_data(query)
         })

@@ -1,5 +1,5 @@
-//! The node image itself: the base, the programs, our files, and the images of the cluster
-//! preloaded.
+//! Assembles the node image from the base system, the binaries and our own files, and preloads the
+//! cluster's container images.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use crate::progress::Step;
 use crate::shell::{Run, run, tail_of_file};
 use crate::workspace::{Workspace, files_below};
 
-/// The names that the packet filter is called by.
+/// The command names under which the packet filter is invoked.
 const PACKET_FILTER_NAMES: [&str; 6] = [
     "iptables",
     "iptables-save",
@@ -27,29 +27,29 @@ const PACKET_FILTER_NAMES: [&str; 6] = [
     "ip6tables-save",
     "ip6tables-restore",
 ];
-/// The image that the DaemonSet in `default-cni.yaml` names.
+/// The image that the DaemonSet in `default-cni.yaml` refers to.
 const NODE_AGENT: &str = "kind.local/node-agent:v1";
-/// Where containerd keeps the blobs of images.
+/// The directory where containerd stores image blobs.
 const BLOBS: &str = "var/lib/containerd/io.containerd.content.v1.content/blobs/sha256";
-/// Blobs up to this size are configurations and manifests, which a node reads; larger ones are
-/// layers.
+/// The maximum size of the blobs to keep. Blobs up to this size are configurations and manifests,
+/// which a node needs to read. Larger blobs are layers.
 const BLOB_BYTES_KEPT: u64 = 64 * 1024;
-/// How long containerd may take until it answers.
+/// How long to wait for containerd to start responding.
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the image is made from.
+/// The components that the image is assembled from.
 pub(super) struct Parts {
     /// The tar file with the base system.
     pub(super) base: PathBuf,
-    /// The directory with etcd, CoreDNS and our own programs.
+    /// The directory with etcd, CoreDNS and our own binaries.
     pub(super) programs: PathBuf,
-    /// The directory with the programs of Kubernetes.
+    /// The directory with the Kubernetes binaries.
     pub(super) kubernetes: PathBuf,
-    /// The version of Kubernetes, with its `v`.
+    /// The Kubernetes version, including the `v` prefix.
     pub(super) version: String,
 }
 
-/// Makes the image and writes it to `file`, named `tag` inside.
+/// Builds the image, names it `tag`, and writes it to the archive `file`.
 pub(super) fn assemble(
     workspace: &Workspace,
     step: &Step,
@@ -65,6 +65,7 @@ pub(super) fn assemble(
     let names = ImageNames::ask(parts)?;
     install_files(workspace, &root, parts, &names)?;
     arrange_units(&root)?;
+
     for folder in ["proc", "dev"] {
         work.bind(&format!("/{folder}"), &root.join(folder))?;
     }
@@ -73,6 +74,7 @@ pub(super) fn assemble(
         chroot(&root, "update-alternatives").args(["--set", name, &nft]).logged(step.log())?;
     }
     write_container_defaults(&root)?;
+
     let archive = cluster_images(work.path(), &root, parts, &names)?;
     preload(step, work.path(), &root, &archive)?;
     work.unmount_all()?;
@@ -86,6 +88,7 @@ pub(super) fn assemble(
     };
     let unpacked = work.path().join("archive");
     archive::write(&unpacked, &[Image { names: vec![tag.to_owned()], layer, config }])?;
+
     let unfinished = work.path().join("node.tar.zst");
     let pipe = format!(
         "tar -C '{}' -cf - . | zstd -1 -T0 -q -f -o '{}'",
@@ -96,15 +99,15 @@ pub(super) fn assemble(
     std::fs::rename(&unfinished, file).with_context(|| format!("write {}", file.display()))
 }
 
-/// The names and tags of images that kubeadm's manifests are going to ask for.
+/// The names and tags of the images that kubeadm's manifests will refer to.
 struct ImageNames(Vec<String>);
 
 impl ImageNames {
     fn ask(parts: &Parts) -> Result<Self> {
-        let said = run(parts.kubernetes.join("kubeadm"))
+        let output = run(parts.kubernetes.join("kubeadm"))
             .args(["config", "images", "list", "--kubernetes-version", &parts.version])
             .output()?;
-        Ok(Self(said.lines().map(|line| line.trim().to_owned()).collect()))
+        Ok(Self(output.lines().map(|line| line.trim().to_owned()).collect()))
     }
 
     fn of(&self, program: &str) -> Result<String> {
@@ -122,12 +125,13 @@ fn install_files(
 ) -> Result<()> {
     let files = inputs(workspace).join("node/files");
     for file in files_below(&files)? {
-        let place = root.join(file.strip_prefix(&files)?);
-        let folder = place.parent().context("a file has a folder")?;
+        let destination = root.join(file.strip_prefix(&files)?);
+        let folder = destination.parent().context("a file has a folder")?;
         std::fs::create_dir_all(folder)?;
-        // Modes come from here, since a checkout keeps only one bit of them.
-        install(&file, &place, if folder.ends_with("bin") { 0o755 } else { 0o644 })?;
+        // Set the mode explicitly, because a Git checkout only preserves the executable bit.
+        install(&file, &destination, if folder.ends_with("bin") { 0o755 } else { 0o644 })?;
     }
+
     let settings = root.join("etc/containerd/config.toml");
     let text = std::fs::read_to_string(&settings)?.replace("@SANDBOX@", &names.of("pause")?);
     std::fs::write(&settings, text)?;
@@ -138,7 +142,7 @@ fn install_files(
     link_over("/usr/lib/systemd/systemd", &root.join("sbin/init"))
 }
 
-/// Leaves systemd to start the journal, containerd and the kubelet, and nothing else.
+/// Configures systemd to start only the journal, containerd and the kubelet.
 fn arrange_units(root: &Path) -> Result<()> {
     let system = root.join("lib/systemd/system");
     let own = root.join("etc/systemd/system");
@@ -146,12 +150,12 @@ fn arrange_units(root: &Path) -> Result<()> {
         remove_entries(&system.join(format!("{target}.target.wants")), |_| true)?;
     }
     for target in ["sysinit", "sockets"] {
-        let of_a_machine = |name: &str| name.contains("udev") || name.contains("initctl");
-        remove_entries(&system.join(format!("{target}.target.wants")), of_a_machine)?;
+        let is_host_only = |name: &str| name.contains("udev") || name.contains("initctl");
+        remove_entries(&system.join(format!("{target}.target.wants")), is_host_only)?;
     }
     for entry in std::fs::read_dir(&own)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|ending| ending == "wants") {
+        if path.extension().is_some_and(|extension| extension == "wants") {
             remove_entries(&path, |_| true)?;
         }
     }
@@ -170,11 +174,12 @@ fn arrange_units(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The defaults of every container: as containerd makes them, without limits that this machine may
-/// refuse.
+/// Writes the default spec for all containers. It is containerd's own default, minus the resource
+/// limits, which the host may not permit.
 fn write_container_defaults(root: &Path) -> Result<()> {
-    let said = chroot(root, "ctr").args(["oci", "spec"]).output()?;
-    let mut spec: Value = serde_json::from_str(&said).context("read the default of containers")?;
+    let output = chroot(root, "ctr").args(["oci", "spec"]).output()?;
+    let mut spec: Value =
+        serde_json::from_str(&output).context("read the default of containers")?;
     if let Some(process) = spec.get_mut("process").and_then(Value::as_object_mut) {
         process.remove("rlimits");
     }
@@ -182,8 +187,8 @@ fn write_container_defaults(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The images that run in the cluster, as one archive: a static program each, and kube-proxy's
-/// tools.
+/// Packs the images that run in the cluster into one archive. Each contains static binaries, and
+/// kube-proxy's image also contains the packet filter tools.
 fn cluster_images(work: &Path, root: &Path, parts: &Parts, names: &ImageNames) -> Result<PathBuf> {
     let single = [
         ("etcd", names.of("etcd")?, "usr/local/bin/etcd"),
@@ -210,7 +215,8 @@ fn cluster_images(work: &Path, root: &Path, parts: &Parts, names: &ImageNames) -
     copy_packet_filter(root, &dir)?;
     install_programs(&parts.kubernetes, &IN_CONTAINERS, &dir.join("usr/local/bin"))?;
 
-    // One image under four names: kubeadm's manifests name the program to run.
+    // A single image can serve under all four names, because kubeadm's manifests specify which
+    // binary to run.
     let image_names = IN_CONTAINERS.iter().map(|program| names.of(program));
     images.push(pack(&dir, image_names.collect::<Result<_>>()?, "/usr/local/bin/kube-proxy")?);
 
@@ -230,13 +236,15 @@ fn pack(dir: &Path, names: Vec<String>, entrypoint: &str) -> Result<Image> {
 }
 
 fn copy_packet_filter(root: &Path, dir: &Path) -> Result<()> {
-    // The libraries in `xtables` are loaded by name, so no program tells what they need.
+    // The libraries in `xtables` are loaded dynamically by name, so `ldd` must be run on them
+    // directly to find their dependencies.
     let xtables = format!("usr/lib/{}/xtables", Architecture::HOST.multiarch());
     let filters = ["usr/sbin/nft", "usr/sbin/xtables-nft-multi", &xtables].map(str::to_owned);
-    let ask = format!("ldd /{} /{} /{}/*.so", filters[0], filters[1], filters[2]);
-    let libraries = chroot(root, "sh").args(["-c", &ask]).output()?;
+    let ldd_command = format!("ldd /{} /{} /{}/*.so", filters[0], filters[1], filters[2]);
+    let libraries = chroot(root, "sh").args(["-c", &ldd_command]).output()?;
     let mut files: Vec<String> = filters.to_vec();
     files.extend(parse_ldd(&libraries).iter().map(|path| path[1..].to_owned()));
+
     let archive = dir.with_extension("packet-filter.tar");
     run("tar").arg("-C").arg(root).arg("-chf").arg(&archive).args(files).quiet()?;
     run("tar").arg("-C").arg(dir).arg("-xf").arg(&archive).quiet()?;
@@ -247,11 +255,13 @@ fn copy_packet_filter(root: &Path, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the images with the node's own containerd, then drops the layers they came in.
+/// Imports and unpacks the images using the node's own containerd, and then deletes their layer
+/// blobs.
 fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> {
     std::fs::rename(archive, root.join("images.tar"))?;
     let settings = root.join("build.toml");
     std::fs::write(&settings, "version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")?;
+
     let state = "/run/flin-build";
     let socket = format!("{state}.sock");
     let log = work.join("containerd.log");
@@ -260,6 +270,7 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
         .args(["--address", &socket, "--config", "/build.toml"])
         .background(&log)?;
     let mut daemon = Daemon(daemon);
+
     let ctr = || chroot(root, "ctr").args(["-a", &socket, "-n", "k8s.io"]);
     let deadline = Instant::now() + CONTAINERD_TIMEOUT;
     while !ctr().arg("version").succeeds() {
@@ -268,13 +279,15 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
         }
         std::thread::sleep(Duration::from_millis(100));
     }
+
     ctr()
         .args(["images", "import", "--snapshotter", "overlayfs", "/images.tar"])
         .logged(step.log())?;
     for name in ctr().args(["images", "ls", "-q"]).output()?.lines() {
         ctr().args(["images", "label", name, "io.cri-containerd.pinned=pinned"]).quiet()?;
     }
-    // A node restores nothing from layers: the unpacked snapshots are enough.
+
+    // A node never reads the layer blobs again, because it uses the unpacked snapshots.
     let layers: Vec<PathBuf> = files_below(&root.join(BLOBS))?
         .into_iter()
         .filter(|blob| blob.metadata().is_ok_and(|meta| meta.len() > BLOB_BYTES_KEPT))
@@ -283,7 +296,9 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     let digests = digests.map(|name| format!("sha256:{}", name.to_string_lossy()));
     ctr().args(["content", "rm"]).args(digests).logged(step.log())?;
     daemon.end()?;
-    // containerd frees what was removed some time later, and it has no later here.
+
+    // containerd only garbage-collects removed content after a delay, and it has already stopped,
+    // so delete the files directly.
     for layer in layers {
         std::fs::remove_file(layer).ok();
     }
@@ -292,7 +307,7 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     remove_entries(&root.join("run"), |_| true)
 }
 
-/// A daemon that does not outlive the build.
+/// A daemon process that is stopped on drop, so that it does not outlive the build.
 struct Daemon(Child);
 
 impl Daemon {
@@ -318,7 +333,8 @@ fn chroot(root: &Path, program: &str) -> Run {
         .arg(program)
 }
 
-/// Copies programs between two directories. Links stay links, so that their target is stored once.
+/// Copies binaries from one directory to another. Symbolic links are preserved, so that their
+/// target is only stored once.
 fn install_programs(from: &Path, names: &[&str], to: &Path) -> Result<()> {
     for name in names {
         let Ok(target) = std::fs::read_link(from.join(name)) else {

@@ -1,4 +1,4 @@
-//! The base file system of a node: a small Debian with systemd and containerd.
+//! Builds a node's base file system: a minimal Debian with systemd and containerd.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::shell::run;
 use crate::versions::Versions;
 use crate::workspace::{Key, Workspace, remove_older};
 
-/// What a node never reads.
+/// The directories whose contents a node never reads.
 const UNUSED_DIRS: [&str; 6] = [
     "var/cache/apt/archives",
     "var/lib/apt/lists",
@@ -25,7 +25,7 @@ pub(super) fn key(versions: &Versions) -> String {
     Key::default().add(&versions.debian.suite).add(versions.debian.packages.join(" ")).short()
 }
 
-/// The base as a tar file, made if it is not there yet.
+/// Returns the path of the base system's tar file, building it first if it is not cached.
 pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let versions = Versions::read(workspace)?;
     let dir = workspace.cache.join("nodeimage");
@@ -34,6 +34,7 @@ pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
         step.note("cached");
         return Ok(file);
     }
+
     let work = WorkDir::make(&dir, "base")?;
     let root = work.path().join("root");
     run("debootstrap")
@@ -41,11 +42,13 @@ pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
         .arg(&versions.debian.suite)
         .arg(&root)
         .logged(step.log())?;
+
     for folder in UNUSED_DIRS {
         let folder = root.join(folder);
         std::fs::remove_dir_all(&folder).ok();
         std::fs::create_dir_all(&folder)?;
     }
+
     let unfinished = work.path().join("base.tar");
     archive::layer_with_owners(&root, &unfinished)?;
     std::fs::rename(&unfinished, &file)?;

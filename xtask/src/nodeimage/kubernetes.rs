@@ -1,4 +1,4 @@
-//! The programs of Kubernetes, from conda-forge or compiled from source.
+//! Provides the Kubernetes binaries, either from conda-forge or compiled from source.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,21 +11,22 @@ use crate::progress::Step;
 use crate::versions::Versions;
 use crate::workspace::Workspace;
 
-/// The programs that kubeadm runs in containers.
+/// The binaries that kubeadm runs in containers.
 pub(super) const IN_CONTAINERS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
 
-/// The programs that run on the node itself.
+/// The binaries that run directly on the node.
 pub(super) const ON_THE_NODE: [&str; 3] = ["kubelet", "kubeadm", "kubectl"];
 
-/// The packages of conda-forge that have these programs.
+/// The conda-forge packages that contain these binaries.
 const PACKAGES: [&str; 3] = ["kubernetes-server", "kubernetes-node", "kubernetes-client"];
 
-/// Where Kubernetes comes from.
+/// The source of the Kubernetes binaries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kubernetes {
     Prebuilt,
-    /// One executable, `kube`, which acts as the program that it is called by.
+    /// Compiled into a single executable, `kube`, which behaves as whichever binary it is invoked
+    /// as.
     Compiled,
 }
 
@@ -37,7 +38,8 @@ impl Kubernetes {
         }
     }
 
-    /// Installs the packages of conda-forge unless they are there. Returns whether that worked.
+    /// Installs the conda-forge packages, unless they are already installed. Returns whether they
+    /// are available.
     pub(super) fn try_prebuilt(workspace: &Workspace, step: &Step) -> Result<bool> {
         let prefix = prebuilt_folder(workspace)?;
         let version = Versions::read(workspace)?.prebuilt.kubernetes;
@@ -47,8 +49,8 @@ impl Kubernetes {
         Ok(conda::try_prebuilt("Kubernetes", &prefix, step, install))
     }
 
-    /// Returns the directory that has a file or a link for each program, and compiles them first if
-    /// necessary.
+    /// Returns the directory that contains each binary or a link to it, compiling Kubernetes first
+    /// if necessary.
     pub(super) fn ensure(self, workspace: &Workspace, step: &Step) -> Result<PathBuf> {
         if self == Self::Prebuilt {
             step.note("from conda-forge");

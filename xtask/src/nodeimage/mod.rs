@@ -1,8 +1,8 @@
-//! Our own kind node image, for machines that reach no container registry.
+//! Builds our own kind node image, for hosts that cannot reach a container registry.
 //!
-//! It consists of a base file system from Debian (`base`), Kubernetes (`kubernetes`) and a few
-//! other programs (`programs`), put together with their container images preloaded (`assemble`).
-//! Each part is kept in the cache under a key of its inputs, so a second run takes seconds.
+//! The image consists of a Debian base file system (`base`), Kubernetes (`kubernetes`) and a few
+//! other binaries (`programs`). `assemble` combines them and preloads their container images. Each
+//! part is cached under a hash of its inputs, so a second run only takes seconds.
 
 mod assemble;
 mod base;
@@ -27,23 +27,26 @@ pub(crate) use programs::ensure_etcd;
 /// The name of the image in Docker, without its tag.
 pub(crate) const NAME: &str = "flin-kind-node";
 
-/// The image as it has to be: what it is made of says which one that is.
+/// The description of a node image, identified by a hash of its inputs. The image may not have been
+/// built yet.
 #[derive(Debug)]
 pub(crate) struct NodeImage {
     kubernetes: Kubernetes,
     key: String,
-    /// Its name in Docker.
+    /// The image's name and tag in Docker.
     pub(crate) tag: String,
     file: PathBuf,
 }
 
 impl NodeImage {
-    /// Chooses the image with Kubernetes from conda-forge if possible, and installs those packages.
+    /// Chooses which image to use. Prefers Kubernetes from conda-forge, and installs its packages
+    /// in that case.
     pub(crate) fn choose(workspace: &Workspace, step: &Step) -> Result<Self> {
         let prebuilt = Self::described(workspace, Kubernetes::Prebuilt)?;
         let compiled = Self::described(workspace, Kubernetes::Compiled)?;
 
-        // Once Kubernetes is compiled, keep it. Switching would create the cluster again.
+        // Once Kubernetes has been compiled, keep using it, because switching would recreate the
+        // cluster.
         let needs_compiled = workspace.mode == BuildMode::Release || compiled.file.is_file();
         if needs_compiled || !Kubernetes::try_prebuilt(workspace, step)? {
             return Ok(compiled);
@@ -51,7 +54,7 @@ impl NodeImage {
         Ok(prebuilt)
     }
 
-    /// Whether an image was made before and is still here.
+    /// Returns whether either variant of the image has already been built and is still cached.
     pub(crate) fn is_any_cached(workspace: &Workspace) -> Result<bool> {
         Ok(Self::described(workspace, Kubernetes::Prebuilt)?.is_cached()
             || Self::described(workspace, Kubernetes::Compiled)?.is_cached())
@@ -81,7 +84,7 @@ impl NodeImage {
         docker().args(["image", "inspect", &self.tag]).succeeds()
     }
 
-    /// Makes what is missing of it, and gives it to Docker.
+    /// Builds any missing parts of the image, and loads it into Docker.
     pub(crate) fn ensure(&self, workspace: &Workspace, progress: &Progress) -> Result<()> {
         if !self.is_loaded() {
             if !self.file.is_file() {
@@ -104,6 +107,7 @@ impl NodeImage {
                  pulled"
             );
         }
+
         let base = progress
             .step("install Debian for the node image", |step| base::ensure(workspace, step))?;
         let programs =
@@ -120,7 +124,8 @@ impl NodeImage {
         })
     }
 
-    /// Returns the directory of the programs of Kubernetes, and makes its `kubectl` ours.
+    /// Returns the directory of the Kubernetes binaries, and links its `kubectl` into our tools
+    /// directory.
     fn ensure_kubernetes(&self, workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
         let folder = progress.step("Kubernetes", |step| self.kubernetes.ensure(workspace, step))?;
         workspace.link_tool("kubectl", &folder.join("kubectl"))?;
@@ -133,7 +138,7 @@ impl NodeImage {
     }
 }
 
-/// The folder of the repository that the image is made from.
+/// Returns the repository directory that contains the image's sources.
 fn inputs(workspace: &Workspace) -> PathBuf {
     workspace.root.join("e2e/nodeimage")
 }

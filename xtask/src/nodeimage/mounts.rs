@@ -1,4 +1,4 @@
-//! A folder to build in that leaves nothing behind: no mount, no file.
+//! Provides a temporary build directory that leaves no mounts or files behind.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::shell::run;
 
-/// A folder that is removed, with what was mounted in it, when the work ends or fails.
+/// A directory that is removed on drop, after unmounting everything that is mounted inside it.
 #[derive(Debug)]
 pub(super) struct WorkDir {
     path: PathBuf,
@@ -14,8 +14,8 @@ pub(super) struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates `parent/work-name`, empty. Callers hold the lock of the workspace, so the name is
-    /// free.
+    /// Creates the empty directory `parent/work-name`. Callers hold the workspace lock, so no other
+    /// process can be using the name.
     pub(super) fn make(parent: &Path, name: &str) -> Result<Self> {
         let path = parent.join(format!("work-{name}"));
         unmount_below(&path);
@@ -30,7 +30,7 @@ impl WorkDir {
         &self.path
     }
 
-    /// Shows the folder `source` of the machine at `target`.
+    /// Bind-mounts the host directory `source` at `target`.
     pub(super) fn bind(&mut self, source: &str, target: &Path) -> Result<()> {
         run("mount").args(["--bind", source]).arg(target).quiet()?;
         self.mounts.push(target.to_owned());
@@ -48,7 +48,7 @@ impl WorkDir {
 impl Drop for WorkDir {
     fn drop(&mut self) {
         unmount_below(&self.path);
-        // With something still mounted, removing would reach into the machine itself.
+        // If anything is still mounted, removing the directory would delete the host's own files.
         if mounted_below(&self.path).is_empty() {
             std::fs::remove_dir_all(&self.path).ok();
         } else {
@@ -57,7 +57,7 @@ impl Drop for WorkDir {
     }
 }
 
-/// Takes away what a build that was killed left mounted.
+/// Unmounts everything under `dir`, such as the mounts left behind by a killed build.
 fn unmount_below(dir: &Path) {
     for target in mounted_below(dir).into_iter().rev() {
         run("umount").arg("--lazy").arg(&target).succeeds();

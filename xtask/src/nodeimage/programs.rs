@@ -1,4 +1,5 @@
-//! The programs of a node that are always compiled: etcd, CoreDNS and three small ones of ours.
+//! Builds the node binaries that are always compiled from source: etcd, CoreDNS and three small
+//! tools of our own.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,10 +13,10 @@ use crate::shell::run;
 use crate::versions::Versions;
 use crate::workspace::{Key, Workspace, fill_once, remove_older};
 
-/// The packages of the Go module, except Kubernetes itself.
+/// The packages in the Go module, other than Kubernetes itself.
 const PACKAGES: [&str; 4] = ["./cmd/etcd", "./cmd/coredns", "./cmd/node-agent", "./cmd/crictl"];
 
-/// Names what the programs are made from.
+/// Returns the cache key of the binaries' inputs.
 pub(super) fn key(workspace: &Workspace) -> Result<String> {
     let inputs = inputs(workspace);
     Ok(Key::default()
@@ -25,7 +26,7 @@ pub(super) fn key(workspace: &Workspace) -> Result<String> {
         .short())
 }
 
-/// The folder with the programs, built if they are not there yet.
+/// Returns the directory that contains the binaries, building them first if they are not cached.
 pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     build_once(workspace, step, "programs", |dir| {
         build(workspace, step, &PACKAGES, dir)?;
@@ -37,13 +38,14 @@ pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     })
 }
 
-/// etcd alone, for benchmarks that compare Flin with it.
+/// Builds only etcd, for the benchmarks that compare Flin with it, and returns its path.
 pub(crate) fn ensure_etcd(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let etcd = |dir: &Path| build(workspace, step, &["./cmd/etcd"], dir);
     Ok(build_once(workspace, step, "etcd", etcd)?.join("etcd"))
 }
 
-/// Fills the directory `name` with programs of the Go module, unless it is up to date.
+/// Populates the cache directory `name` with binaries from the Go module, unless it is already up
+/// to date.
 pub(super) fn build_once(
     workspace: &Workspace,
     step: &Step,
@@ -60,7 +62,7 @@ pub(super) fn build_once(
     Ok(dir)
 }
 
-/// Compiles packages of the Go module into `dir`.
+/// Compiles the given packages of the Go module into `dir`.
 pub(super) fn build(
     workspace: &Workspace,
     step: &Step,
@@ -73,8 +75,8 @@ pub(super) fn build(
         .dir(inputs(workspace).join("gomod"))
         .arg("build")
         .args(GO_FLAGS)
-        // The state of our own repository would be linked in and change the programs at every
-        // commit.
+        // Otherwise, Go would embed our repository's state, and the binaries would change with
+        // every commit.
         .args(["-buildvcs=false", "-ldflags"])
         .arg(linker_flags(&Versions::read(workspace)?.kubernetes))
         .arg("-o")
@@ -83,7 +85,8 @@ pub(super) fn build(
         .logged(step.log())
 }
 
-/// Kubernetes takes its version from the linker; kubeadm refuses to work without one.
+/// Returns the linker flags that set the Kubernetes version. kubeadm does not work without a
+/// version.
 fn linker_flags(kubernetes: &str) -> String {
     let mut parts = kubernetes.split('.');
     let major = parts.next().unwrap_or_default();
@@ -97,6 +100,7 @@ fn linker_flags(kubernetes: &str) -> String {
         ("gitCommit", "0000000000000000000000000000000000000000"),
         ("buildDate", "1970-01-01T00:00:00Z"),
     ];
+
     let mut flags = "-s -w".to_owned();
     for (name, value) in values {
         for package in ["k8s.io/component-base/version", "k8s.io/client-go/pkg/version"] {

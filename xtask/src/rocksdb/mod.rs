@@ -1,9 +1,10 @@
-//! Provides RocksDB as one library that every build links, including plain cargo.
+//! Provides RocksDB as a single library that every build links against, including plain cargo
+//! builds.
 //!
-//! Cargo would compile RocksDB again for every profile and target directory. Local builds use the
-//! shared library of conda-forge instead (`prebuilt`), which installs in seconds. Releases and
-//! benchmarks use a static library that is compiled once (`source`), and so do local builds when
-//! conda-forge is not available.
+//! Cargo would otherwise recompile RocksDB for every profile and target directory. Local builds use
+//! the shared library from conda-forge instead (`prebuilt`), which installs in seconds. Releases
+//! and benchmarks use a static library that is compiled once (`source`), and so do local builds
+//! when conda-forge is not available.
 
 mod prebuilt;
 mod source;
@@ -20,20 +21,20 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{BuildMode, Workspace};
 
-/// The crate with the bindings and the sources of RocksDB.
+/// The crate that contains RocksDB's bindings and sources.
 const PACKAGE: &str = "librocksdb-sys";
 
-/// A library in the cache.
+/// A RocksDB library in the cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Library {
-    /// The directory with the shared library of conda-forge.
+    /// The directory with the shared library from conda-forge.
     Shared(PathBuf),
     /// The directory with our own static library.
     Static(PathBuf),
 }
 
 impl Library {
-    /// The library that tests and tools link once [`ensure`] has run.
+    /// Returns the library that tests and tools link against. [`ensure`] must run first.
     pub(crate) fn chosen(workspace: &Workspace) -> Result<Self> {
         match prebuilt::installed(workspace)? {
             Some(folder) if workspace.mode != BuildMode::Release => Ok(Self::Shared(folder)),
@@ -41,18 +42,20 @@ impl Library {
         }
     }
 
-    /// The library that packages and benchmarks link once [`ensure_static`] has run.
+    /// Returns the library that releases and benchmarks link against. [`ensure_static`] must run
+    /// first.
     pub(crate) fn for_release(workspace: &Workspace, architecture: Architecture) -> Result<Self> {
         source::folder(workspace, architecture).map(Self::Static)
     }
 
-    /// Makes `cargo` link this library, whatever the user's environment says.
+    /// Makes `cargo` link against this library, overriding any settings in the user's environment.
     pub(crate) fn link(&self, cargo: Run) -> Run {
         let cargo = cargo.without_env("ROCKSDB_COMPILE").without_env("ROCKSDB_STATIC");
         self.variables().into_iter().fold(cargo, |cargo, (name, value)| cargo.env(name, value))
     }
 
-    /// The environment variables that the build script of [`PACKAGE`] reads.
+    /// Returns the environment variables that point the build script of [`PACKAGE`] at this
+    /// library.
     fn variables(&self) -> Vec<(&'static str, String)> {
         let directory = |folder: &Path| ("ROCKSDB_LIB_DIR", folder.display().to_string());
         match self {
@@ -61,7 +64,7 @@ impl Library {
         }
     }
 
-    /// The cargo configuration that has the same effect as [`Library::link`].
+    /// Returns a cargo configuration that has the same effect as [`Library::link`].
     fn cargo_config(&self) -> String {
         let variables = self.variables().into_iter();
         let env: toml::Table = variables.map(|(name, value)| (name.into(), value.into())).collect();
@@ -69,13 +72,14 @@ impl Library {
     }
 }
 
-/// Installs or compiles the library for tests and tools, and lets plain cargo find it.
+/// Installs or compiles the library for tests and tools, and configures plain cargo to use it.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     if workspace.mode == BuildMode::Release {
         return ensure_static(workspace, step, Architecture::HOST);
     }
 
-    // After a fallback, keep the static library. Switching would rebuild the node.
+    // After falling back to the static library, keep using it, because switching would rebuild the
+    // node.
     let has_fallen_back = prebuilt::installed(workspace)?.is_none()
         && source::is_compiled(workspace, Architecture::HOST)?;
     if has_fallen_back || !prebuilt::try_install(workspace, step)? {
@@ -87,8 +91,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
 
 /// Writes the file that `.cargo/config.toml` includes.
 ///
-/// The file is in the library's directory, and the checkout only links to it. If the library is
-/// deleted, the link dangles, and cargo compiles RocksDB itself as in a fresh clone.
+/// The file is stored in the library's directory, and the checkout only links to it. If the library
+/// is deleted, the link dangles, and cargo compiles RocksDB itself, as it would in a fresh clone.
 fn share_with_cargo(workspace: &Workspace, library: &Library) -> Result<()> {
     let (Library::Shared(folder) | Library::Static(folder)) = library;
     let config = folder.join("cargo.toml");
@@ -106,18 +110,19 @@ fn share_with_cargo(workspace: &Workspace, library: &Library) -> Result<()> {
     symlink(&config, &link).with_context(|| format!("link {}", link.display()))
 }
 
-/// The name of the included file. It contains the version, so that cargo ignores the library of
-/// another commit.
+/// Returns the name of the included file. The name contains the RocksDB version, so that cargo
+/// ignores a library installed for a commit with a different version.
 fn config_name(workspace: &Workspace) -> Result<String> {
     Ok(format!("rocksdb-{}.toml", library_version(workspace)?))
 }
 
-/// Whether another version of Flin, with this `Cargo.lock`, can link the same library.
+/// Returns whether another version of Flin, whose `Cargo.lock` is `other_lock`, can link against
+/// the same library.
 pub(crate) fn is_locked_in(workspace: &Workspace, other_lock: &str) -> Result<bool> {
     Ok(locked_version(other_lock, PACKAGE) == Some(&package_version(workspace)?))
 }
 
-/// The version of [`PACKAGE`], such as `0.19.0+11.8.1`.
+/// Returns the locked version of [`PACKAGE`], such as `0.19.0+11.8.1`.
 fn package_version(workspace: &Workspace) -> Result<String> {
     let lock =
         std::fs::read_to_string(workspace.root.join("Cargo.lock")).context("read Cargo.lock")?;
@@ -125,7 +130,7 @@ fn package_version(workspace: &Workspace) -> Result<String> {
     version.map(str::to_owned).with_context(|| format!("Cargo.lock names no {PACKAGE}"))
 }
 
-/// The version of RocksDB itself, such as `11.8.1`.
+/// Returns the version of RocksDB itself, such as `11.8.1`.
 fn library_version(workspace: &Workspace) -> Result<String> {
     let package = package_version(workspace)?;
     let (_, library) = package
@@ -140,7 +145,8 @@ fn locked_version<'a>(lock: &'a str, package: &str) -> Option<&'a str> {
     lines.next()?.strip_prefix("version = \"")?.strip_suffix('"')
 }
 
-/// The directory of [`PACKAGE`] in cargo's registry. Cargo downloads the crate if necessary.
+/// Returns the directory of [`PACKAGE`] in cargo's registry. Cargo downloads the crate if
+/// necessary.
 fn package_folder(workspace: &Workspace) -> Result<PathBuf> {
     let metadata = run("cargo")
         .dir(&workspace.root)

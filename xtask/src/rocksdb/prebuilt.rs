@@ -1,8 +1,9 @@
-//! The shared RocksDB library of conda-forge.
+//! Installs the shared RocksDB library from conda-forge.
 //!
-//! Programs must find the library at run time, also when plain cargo has linked them. An rpath
-//! would need compiler flags, which a user's `RUSTFLAGS` replace. So the library gets its own
-//! absolute path as its soname, and the linker copies that path into every program.
+//! Binaries must find the library at run time, even if they were linked by plain cargo. Setting an
+//! rpath would require compiler flags, which a user's `RUSTFLAGS` would override. Instead, the
+//! library's soname is set to its own absolute path, which the linker then copies into every
+//! binary.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -16,35 +17,36 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Workspace, is_filled};
 
-/// The directory for the linker, inside the environment. It contains only RocksDB and its C++
-/// runtime, so that the linker takes no other library from conda-forge.
+/// The linker's search directory inside the conda environment. It contains only RocksDB and its C++
+/// runtime, so that the linker does not pick up any other library from conda-forge.
 const LINK_FOLDER: &str = "link";
 
-/// The library, as the linker looks for it.
+/// The file name that the linker looks for.
 const LIBRARY: &str = "librocksdb.so";
 
-/// The copy with the new soname. It stays in `lib`, because the library looks for its dependencies
-/// in its own directory.
+/// The copy of the library that has the new soname. It must stay in `lib`, because the library
+/// looks for its dependencies in its own directory.
 const PATCHED_LIBRARY: &str = "lib/librocksdb-flin.so";
 
-/// A program that only starts if the library can be linked and loaded.
+/// A C program that checks whether the library can be linked and loaded.
 const PROBE: &str = "void *rocksdb_options_create(void);
 int main(void) { return !rocksdb_options_create(); }
 ";
 
-/// Where an image keeps the library and its dependencies.
+/// The directory in a container image that holds the library and its dependencies.
 const IMAGE_FOLDER: &str = "/usr/local/lib/rocksdb";
 
-/// The headers that must be identical to the crate's: the C API, and the version.
+/// The headers that must be identical to the crate's copies: the C API and the version.
 const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
 
-/// The directory for the linker, if the library is installed.
+/// Returns the linker's search directory, if the library is installed.
 pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
     let prefix = prefix(workspace)?;
     Ok(is_intact(&prefix).then(|| prefix.join(LINK_FOLDER)))
 }
 
-/// Whether the library is complete and still at the path in its soname. The cache may have moved.
+/// Returns whether the library is fully installed and still at the path in its soname, which is not
+/// the case if the cache was moved.
 fn is_intact(prefix: &Path) -> bool {
     let Ok(library) = prefix.join(PATCHED_LIBRARY).canonicalize() else { return false };
 
@@ -54,14 +56,16 @@ fn is_intact(prefix: &Path) -> bool {
     is_filled(prefix) && input == Some(library)
 }
 
-/// Installs the library unless it is there. Returns false if conda-forge has no suitable one.
+/// Installs the library, unless it is already installed. Returns false if conda-forge has no
+/// suitable library.
 pub(super) fn try_install(workspace: &Workspace, step: &Step) -> Result<bool> {
     let prefix = prefix(workspace)?;
     if !is_intact(&prefix) {
         std::fs::remove_dir_all(&prefix).ok();
     }
 
-    // The other variant of the package links its own jemalloc, in addition to the node's.
+    // Select the default variant, because the other variant links its own jemalloc in addition to
+    // the node's.
     let rocksdb = format!("rocksdb={}=*_default", library_version(workspace)?);
 
     Ok(conda::try_prebuilt("RocksDB", &prefix, step, || {
@@ -77,7 +81,8 @@ fn prefix(workspace: &Workspace) -> Result<PathBuf> {
     Ok(conda::prebuilt_folder(workspace, "rocksdb", &library_version(workspace)?))
 }
 
-/// Fails unless the installed library is the one that the crate generates its bindings for.
+/// Fails unless the installed library's headers match the headers that the crate generates its
+/// bindings from.
 fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
     let read =
         |path: PathBuf| std::fs::read(&path).with_context(|| format!("cannot read {path:?}"));
@@ -103,9 +108,10 @@ fn set_soname(prefix: &Path, step: &Step) -> Result<()> {
 
 /// Creates the [`LINK_FOLDER`].
 ///
-/// Unlike lld, GNU ld also checks the dependencies of the library. It would look for them next to
-/// a symbolic link, so a linker script names the library instead. The C++ runtime of the system may
-/// be too old for that check.
+/// Unlike lld, GNU ld also checks the library's dependencies. If the library were a symbolic link,
+/// ld would look for them next to the link, so a linker script refers to the library instead. The
+/// directory also provides conda-forge's C++ runtime, because the system's may be too old for that
+/// check.
 fn fill_link_folder(prefix: &Path) -> Result<()> {
     let folder = prefix.join(LINK_FOLDER);
     std::fs::create_dir(&folder)?;
@@ -115,7 +121,7 @@ fn fill_link_folder(prefix: &Path) -> Result<()> {
     Ok(symlink(prefix.join("lib/libstdc++.so.6"), folder.join("libstdc++.so"))?)
 }
 
-/// Fails unless this machine can link and load the library.
+/// Fails unless the host can link and load the library.
 fn probe(prefix: &Path, step: &Step) -> Result<()> {
     let source = prefix.join("probe.c");
     let program = prefix.join("probe");
@@ -129,7 +135,7 @@ fn probe(prefix: &Path, step: &Step) -> Result<()> {
         .context("the library of conda-forge does not work on this machine")
 }
 
-/// The path of the shared RocksDB library that `program` needs, if it needs one.
+/// Returns the path of the shared RocksDB library that `program` depends on, if any.
 pub(crate) fn shared_library_of(
     program: &Path,
     architecture: Architecture,
@@ -139,10 +145,11 @@ pub(crate) fn shared_library_of(
     Ok(rocksdb.map(|library| library.file))
 }
 
-/// Makes `program`, a copy for an image, load the shared library `rocksdb` from a fixed directory.
-/// Returns that directory, which must receive all libraries from the directory of `rocksdb`.
+/// Patches `program`, which is a copy destined for an image, to load the shared library `rocksdb`
+/// from a fixed directory. Returns that directory. The caller must copy all libraries from
+/// `rocksdb`'s directory into it.
 ///
-/// The path in the cache would not do, because a pod can mount a volume over it.
+/// The path in the cache cannot be used, because a pod could mount a volume over it.
 pub(crate) fn relocate(program: &Path, rocksdb: &Path) -> Result<&'static str> {
     let name = rocksdb.file_name().context("a library has a name")?;
     let prefix = rocksdb.ancestors().nth(2).context("a library is in an environment")?;

@@ -1,7 +1,8 @@
-//! Compiles RocksDB into a static library, once per version, set of features and compiler.
+//! Compiles RocksDB into a static library, once per combination of version, features and compiler.
 //!
-//! Cargo would compile it file by file, and spend most of that time reading the same headers again.
-//! This is a unity build instead: a few source files include all others, as in RocksDB's Makefile.
+//! Cargo would compile it file by file, and spend most of that time reparsing the same headers.
+//! This module uses a unity build instead, like RocksDB's Makefile: a few source files include all
+//! the others.
 
 use std::path::{Path, PathBuf};
 
@@ -13,15 +14,15 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Key, Workspace, files_below, remove_older};
 
-/// The library, as the linker looks for it.
+/// The file name that the linker looks for.
 const LIBRARY: &str = "librocksdb.a";
-/// The package's list of the source files to compile, which its build script reads.
+/// The package's list of source files to compile, which its build script reads.
 const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
-/// The number of files that the unity build compiles: enough to keep several cores busy, and each
-/// needs less than 2 GB.
+/// The number of files in the unity build. This is enough to keep several cores busy, and to keep
+/// the memory needed for each file below 2 GB.
 const UNITY_FILES: usize = 8;
 
-/// The folder that the library is kept in, whether or not it is there yet.
+/// Returns the library's cache directory, whether or not the library has been compiled.
 pub(super) fn folder(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
     let version = package_version(workspace)?;
     let features = features(workspace)?.join(",");
@@ -38,13 +39,13 @@ pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> 
     Ok(folder(workspace, architecture)?.join(LIBRARY).is_file())
 }
 
-/// The features that the workspace selects; the package that compiles the library has the same
-/// names for them.
+/// Returns the RocksDB features that the workspace enables. The package that compiles the library
+/// uses the same feature names.
 fn features(workspace: &Workspace) -> Result<Vec<String>> {
     workspace.manifest_value(&["workspace", "dependencies", "rocksdb", "features"])
 }
 
-/// Compiles the library if it is not there yet.
+/// Compiles the library, unless it is cached.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architecture) -> Result<()> {
     let folder = folder(workspace, architecture)?;
     let library = folder.join(LIBRARY);
@@ -53,7 +54,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
         return Ok(());
     }
 
-    // The compiler of a killed run may still be writing, so each run has its own directory.
+    // Use a separate directory for each run, because the compiler of a killed run may still be
+    // writing to its own.
     let libraries = workspace.cache.join("rocksdb");
     let build = libraries.join(format!("build-{}", std::process::id()));
     remove_older(&libraries, "build", &libraries).ok();
@@ -62,27 +64,32 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
     let target = build.join("target");
     copy_package(workspace, &source)?;
     merge_sources(&source)?;
+
     let cargo = run("cargo")
         .dir(&source)
         .env("CARGO_TARGET_DIR", &target)
-        // With this set in the user's environment, nothing would be compiled.
+        // Without this, a library configured in the user's environment would be used, and nothing
+        // would be compiled.
         .env("ROCKSDB_COMPILE", "1")
         .args(["build", "--release", "--features", &features(workspace)?.join(",")]);
     architecture.select(cargo).logged(step.log())?;
+
     let built = newest_library(&target)?;
     std::fs::create_dir_all(&folder)?;
     let unfinished = folder.join("unfinished");
     std::fs::copy(&built, &unfinished).with_context(|| format!("copy {}", built.display()))?;
-    // Debug information would make it thirty times as large, and every link as slow.
+    // Debug information would make the library 30 times larger, and slow down every link
+    // accordingly.
     run(architecture.tool("strip")).arg("--strip-debug").arg(&unfinished).logged(step.log())?;
     std::fs::rename(&unfinished, &library)?;
-    // Gigabytes of objects that are all in the library now.
+
+    // Delete the gigabytes of object files, which are all contained in the library.
     std::fs::remove_dir_all(&build).ok();
     Ok(())
 }
 
-/// Copies the package with RocksDB's sources out of cargo's registry, as a workspace with the
-/// locked dependencies.
+/// Copies the package that contains RocksDB's sources out of cargo's registry, and makes it a
+/// standalone workspace with our locked dependencies.
 fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
     let from = &package_folder(workspace)?;
     for file in files_below(from)? {
@@ -90,6 +97,7 @@ fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
         std::fs::create_dir_all(copy.parent().unwrap_or(to))?;
         std::fs::copy(&file, &copy).with_context(|| format!("copy {}", file.display()))?;
     }
+
     std::fs::copy(workspace.root.join("Cargo.lock"), to.join("Cargo.lock"))?;
     let manifest = to.join("Cargo.toml");
     let text = std::fs::read_to_string(&manifest)?;
@@ -97,7 +105,7 @@ fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the source files in the package's list by [`UNITY_FILES`] that include them.
+/// Replaces the files in the package's source list with [`UNITY_FILES`] files that include them.
 fn merge_sources(package: &Path) -> Result<()> {
     let list = package.join(SOURCE_LIST);
     let text = std::fs::read_to_string(&list)
@@ -106,6 +114,7 @@ fn merge_sources(package: &Path) -> Result<()> {
     for name in text.split_whitespace().filter(|name| *name != "util/build_version.cc") {
         sources.push((name, package.join("rocksdb").join(name).metadata()?.len()));
     }
+
     let mut names = String::new();
     for (number, part) in split_evenly(&sources, UNITY_FILES).into_iter().enumerate() {
         let name = format!("unity_{number}.cc");
@@ -117,14 +126,15 @@ fn merge_sources(package: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Splits names with their sizes into at most `parts` runs of about the same size, in their order.
+/// Splits files, given as name and size, into at most `parts` consecutive runs of roughly equal
+/// total size.
 fn split_evenly<'a>(files: &[(&'a str, u64)], parts: usize) -> Vec<Vec<&'a str>> {
     let total: u64 = files.iter().map(|(_, size)| size).sum();
     let mut runs = vec![Vec::new(); parts];
-    let mut before = 0;
+    let mut offset = 0;
     for (name, size) in files {
-        runs[(before * parts as u64 / total.max(1)) as usize].push(*name);
-        before += size;
+        runs[(offset * parts as u64 / total.max(1)) as usize].push(*name);
+        offset += size;
     }
     runs.retain(|run| !run.is_empty());
     runs

@@ -1,7 +1,7 @@
-//! Runs the frameworks' own test suites, and compares their failures with the expected ones.
+//! Runs the frameworks' own test suites, and compares their failures with the expected failures.
 //!
-//! The suites have fixed addresses and delete what they find there. So each runs in a network
-//! namespace of its own, in which there is nothing but its server.
+//! The suites connect to fixed addresses and delete any data that they find there. Each suite
+//! therefore runs in its own network namespace, which contains nothing but its server.
 
 mod report;
 mod suite;
@@ -33,9 +33,9 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs one suite on each core: they mostly wait, but some of their tests fail on a busy
-    /// machine. Expected failures are not counted, and a suite that cannot run counts as one
-    /// failure.
+    /// Runs the suites, one per core. They spend most of their time waiting, but some of their
+    /// tests fail on a busy host. Expected failures are not counted, and a suite that cannot run
+    /// counts as one failure.
     pub(crate) fn run(self, suites: &[Suite], units: Units) -> Result<Tests> {
         suites.iter().try_for_each(|suite| suite.install(self.workspace, self.step))?;
         let mut all = Tests::default();
@@ -48,14 +48,19 @@ impl Runner<'_> {
 
     fn check(self, suite: &Suite) -> Result<Tests> {
         let report = self.execute(suite, &[])?;
-        let is_expected = |test: &String| suite.expected_failures().any(|n| n == short_name(test));
+        let is_expected =
+            |test: &String| suite.expected_failures().any(|name| name == short_name(test));
         let (expected, first_failures): (Vec<_>, Vec<_>) =
             report.failed.into_iter().partition(is_expected);
         let unexpected = self.rerun(suite, first_failures.clone())?;
+
         let ignored = expected.len();
         let failed = unexpected.len();
         let passed = report.passed.len() + first_failures.len() - failed;
         println!("{}: {passed} passed, {ignored} failed as expected, {failed} failed", suite.name);
+
+        // On Flin, report stale expectations, and check whether the unexpected failures also occur
+        // on Redis.
         let mut on_redis = Report::default();
         if self.server == Kind::Flin {
             let has_failed = |name: &str| expected.iter().any(|test| short_name(test) == name);
@@ -66,6 +71,7 @@ impl Runner<'_> {
                 on_redis = Self { server: Kind::Redis, ..self }.execute(suite, &unexpected)?;
             }
         }
+
         let describe = |test: &String| {
             let remark = if on_redis.failed.contains(test) { " (fails on Redis too)" } else { "" };
             Failure::new(format!("{}: {test}{remark}", suite.name), "")
@@ -74,7 +80,7 @@ impl Runner<'_> {
         Ok(Tests { passed, failed, failures, programs: 1, ..Tests::default() })
     }
 
-    /// Runs failed tests again as often as the suite allows, and returns those that have never
+    /// Reruns failed tests as many times as the suite allows, and returns the tests that never
     /// passed.
     fn rerun(self, suite: &Suite, mut failed: Vec<String>) -> Result<Vec<String>> {
         for _ in 0..suite.reruns {
@@ -87,12 +93,13 @@ impl Runner<'_> {
         Ok(failed)
     }
 
-    /// Runs the tests in `only`, or all, against a new server on port 6379.
+    /// Runs the tests in `only`, or all tests if it is empty, against a fresh server on port 6379.
     fn execute(self, suite: &Suite, only: &[String]) -> Result<Report> {
         let name = format!("{}-{}", suite.name, self.server.name());
         let data = self.workspace.cache.join(suite::GROUP).join("data").join(name);
         std::fs::remove_dir_all(&data).ok();
-        // With the namespace of processes end all workers that a test has left behind.
+
+        // When the PID namespace ends, it kills any workers that the tests have left running.
         let isolation = shell::run("unshare")
             .args(["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
             .args(["sh", "-c", r#"PATH="$PATH:/sbin" ip link set lo up && "$@"; exit"#, "sh"])
@@ -102,9 +109,11 @@ impl Runner<'_> {
             .arg("--data")
             .arg(&data)
             .arg("--");
+
         let log = data.join("tests.log");
         let command = suite.command(self.workspace, only)?.through(isolation);
         let status = command.timeout(TIMEOUT).status_logged(&log)?;
+
         let output = std::fs::read(&log).with_context(|| format!("read {}", log.display()))?;
         let report = Report::parse(&String::from_utf8_lossy(&output));
         let results = if status.success() { &report.passed } else { &report.failed };
@@ -118,7 +127,7 @@ impl Runner<'_> {
     }
 }
 
-/// The name of a test without its file, class and parameters.
+/// Returns the name of a test without its file, class and parameters.
 fn short_name(test: &str) -> &str {
     let path = test.split_once('[').map_or(test, |(path, _)| path);
     path.rsplit_once("::").map_or(path, |(_, name)| name)

@@ -1,13 +1,13 @@
-//! Reads the results of tests from the output of `pytest -rpfE` and of `go test -v`.
+//! Parses test results from the output of `pytest -rpfE` and `go test -v`.
 
 use std::collections::BTreeSet;
 
-/// The names of the tests that ran.
+/// The names of the tests that ran, grouped by outcome.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) passed: BTreeSet<String>,
     pub(super) failed: BTreeSet<String>,
-    /// Whether a program ended before its last test.
+    /// Whether a test process exited before running all its tests.
     pub(super) aborted: bool,
 }
 
@@ -22,7 +22,7 @@ impl Report {
                 "FAILED" | "ERROR" if before(" ").contains(".py") => {
                     report.failed.extend([before(" - ")]);
                 }
-                // The parameters of a subtest stand before its name, and may have spaces.
+                // A subtest's parameters come before its name, and may contain spaces.
                 _ if word.starts_with("SUBFAILED") => {
                     let name = rest.split(' ').find(|part| part.contains(".py::"));
                     report.failed.extend(name.map(str::to_owned));
@@ -33,7 +33,8 @@ impl Report {
                 _ => report.aborted |= word.starts_with("!!!") || line.ends_with(" failed]"),
             }
         }
-        // A test whose teardown fails is listed twice.
+
+        // A test whose teardown fails is listed as both passed and failed.
         report.passed.retain(|test| !report.failed.contains(test));
         report
     }

@@ -1,5 +1,5 @@
-//! The description of a suite in `e2e/frameworks/suites`: its source, its tests, and those that are
-//! expected to fail.
+//! Reads the suite descriptions in `e2e/frameworks/suites`, which specify each suite's source, its
+//! tests, and its expected failures.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,10 +15,11 @@ use crate::workspace::{Workspace, files_below, fill_once};
 
 const NAMES: [&str; 6] = ["redis-py", "rq", "asynq", "django-redis", "kombu", "celery"];
 
-/// The folder in `e2e` and in the cache.
+/// The suites' directory, relative to both `e2e` and the cache.
 pub(super) const GROUP: &str = "frameworks/suites";
 
-/// As `python -m pytest`, but without waiting at the end for workers that a test has left behind.
+/// A script equivalent to `python -m pytest`, except that it exits without waiting for workers that
+/// the tests have left running.
 const PYTEST: &str = "import os, sys, pytest; sys.path[0] = os.getcwd(); \
                       code = pytest.main(); sys.stdout.flush(); os._exit(code)";
 
@@ -28,25 +29,27 @@ const PYTEST: &str = "import os, sys, pytest; sys.path[0] = os.getcwd(); \
 pub(crate) struct Suite {
     #[serde(skip)]
     pub(super) name: String,
-    /// A source distribution on PyPI, as `name==version`. Without one, the tests are Go packages
+    /// A source distribution on PyPI, as `name==version`. If unset, the tests are in Go packages
     /// that `e2e/frameworks/go` depends on.
     sdist: Option<String>,
-    /// Files of pytest, or Go packages.
+    /// The pytest files or Go packages to run.
     tests: Vec<String>,
     #[serde(default)]
     arguments: Vec<String>,
     #[serde(default)]
     environment: BTreeMap<String, String>,
-    /// How often failed tests are run again, for a suite that has races of its own.
+    /// The number of times to rerun failed tests, for suites that have race conditions of their
+    /// own.
     #[serde(default)]
     pub(super) reruns: u32,
-    /// Names of tests, without file, class and parameters, by the reason why they fail.
+    /// The names of the tests that are expected to fail, without file, class or parameters, grouped
+    /// by the reason for the failure.
     #[serde(default)]
     expected_failures: BTreeMap<String, Vec<String>>,
 }
 
 impl Suite {
-    /// The suites with these names, or all if there are no names.
+    /// Returns the named suites, or all suites if `names` is empty.
     pub(crate) fn select(workspace: &Workspace, names: &[String]) -> Result<Vec<Self>> {
         let all = NAMES.map(str::to_owned);
         let names = if names.is_empty() { &all } else { names };
@@ -69,11 +72,12 @@ impl Suite {
         self.expected_failures.values().flatten().map(String::as_str)
     }
 
-    /// Fetches all that the tests need, for they run without a network.
+    /// Downloads everything that the tests need, because they run without network access.
     pub(super) fn install(&self, workspace: &Workspace, step: &Step) -> Result<()> {
         let Some(sdist) = &self.sdist else {
             return self.go_test(workspace).arg("-run=^$").logged(step.log());
         };
+
         Programs::new(workspace, GROUP, Language::Python)?.install(step)?;
         let folder = source_folder(workspace, sdist);
         let fetch = || {
@@ -86,7 +90,8 @@ impl Suite {
         fill_once(&folder, fetch).map(drop)
     }
 
-    /// Runs the tests with these full names, or all if there are no names.
+    /// Prepares a command that runs the tests whose full names are in `only`, or all tests if it is
+    /// empty.
     pub(super) fn command(&self, workspace: &Workspace, only: &[String]) -> Result<Run> {
         let command = match &self.sdist {
             None if only.is_empty() => self.go_test(workspace),

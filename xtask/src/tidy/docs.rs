@@ -1,8 +1,8 @@
-//! The documentation: every link leads somewhere, and every path and name of the code that a page
-//! mentions exists.
+//! Checks the documentation: every link must resolve, and every source path and identifier that a
+//! page mentions must exist.
 //!
-//! The other direction is checked too: code, charts and released versions name only pages and
-//! headings that exist.
+//! The reverse direction is checked too: code, charts and released versions may only refer to pages
+//! and headings that exist.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -12,26 +12,27 @@ use anyhow::Result;
 use crate::docs::links::{REPOSITORY, resolve};
 use crate::workspace::files_below;
 
-/// Folders in the root of a checkout that are not part of it.
+/// The top-level directories in a checkout that are not part of the repository.
 const IGNORED: [&str; 2] = ["target", "flin-data"];
 
-/// A page of Markdown.
+/// A Markdown page.
 struct Page {
-    /// From the root, with `/` between the parts.
+    /// The path relative to the repository root, with `/` as the separator.
     path: String,
     text: String,
 }
 
-/// What pages may refer to.
+/// Everything that pages may refer to.
 struct Tree<'a> {
     pages: &'a [Page],
-    /// Whether there is a file or folder with this path from the root.
+    /// Returns whether a file or directory exists at the given path, relative to the repository
+    /// root.
     exists: &'a dyn Fn(&str) -> bool,
-    /// Every word of the Rust code, comments included.
+    /// Every word in the Rust sources, including comments.
     words: HashSet<&'a str>,
 }
 
-/// Checks all pages below `root`; `sources` are the texts of its Rust files.
+/// Checks all pages under `root`. `sources` yields the contents of the repository's Rust files.
 fn check<'a>(root: &Path, sources: impl Iterator<Item = &'a str>) -> Result<Vec<String>> {
     let pages = read_pages(root)?;
     let words = sources.flat_map(|text| text.split(|c: char| !is_part_of_name(c))).collect();
@@ -39,7 +40,7 @@ fn check<'a>(root: &Path, sources: impl Iterator<Item = &'a str>) -> Result<Vec<
     Ok(pages.iter().flat_map(|page| tree.problems(page)).collect())
 }
 
-/// Returns those of `targets`, which are links from the root, that lead nowhere.
+/// Returns the broken links among `targets`, which are relative to the repository root.
 fn broken(root: &Path, targets: &[String]) -> Result<Vec<String>> {
     let pages = read_pages(root)?;
     let exists = |path: &str| root.join(path).exists();
@@ -59,11 +60,14 @@ fn read_pages(root: &Path) -> Result<Vec<Page>> {
             files.extend(files_below(&entry.path())?);
         }
     }
+
     let mut pages = Vec::new();
-    for file in files.iter().filter(|file| file.extension().is_some_and(|end| end == "md")) {
+    for file in
+        files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "md"))
+    {
         let path = file.strip_prefix(root).unwrap_or(file).to_string_lossy().into_owned();
-        // Parts of generated pages lie beside the code, and their links are those of the whole
-        // page.
+        // Skip the fragments of generated pages that are stored next to the code. Their links are
+        // relative to the generated page.
         if !path.contains("/src/") {
             pages.push(Page { path, text: std::fs::read_to_string(file)? });
         }
@@ -80,15 +84,17 @@ impl Tree<'_> {
                 problems.push(format!("{}: `{word}` in a command does not exist", page.path));
             }
         }
+
         for paragraph in without_blocks(&page.text).split("\n\n") {
             let mut prose = String::new();
-            for (at, part) in paragraph.split('`').enumerate() {
-                if at % 2 == 0 {
+            for (index, part) in paragraph.split('`').enumerate() {
+                if index % 2 == 0 {
                     prose += part;
                 } else if !self.knows(part) {
                     problems.push(format!("{}: `{part}` does not exist", page.path));
                 }
             }
+
             for rest in prose.split("](").skip(1) {
                 let target = rest.split(')').next().unwrap_or_default();
                 if !self.leads_somewhere(page, target) {
@@ -99,14 +105,15 @@ impl Tree<'_> {
         problems
     }
 
-    /// Whether a word in code type exists, if it looks like a path in this tree or like a path of
-    /// Rust.
+    /// Returns whether the text of a code span exists, if it looks like a repository path or a Rust
+    /// path. Any other text is accepted.
     fn knows(&self, code: &str) -> bool {
         if let Some((_, name)) = code.rsplit_once("::")
             && code.chars().all(|c| is_part_of_name(c) || c == ':')
         {
             return self.words.contains(name);
         }
+
         let is_path = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
         match code.split_once('/') {
             Some((top, _)) if code.chars().all(is_path) && !top.is_empty() => {
@@ -124,6 +131,7 @@ impl Tree<'_> {
         if target.contains("://") {
             return true;
         }
+
         let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
         let path = if file.is_empty() { page.path.clone() } else { resolve(&page.path, file) };
         if anchor.is_empty() {
@@ -138,12 +146,12 @@ fn is_part_of_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// `text` without its blocks of code.
+/// Returns `text` without its code blocks.
 fn without_blocks(text: &str) -> String {
     text.split("```").step_by(2).collect()
 }
 
-/// The anchors that GitHub gives the headings of a page.
+/// Returns the anchors that GitHub generates for a page's headings.
 fn anchors(text: &str) -> impl Iterator<Item = String> {
     let text = without_blocks(text);
     let headings: Vec<String> =
@@ -164,11 +172,11 @@ mod tests {
     use crate::released::{self, git};
     use crate::workspace::Workspace;
 
-    /// A page of the manual, as a file that is no page names it.
+    /// The pattern that matches a reference to a manual page in a non-Markdown file.
     const MENTION: &str = "docs/[A-Za-z0-9/_-]+\\.md(#[a-z0-9-]+)?";
 
-    /// What matches `pattern` in the files at `paths`: those of a commit, or without one those of
-    /// the work tree.
+    /// Returns the matches of `pattern` in the files at `paths`. Searches `commit` if given, and
+    /// the working tree otherwise.
     fn grep(
         workspace: &Workspace,
         pattern: &str,
@@ -205,13 +213,13 @@ mod tests {
     #[test]
     fn code_and_charts_name_only_pages_that_exist() {
         let workspace = Workspace::open().unwrap();
-        // These two files have made-up pages in their tests.
+        // Exclude these two files, because their tests mention made-up pages.
         let paths = [":!*.md", ":!xtask/src/tidy/docs.rs", ":!xtask/src/docs/links.rs"];
         let mentions = grep(&workspace, MENTION, None, &paths);
         assert_eq!(broken(&workspace.root, &mentions).unwrap(), [""; 0]);
     }
 
-    /// A release cannot be changed, and its alerts link to the newest docs.
+    /// A release cannot be changed, and its alerts link to the latest docs.
     #[test]
     fn links_that_releases_give_to_users_still_work() {
         let workspace = Workspace::open().unwrap();
@@ -220,7 +228,7 @@ mod tests {
             let shipped = ["charts", "crds", "examples", "*.proto"];
             targets.extend(grep(&workspace, MENTION, Some(&release.commit), &shipped));
         }
-        assert!(targets.iter().any(|it| it == "docs/MONITORING.md#flinclusterunavailable"));
+        assert!(targets.iter().any(|target| target == "docs/MONITORING.md#flinclusterunavailable"));
         assert_eq!(broken(&workspace.root, &targets).unwrap(), [""; 0]);
     }
 
@@ -244,7 +252,7 @@ mod tests {
         let root = Workspace::open().unwrap().root;
         let contents = std::fs::read_to_string(root.join("docs/SUMMARY.md")).unwrap();
         for page in read_pages(&root).unwrap() {
-            // Besides the first page, those at the top only forward old links.
+            // Apart from the front page, the top-level pages only exist to redirect old links.
             if let Some(path) = page.path.strip_prefix("docs/").filter(|path| path.contains('/')) {
                 assert!(contents.contains(&format!("]({path})")), "docs/SUMMARY.md lacks {path}");
             }

@@ -1,5 +1,5 @@
-//! Which package may import which (docs/internals/architecture.md), and libraries that only one
-//! crate may use.
+//! Checks which packages may import which (see docs/internals/architecture.md), and that certain
+//! libraries are only used by designated crates.
 
 use anyhow::{Context, Result};
 use toml::Table;
@@ -7,7 +7,7 @@ use toml::Table;
 use super::SourceFile;
 use super::source::{code, line_with};
 
-/// For each part of the tree, the parts it may depend on.
+/// The parts (package directories) that each part may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
     ("mutant", &[]),
     ("powercut", &[]),
@@ -127,10 +127,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];
 
-/// The parts that are not shipped. Others may depend on them only in tests and examples.
+/// The parts that are not shipped. Shipped parts may only depend on them in tests and examples.
 const TEST_TOOLS: [&str; 7] = ["baseline", "check", "e2e", "fakes", "fuzz", "powercut", "sim"];
 
-/// Libraries that only these parts may depend on.
+/// Restricted libraries, each with the parts that may depend on it.
 const HIDDEN: &[(&str, &[&str])] = &[
     ("rocksdb", &["engine", "baseline"]),
     ("raft", &["replica"]),
@@ -140,7 +140,7 @@ const HIDDEN: &[(&str, &[&str])] = &[
     ("k8s-openapi", &["crds", "operator", "e2e"]),
 ];
 
-/// Libraries that even the parts that use them do not hand on.
+/// Libraries that must not be re-exported, each preceded by the part that uses it.
 const NOT_REEXPORTED: [(&str, &str); 2] = [("engine", "rocksdb"), ("replica", "raft")];
 
 /// Checks the dependencies of one package.
@@ -152,13 +152,14 @@ pub(super) fn check_manifest(part: &str, manifest: &str) -> Result<Vec<String>> 
             "{part}: no rule says what it may import; add it to LAYERS in xtask/src/tidy/imports.rs"
         )]);
     };
+
     let mut problems = Vec::new();
     for table in ["dependencies", "dev-dependencies", "build-dependencies"] {
         let Some(dependencies) = manifest.get(table).and_then(toml::Value::as_table) else {
             continue;
         };
         for name in dependencies.keys() {
-            // The embedded library is called as what it embeds.
+            // The embedded library's package is named just `flin`, without the `flin-` prefix.
             if let Some(other) = name.strip_prefix("flin-").or((name == "flin").then_some("flin"))
                 && !allowed.contains(&other)
             {
@@ -183,7 +184,7 @@ pub(super) fn check_manifest(part: &str, manifest: &str) -> Result<Vec<String>> 
     Ok(problems)
 }
 
-/// Checks that a file does not hand on a hidden library under its own name.
+/// Checks that a file does not re-export a restricted library.
 pub(super) fn check_source(file: &SourceFile) -> Vec<String> {
     let code = code(&file.text);
     let mut problems = Vec::new();

@@ -1,5 +1,5 @@
-//! Rules that no compiler checks: which package may import which, what pure code may not use, how
-//! long files may be, and no import cycles.
+//! Checks the rules that the compiler cannot check: which packages may import which, what pure code
+//! must not use, how long files may be, and that there are no import cycles.
 
 mod cycles;
 #[cfg(test)]
@@ -15,20 +15,20 @@ use anyhow::{Result, bail};
 
 use crate::workspace::files_below;
 
-/// The crates that use no clock, no randomness, no input or output and no unordered map.
+/// The crates that must not use clocks, randomness, I/O or unordered maps.
 const PURE: [&str; 10] =
     ["rdb", "acl", "batch", "storage", "data", "meta", "replica", "resp", "check", "settings"];
 
-/// One file of Rust, with its place in the tree.
+/// A Rust source file, and its location in the repository.
 pub(crate) struct SourceFile {
-    /// From the root, with `/` between the parts.
+    /// The path relative to the repository root, with `/` as the separator.
     path: String,
-    /// The part of the tree it belongs to: `data`, `node`, `xtask`.
+    /// The part (package directory) that the file belongs to, such as `data`, `node` or `xtask`.
     part: String,
     text: String,
 }
 
-/// Prints the import cycles that are left, crate by crate.
+/// Prints the remaining import cycles of each crate.
 pub(crate) fn print_cycles(root: &Path) -> Result<()> {
     for (name, cycles) in cycles::find(&source_files(root)?) {
         if !cycles.is_empty() {
@@ -38,13 +38,14 @@ pub(crate) fn print_cycles(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads the tree and fails with everything that breaks a rule, one line each.
+/// Checks the repository, and fails with one line for each rule violation.
 pub(crate) fn check(root: &Path) -> Result<()> {
     let mut problems = Vec::new();
     for (part, folder) in parts(root)? {
         let manifest = std::fs::read_to_string(folder.join("Cargo.toml"))?;
         problems.extend(imports::check_manifest(&part, &manifest)?);
     }
+
     let files = source_files(root)?;
     for file in &files {
         problems.extend(imports::check_source(file));
@@ -58,6 +59,7 @@ pub(crate) fn check(root: &Path) -> Result<()> {
     if problems.is_empty() {
         return Ok(());
     }
+
     problems.sort();
     bail!(
         "{}\n{} rules broken; docs/internals/development.md says why they are there",
@@ -66,7 +68,7 @@ pub(crate) fn check(root: &Path) -> Result<()> {
     )
 }
 
-/// Every file of Rust in the packages of the workspace.
+/// Returns every Rust file in the workspace's packages.
 fn source_files(root: &Path) -> Result<Vec<SourceFile>> {
     let mut files = Vec::new();
     for (part, folder) in parts(root)? {
@@ -81,7 +83,7 @@ fn source_files(root: &Path) -> Result<Vec<SourceFile>> {
     Ok(files)
 }
 
-/// Every package of the workspace, by the name of its folder.
+/// Returns the directory name and path of every package in the workspace.
 fn parts(root: &Path) -> Result<Vec<(String, std::path::PathBuf)>> {
     let mut folders = Vec::new();
     for parent in ["", "crates", "tools", "testing"].map(|folder| root.join(folder)) {

@@ -1,12 +1,14 @@
-//! What pure code may not use: clocks, randomness, files, sockets, threads, unordered maps.
+//! Checks that pure code does not use clocks, randomness, files, sockets, threads or unordered
+//! maps.
 //!
-//! The state machine must come to the same result on every replica, and a simulation must be able
-//! to run a whole cluster from one seed. Neither works with code that depends on the machine.
+//! The state machine must produce the same result on every replica, and a simulation must be able
+//! to reproduce a whole cluster's behavior from a single seed. Neither is possible if the code
+//! depends on the host.
 
 use super::source::{code, line_with};
 use super::{PURE, SourceFile};
 
-/// Names that pure code does not use, and what they would let in.
+/// The names that pure code must not use, each with a description of what it would introduce.
 const FORBIDDEN: &[(&str, &str)] = &[
     ("Instant", "a clock"),
     ("SystemTime", "a clock"),
@@ -24,14 +26,15 @@ const FORBIDDEN: &[(&str, &str)] = &[
     ("tokio::", "a runtime"),
 ];
 
-/// Files that may use one of these names, because no result can depend on it.
+/// Files that are allowed to use a forbidden name, because it cannot affect any result.
 const ALLOWED: &[(&str, &str)] = &[("crates/data/src/key_map.rs", "RandomState")];
 
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
-    // Tests of pure code may read their scripts from files.
+    // The tests of pure code may read their scripts from files.
     if !PURE.contains(&file.part.as_str()) || !file.path.contains("/src/") {
         return Vec::new();
     }
+
     let code = code(&file.text);
     let mut problems: Vec<String> = FORBIDDEN
         .iter()
@@ -41,13 +44,14 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
             Some(format!("{}:{line}: {} is pure: `{word}` brings in {what}", file.path, file.part))
         })
         .collect();
-    for (at, line) in code.lines().enumerate() {
-        // A length of time is a number; asking what time it is is not.
+
+    for (index, line) in code.lines().enumerate() {
+        // A `Duration` is just a number, but the rest of `std::time` reads the clock.
         if line.contains("std::time") && !line.contains("std::time::Duration") {
             problems.push(format!(
                 "{}:{}: {} is pure: `std::time` brings in a clock",
                 file.path,
-                at + 1,
+                index + 1,
                 file.part
             ));
         }
@@ -55,17 +59,18 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
     problems
 }
 
-/// A type is also used by its path, as in `std::collections::HashMap`.
+/// Returns the number of the first line that refers to the type `word` through a path, as in
+/// `std::collections::HashMap`.
 fn used(code: &str, word: &str) -> Option<usize> {
     let path = format!("::{word}");
-    let types = word.starts_with(char::is_uppercase);
+    let is_type = word.starts_with(char::is_uppercase);
     let found = |line: &str| {
         line.find(&path).is_some_and(|at| {
             let after = line[at + path.len()..].chars().next();
             !after.is_some_and(|c| c.is_alphanumeric() || c == '_')
         })
     };
-    code.lines().position(|line| types && found(line)).map(|at| at + 1)
+    code.lines().position(|line| is_type && found(line)).map(|index| index + 1)
 }
 
 #[cfg(test)]

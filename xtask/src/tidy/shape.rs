@@ -1,15 +1,15 @@
-//! The length and the names of files.
+//! Checks the lengths and names of files.
 
 use super::SourceFile;
 use super::source::lines_without_tests;
 
-/// A longer file should be split. Tests do not count.
+/// The maximum number of lines in a file, excluding tests. Longer files should be split.
 const LINES_MAX: usize = 500;
 
-/// Files that are longer for a reason.
+/// The files that may exceed the limit, each with the reason.
 const LONG_FILES: &[(&str, &str)] = &[];
 
-/// Names that say nothing about what is inside.
+/// File and directory names that say nothing about their contents.
 const VAGUE_NAMES: [&str; 5] = ["utils", "util", "common", "helpers", "misc"];
 
 pub(super) fn check(file: &SourceFile) -> Vec<String> {

@@ -1,8 +1,8 @@
-//! Looking at Rust text as words: comments and strings left out, tests apart.
+//! Searches Rust source code for words, ignoring comments, strings and tests.
 
-/// The code of a file before its module of tests, without comments and the content of strings.
+/// Returns a file's code up to its test module, with comments and string literals removed.
 ///
-/// Lines are kept, so that line numbers stay true.
+/// Line breaks are preserved, so that line numbers remain correct.
 pub(super) fn code(text: &str) -> String {
     let body = &text[..tests_start(text).unwrap_or(text.len())];
     let mut out = String::with_capacity(body.len());
@@ -21,12 +21,13 @@ pub(super) fn code(text: &str) -> String {
     out
 }
 
-/// How many lines a file has before its module of tests.
+/// Returns the number of lines before a file's test module.
 pub(super) fn lines_without_tests(text: &str) -> usize {
     text[..tests_start(text).unwrap_or(text.len())].lines().count()
 }
 
-/// Where `#[cfg(test)]` stands at the start of a line before a module with a body.
+/// Returns the offset of the first inline module that is marked with `#[cfg(test)]` at the start of
+/// a line.
 fn tests_start(text: &str) -> Option<usize> {
     const MARK: &str = "\n#[cfg(test)]\nmod ";
     let mut from = 0;
@@ -41,7 +42,8 @@ fn tests_start(text: &str) -> Option<usize> {
     None
 }
 
-/// The length of the comment or string that `rest` starts with, or 0.
+/// Returns the length of the comment or string literal at the start of `rest`, or 0 if there is
+/// none.
 fn skip(rest: &str, before: Option<char>) -> usize {
     if rest.starts_with("//") {
         return rest.find('\n').unwrap_or(rest.len());
@@ -52,6 +54,8 @@ fn skip(rest: &str, before: Option<char>) -> usize {
     if rest.starts_with('"') {
         return string_end(rest);
     }
+
+    // A raw string, such as `r#"..."#`.
     let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
     if rest.starts_with('r') && !in_word {
         let hashes = rest[1..].chars().take_while(|&c| c == '#').count();
@@ -61,6 +65,9 @@ fn skip(rest: &str, before: Option<char>) -> usize {
             return rest[body..].find(&close).map_or(rest.len(), |end| body + end + close.len());
         }
     }
+
+    // Character literals that contain a quote, which must not be mistaken for the start of a
+    // string.
     for quote in ["'\"'", "'\\\"'", "'\\''"] {
         if rest.starts_with(quote) {
             return quote.len();
@@ -82,11 +89,12 @@ fn string_end(rest: &str) -> usize {
     rest.len()
 }
 
-/// The number of the first line of `code` that holds `word` as a whole word, if any.
+/// Returns the number of the first line in `code` that contains `word` as a whole word, if any.
 ///
-/// A word may be a path like `std::fs`. It does not count as a later part of another path.
+/// `word` may be a path like `std::fs`. It only matches at the start of a path, not in the middle
+/// of a longer path.
 pub(super) fn line_with(code: &str, word: &str) -> Option<usize> {
-    code.lines().position(|line| has_word(line, word)).map(|at| at + 1)
+    code.lines().position(|line| has_word(line, word)).map(|index| index + 1)
 }
 
 fn has_word(line: &str, word: &str) -> bool {

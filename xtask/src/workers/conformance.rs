@@ -1,13 +1,14 @@
-//! Runs the producers, workers and consumers of all languages at once, while the leader is killed
-//! and some of them are stopped.
+//! Runs the producers, workers and consumers of all languages concurrently, while killing the
+//! leader and stopping some of the clients.
 //!
-//! Each language has a program `conformance ROLE LANGUAGE PROCESS COUNT`, with a queue and a topic
-//! of its own:
+//! Each language has a program `conformance ROLE LANGUAGE PROCESS COUNT`, which uses its own queue
+//! and topic. The roles are:
 //!
-//! - `produce` pushes and publishes the numbers below `COUNT`. The last digit is the FIFO group and
-//!   the key.
-//! - `work` runs four jobs at once with leases of 8 seconds. A job takes as long as its header `ms`
-//!   says, and some fail once. It prints `start PROCESS NUMBER` and `done PROCESS NUMBER`.
+//! - `produce` pushes and publishes the numbers below `COUNT`. Each number's last digit serves as
+//!   its FIFO group and its key.
+//! - `work` runs four jobs concurrently, with 8-second leases. A job's `ms` header specifies how
+//!   long it takes, and some jobs fail once. The worker prints `start PROCESS NUMBER` and
+//!   `done PROCESS NUMBER`.
 //! - `consume` prints `entry PROCESS NUMBER`.
 
 use std::collections::BTreeMap;
@@ -22,25 +23,25 @@ use super::packages::{Installed, Language};
 use crate::server::{Server, ask};
 use crate::shell::{Run, run, tail_of_file};
 
-/// How many numbers a producer sends.
+/// The number of messages that a producer sends.
 const COUNT: usize = 200;
-/// The job that takes longer than a lease.
+/// The number of the job that takes longer than a lease.
 const SLOW: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Three nodes, and the folder for the output of the programs.
+/// A three-node cluster, and the directory for the programs' output.
 pub(super) struct Test<'a> {
     pub(super) server: &'a Server,
     pub(super) folder: &'a Path,
 }
 
-/// A program that is killed when this is dropped.
+/// A child process that is killed on drop.
 struct Process {
     child: Child,
     errors: PathBuf,
 }
 
-/// The programs of one language, which all append to one file.
+/// The running programs of one language, which all append to the same output file.
 struct Programs {
     name: &'static str,
     output: PathBuf,
@@ -48,7 +49,7 @@ struct Programs {
 }
 
 impl Test<'_> {
-    /// The examples of the manual print what they get, and end on SIGTERM.
+    /// Checks that the manual's examples print the messages that they receive, and exit on SIGTERM.
     pub(super) fn examples(&self, package: &Installed) -> Result<()> {
         let name = package.language.name();
         ask(self.server.port, &["T.CREATE", "orders", "2"])?;
@@ -65,12 +66,14 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// A worker that reaches no node says so, and still ends on SIGTERM. Rust's example ends at
-    /// once, because it connects first.
+    /// Checks that a worker that cannot reach any node reports the error, and still exits on
+    /// SIGTERM. Rust's example is skipped, because it connects first and therefore exits
+    /// immediately.
     pub(super) fn without_a_node(&self, package: &Installed) -> Result<()> {
         if package.language == Language::Rust {
             return Ok(());
         }
+
         let closed = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         let errors = self.folder.join(format!("{}-alone.log", package.language.name()));
         let command = package.command("worker").env("FLIN_URL", format!("redis://{closed}"));
@@ -79,9 +82,10 @@ impl Test<'_> {
         process.stop()
     }
 
-    /// Returns the verdict on each package.
+    /// Runs the conformance test, and returns the result for each package.
     pub(super) fn run(&self, packages: &[Installed]) -> Result<Vec<Result<()>>> {
-        let mut all = packages.iter().map(|it| self.begin(it)).collect::<Result<Vec<_>>>()?;
+        let mut all =
+            packages.iter().map(|package| self.begin(package)).collect::<Result<Vec<_>>>()?;
         for (programs, package) in all.iter_mut().zip(packages) {
             let command = package.command("conformance");
             let command = command.args(["produce", programs.name, "producer", &COUNT.to_string()]);
@@ -96,7 +100,7 @@ impl Test<'_> {
         self.server.kill_leader()?;
         for Programs { name, processes, .. } in &mut all {
             drop(processes.remove("killed"));
-            ["stopped", "leaving"].iter().try_for_each(|it| processes[it].terminate())?;
+            ["stopped", "leaving"].iter().try_for_each(|process| processes[process].terminate())?;
             let queue = format!("{name}-jobs");
             let slow = SLOW.to_string();
             until("the slow job", || {
@@ -118,7 +122,7 @@ impl Test<'_> {
 
         let output = self.folder.join(name);
         let mut processes = BTreeMap::new();
-        let workers = ["worker", "stopped", "killed"].map(|it| (it, "work"));
+        let workers = ["worker", "stopped", "killed"].map(|name| (name, "work"));
         for (process, role) in
             workers.into_iter().chain([("consumer", "consume"), ("leaving", "consume")])
         {
@@ -168,7 +172,7 @@ impl Process {
         self.terminate().and_then(|()| self.wait())
     }
 
-    /// It has to end with success.
+    /// Waits for the process to exit, and fails unless it exits successfully.
     fn wait(&mut self) -> Result<()> {
         until(&format!("the end of {}", self.errors.display()), || {
             Ok(self.child.try_wait()?.is_some())
@@ -203,8 +207,9 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     Ok(())
 }
 
-/// Every job is done, in the order of its group, and begins again only after it has failed or its
-/// worker was killed. Every entry is handled once, in the order of its key.
+/// Verifies the programs' output. Every job must complete in order within its FIFO group, and may
+/// only restart after it failed or its worker was killed. Every topic entry must be handled exactly
+/// once, in order within its key.
 fn judge(output: &str) -> Result<()> {
     let mut events = BTreeMap::<(&str, usize), Vec<&str>>::new();
     let mut last = BTreeMap::<(bool, usize), usize>::new();

@@ -1,5 +1,5 @@
-//! The client packages in `clients/`, and the worker of `flin-client`: checks them, installs them
-//! as a user would, and runs them.
+//! Tests the client packages in `clients/` and the worker of `flin-client`, by linting them,
+//! installing them as a user would, and running them.
 
 mod conformance;
 mod packages;
@@ -12,10 +12,10 @@ use crate::progress::{Step, error_chain};
 use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
 
-/// The most lines of a worker that the manual shows.
+/// The maximum number of lines in a worker snippet in the manual.
 const SHOWN_LINES_MAX: usize = 10;
 
-/// One test for the examples of each language, and one for its conformance.
+/// Runs two tests for each language: one for its examples and one for conformance.
 pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let options = ServerOptions::default();
     options.build(workspace, step, Kind::Flin)?;
@@ -31,8 +31,10 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let test = conformance::Test { server: &server, folder: &folder };
 
     let page = std::fs::read_to_string(workspace.root.join("docs/build/workers.md"))?;
-    let examples = packages.iter().map(|it| {
-        check_page(workspace, &page, it).and(test.examples(it)).and(test.without_a_node(it))
+    let examples = packages.iter().map(|package| {
+        check_page(workspace, &page, package)
+            .and(test.examples(package))
+            .and(test.without_a_node(package))
     });
     let examples: Vec<_> = examples.collect();
     let conformance = test.run(&packages)?;
@@ -41,7 +43,9 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     for (kind, results) in [("examples", examples), ("conformance", conformance)] {
         for (package, result) in packages.iter().zip(results) {
             let name = format!("{kind} of {}", package.language.name());
-            tests.failures.extend(result.err().map(|it| Failure::new(name, error_chain(&it))));
+            tests
+                .failures
+                .extend(result.err().map(|error| Failure::new(name, error_chain(&error))));
         }
     }
     tests.failed = tests.failures.len();
@@ -49,7 +53,8 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     Ok(tests)
 }
 
-/// The manual shows only short parts of the examples that are run.
+/// Checks that the manual's code blocks are short, and that they are excerpts of the examples that
+/// are tested.
 fn check_page(workspace: &Workspace, page: &str, package: &Installed) -> Result<()> {
     let read = |name| std::fs::read_to_string(workspace.root.join(package.language.example(name)));
     let examples = package.language.examples().iter().copied().map(read);
@@ -57,7 +62,7 @@ fn check_page(workspace: &Workspace, page: &str, package: &Installed) -> Result<
 
     let fence = format!("```{}\n", package.language.name());
     let blocks: Vec<_> =
-        page.split(&fence).skip(1).filter_map(|it| it.split("```").next()).collect();
+        page.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
     ensure!(!blocks.is_empty(), "the page shows no worker");
     for block in blocks {
         ensure!(examples.contains(block), "shown, and not run:\n{block}");

@@ -1,5 +1,5 @@
-//! Runs the linter and the type checker of each package, builds it, and installs it with its
-//! examples outside the checkout.
+//! Lints, type-checks and builds each client package, and installs it with its examples outside the
+//! checkout.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::progress::Step;
 use crate::shell::{Run, run};
 use crate::workspace::{Key, Workspace, fill_once, remove_older};
 
-/// The tools of Python's package, and the redis-py that it is tested with.
+/// The tools that check the Python package, and the redis-py version that it is tested with.
 const PYTHON_TOOLS: [&str; 3] = ["mypy==2.5.0", "ruff==0.17.8", "redis==8.2.1"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,12 +35,13 @@ impl Language {
         }
     }
 
-    /// Those that the page about workers shows. The tests of `flin-client` run its consumer.
+    /// Returns the examples that the workers page shows. Rust's consumer example is run by the
+    /// tests of `flin-client` instead.
     pub(super) fn examples(self) -> &'static [&'static str] {
         if self == Self::Rust { &["worker"] } else { &["worker", "consumer"] }
     }
 
-    /// The source of an example in the checkout.
+    /// Returns the path of an example's source file in the checkout.
     pub(super) fn example(self, name: &str) -> String {
         match self {
             Self::Go => format!("clients/go/examples/{name}/main.go"),
@@ -51,7 +52,7 @@ impl Language {
     }
 }
 
-/// A package that is installed, with the programs that use it.
+/// An installed client package, along with the programs that use it.
 #[derive(Debug)]
 pub(super) struct Installed {
     pub(super) language: Language,
@@ -59,7 +60,8 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    /// Does nothing if the package is unchanged since the last time.
+    /// Checks and installs the package for `language`, unless it has not changed since the last
+    /// installation.
     pub(super) fn new(workspace: &Workspace, step: &Step, language: Language) -> Result<Self> {
         let install = match language {
             Language::Go => install_go,
@@ -87,7 +89,7 @@ impl Installed {
         Ok(Self { language, programs })
     }
 
-    /// Runs an example.
+    /// Prepares a command that runs an example.
     pub(super) fn command(&self, name: &str) -> Run {
         match self.language {
             Language::Go => run(self.programs.join("bin").join(name)),

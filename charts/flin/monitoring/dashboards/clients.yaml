@@ -1,4 +1,5 @@
-# A dashboard for templates/dashboards.yaml. A query is `legend: expression`; CLUSTER selects the chosen cluster.
+# A dashboard for templates/dashboards.yaml. Each query has the form `legend: expression`, and
+# CLUSTER is replaced by a selector for the chosen cluster.
 title: Flin / Clients
 panels:
   - title: Commands

@@ -1,4 +1,4 @@
-// One process of the conformance test. xtask/src/workers/conformance.rs says what it has to do.
+// One process in the conformance test. xtask/src/workers/conformance.rs specifies its behavior.
 package main
 
 import (

@@ -12,9 +12,9 @@ __all__ = ["Client", "Entry", "Job", "Queue", "Topic"]
 
 
 class Client:
-    """The queues and topics behind a client of redis-py, which threads may share.
+    """Provides queues and topics on top of a redis-py client. Threads may share a `Client`.
 
-    Its `socket_timeout` must be longer than a second.
+    The redis-py client's `socket_timeout` must be longer than one second.
     """
 
     def __init__(self, redis: Redis | RedisCluster) -> None:
@@ -25,13 +25,16 @@ class Client:
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> "Client":
-        """Connects to a URL such as `rediss://:password@host:6380`, with the options of redis-py."""
+        """Connects to a URL such as `rediss://:password@host:6380`. Options go to redis-py."""
         return cls(Redis.from_url(url, **{"socket_timeout": 15, **options}))
 
     def queue(self, name: str) -> Queue:
-        """The queue of this name. Its first message creates it."""
+        """Returns the queue with this name. Pushing the first message creates the queue."""
         return Queue(self._connection, name)
 
     def topic(self, name: str) -> Topic:
-        """The topic of this name. Keep it, because it numbers its publications."""
+        """Returns the topic with this name.
+
+        Reuse the result, because it tracks the sequence numbers that deduplicate retries.
+        """
         return Topic(self._connection, name)

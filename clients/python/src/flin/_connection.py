@@ -1,4 +1,4 @@
-"""Sends commands, and repeats them while the cluster elects a leader."""
+"""Sends commands, and retries them while the cluster elects a leader."""
 
 import logging
 import signal
@@ -15,17 +15,19 @@ Argument = bytes | str | int
 log = logging.getLogger("flin")
 
 PATIENCE = 30.0
-"""For how many seconds a command is repeated."""
+"""How long to keep retrying a command, in seconds."""
 PAUSE = 0.2
 WAIT_MS = 1000
-"""How long one command waits for work. Whoever is stopped waits for its reply, and leaves no lease behind."""
+"""How long one blocking command waits for work. A stopping worker waits for the command's reply, so
+that it does not leave a leased message behind.
+"""
 
 
 def is_transient(error: Exception) -> bool:
-    """Whether the same command may succeed later."""
+    """Returns whether retrying the command may succeed."""
     if isinstance(error, exceptions.AuthenticationError):
         return False
-    # redis-py gives most codes a class, and leaves those that it does not know in the text.
+    # redis-py maps most error codes to classes, and leaves unknown codes in the message.
     return isinstance(
         error,
         exceptions.ConnectionError
@@ -40,15 +42,16 @@ def is_transient(error: Exception) -> bool:
 
 
 class Connection:
-    """The pool of a client. A command that waits has a connection of its own."""
+    """A client's connection pool. A blocking command gets its own connection."""
 
     def __init__(self, redis: Redis | RedisCluster) -> None:
         self._redis = redis
 
     def send(self, *words: Argument, until: Event | None = None) -> Any:
-        """Sends a command that is safe to repeat.
+        """Sends a command that is safe to retry.
 
-        It gives up after `PATIENCE`. With `until` it goes on instead, and returns None once that is set.
+        Retries stop after `PATIENCE` seconds. If `until` is given, they continue until that event
+        is set instead, and the method then returns None.
         """
         deadline = time.monotonic() + PATIENCE
         level = logging.WARNING
@@ -69,13 +72,13 @@ def milliseconds(seconds: float) -> int:
 
 
 def as_dict(reply: Any) -> dict[bytes, Any]:
-    """A map of RESP3, or names and values in turn."""
+    """Converts a RESP3 map, or a list of alternating names and values, to a dict."""
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
 @contextmanager
 def stop_event(stop: Event | None) -> Iterator[Event]:
-    """`stop`, or else an event that SIGTERM and SIGINT set meanwhile."""
+    """Yields `stop`, or if it is None, an event that SIGTERM and SIGINT set within the block."""
     if stop is not None:
         yield stop
         return

@@ -22,15 +22,15 @@ class Job:
     payload: bytes
     headers: Mapping[bytes, bytes]
     deliveries: int
-    """How often it has been delivered, this time included."""
+    """The number of times the message has been delivered, including this time."""
     receipt: bytes
-    """For `Q.ACK` in a transaction or script of your own."""
+    """Lets you call `Q.ACK` in your own transaction or script."""
     lost: Event = field(default_factory=Event, repr=False)
-    """Set if the lease has ended, so that another worker may have the message."""
+    """Set when the lease has expired. Another worker may then have received the message."""
 
 
 class Queue:
-    """A queue. `Client.queue` returns one."""
+    """A handle to a queue, returned by `Client.queue`."""
 
     def __init__(self, connection: Connection, name: str) -> None:
         self._connection = connection
@@ -47,10 +47,11 @@ class Queue:
         ttl: float | None = None,
         headers: Mapping[str, bytes | str] | None = None,
     ) -> int:
-        """Adds a message once, also if a failover makes it send the message again, and returns its number.
+        """Adds a message and returns its number.
 
-        A message whose `id` the queue has seen lately is not added. Those of one `group` run one at a time,
-        in order. Times are in seconds.
+        The message is only added once, even if a failover forces a retry. It is not added if the
+        queue has recently seen the same `id`. Messages in the same `group` run one at a time, in
+        order. Times are in seconds.
         """
         words: list[Argument] = ["ID", uuid.uuid4().hex if id is None else id, "PRIORITY", priority]
         if group is not None:
@@ -64,7 +65,10 @@ class Queue:
         return int(self._connection.send("Q.PUSH", self.name, *words, "VALUES", payload)[0])
 
     def remove(self, number: int) -> bool:
-        """Removes a message that is ready, delayed or dead. After a failover, False may mean that it has."""
+        """Removes a ready, delayed or dead message.
+
+        After a failover, this may return False even though it removed the message.
+        """
         return bool(self._connection.send("Q.REMOVE", self.name, number))
 
     def work(
@@ -75,13 +79,14 @@ class Queue:
         lease: float = 30,
         stop: Event | None = None,
     ) -> None:
-        """Calls `handle` for each message, on up to `concurrency` threads, and outlives failovers.
+        """Calls `handle` for each message on up to `concurrency` threads, even across failovers.
 
-        The message is acknowledged if `handle` returns. If it raises, the message is given back and waits for
-        the retry delay of the queue. Leases are renewed, so `lease` is only how many seconds the jobs of a
-        worker wait after it has died.
+        If `handle` returns, the message is acknowledged. If it raises, the message returns to the
+        queue and is redelivered after the queue's retry delay. Leases are renewed, so `lease` only
+        sets how many seconds a crashed worker's jobs wait before they are redelivered.
 
-        It ends on SIGTERM or SIGINT, or when `stop` is set, once the jobs that it has begun are done.
+        On SIGTERM or SIGINT, or when `stop` is set, the method finishes the running jobs and
+        returns.
         """
         if concurrency < 1 or lease < 1:
             raise ValueError("concurrency must be at least 1, and the lease at least a second")
@@ -144,7 +149,8 @@ class Worker:
         while not ended.wait(self._lease / 3):
             jobs = [job for job in self._leased.copy() if not job.lost.is_set()]
             try:
-                # The reply only counts the leases, so each is asked for if one is missing.
+                # The reply is only a count. If a lease is missing, extend each job separately to
+                # find out which.
                 if jobs and self._extend(jobs, ended) < len(jobs):
                     for job in jobs:
                         if not self._extend([job], ended) and job in self._leased:

@@ -1,4 +1,4 @@
-"""Topics: the producer, and the member of a consumer group."""
+"""Topics: the producer and the consumer group member."""
 
 import time
 import uuid
@@ -14,37 +14,43 @@ from ._connection import WAIT_MS, Argument, Connection, as_dict, log, millisecon
 SHARDS_MAX = 256
 ENTRIES_AT_A_TIME = 100
 HEARTBEAT = 1.0
-"""Seconds between two heartbeats, between two commits of a busy shard, and between two tries of an entry."""
+"""Seconds between heartbeats, between commits on a busy shard, and between retries of an entry."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """An entry of a topic."""
+    """An entry in a topic."""
 
     stream: str
-    """The shard that has it."""
+    """The shard that holds the entry."""
     id: str
     fields: Mapping[bytes, bytes]
 
 
 class Topic:
-    """A topic. `Client.topic` returns one."""
+    """A handle to a topic, returned by `Client.topic`."""
 
     def __init__(self, connection: Connection, name: str) -> None:
         self._connection = connection
         self.name = name
-        # A producer sends one entry after the other, so each running publication borrows one.
+        # A producer sends one entry at a time, so each concurrent publish borrows its own producer.
         self._idle_producers: deque[tuple[str, int]] = deque()
 
     def create(self, shards: int, *, max_length: int = 0, retention: float = 0) -> None:
-        """Creates the topic, unless it exists. The limits are of each shard; `retention` is in seconds."""
+        """Creates the topic if it does not exist.
+
+        The limits apply to each shard. `retention` is in seconds.
+        """
         retention_ms = milliseconds(retention) if retention else 0
         self._connection.send(
             "T.CREATE", self.name, shards, "MAX-LENGTH", max_length, "RETENTION-MS", retention_ms
         )
 
     def publish(self, key: bytes | str, fields: Mapping[str, bytes | str | int]) -> None:
-        """Adds an entry once, also if a failover makes it send the entry again. A `key` keeps its order."""
+        """Adds an entry only once, even if a failover forces a retry.
+
+        Entries with the same `key` stay in order.
+        """
         try:
             producer, sequence = self._idle_producers.pop()
         except IndexError:
@@ -56,10 +62,11 @@ class Topic:
             self._idle_producers.append((producer, sequence + 1))
 
     def consume(self, group: str, handle: Callable[[Entry], object], *, stop: Event | None = None) -> None:
-        """Calls `handle` for each entry of the shards that `group` gives this member, and outlives failovers.
+        """Joins `group` and calls `handle` for each entry in this member's shards.
 
-        Each shard has a thread, and its entries come in order. If `handle` raises, it gets the same entry
-        again a second later. It ends on SIGTERM or SIGINT, or when `stop` is set, and hands its shards over.
+        The method keeps running through failovers. Each shard has its own thread, which handles the
+        shard's entries in order. If `handle` raises, the same entry is retried one second later. On
+        SIGTERM or SIGINT, or when `stop` is set, the method releases its shards and returns.
         """
         with stop_event(stop) as event:
             Member(self._connection, self.name, group, handle).run(event)
@@ -67,13 +74,13 @@ class Topic:
 
 @dataclass
 class Share:
-    """A shard, for as long as a member owns it."""
+    """The state of a shard while this member owns it."""
 
     shard: int
     stream: str
     generation: int
     position: str
-    """The last entry that is done."""
+    """The id of the last processed entry."""
     ending: Event = field(default_factory=Event)
 
 
@@ -83,7 +90,8 @@ class Member:
         self._group: list[Argument] = [topic, group]
         self._name = uuid.uuid4().hex
         self._handle = handle
-        # One that is done stays while the group lists it: a reply may be older than its release.
+        # A finished share is kept while the group still lists it, because a T.JOIN reply may
+        # predate the share's release.
         self._shares: dict[tuple[int, int], tuple[Share, Future[None]]] = {}
 
     def run(self, stop: Event) -> None:
@@ -95,7 +103,7 @@ class Member:
             finally:
                 for share, _ in self._shares.values():
                     share.ending.set()
-            # The session has to last until the last entry is done.
+            # Keep the session alive until the last entry has been processed.
             while not all(reader.done() for _, reader in self._shares.values()):
                 self._connection.send("T.JOIN", *self._group, self._name)
                 time.sleep(HEARTBEAT / 4)
@@ -126,7 +134,8 @@ class Member:
                 if send("T.COMMIT", *self._position(share), until=ending) == [0]:
                     return
             else:
-                # The form of this reply differs between versions of redis-py, so it only tells when to read.
+                # The reply's format depends on the redis-py version, so XREAD is only used to wait
+                # for entries.
                 send(
                     "XREAD",
                     "COUNT",
@@ -141,7 +150,7 @@ class Member:
         send("T.RELEASE", *self._position(share))
 
     def _process(self, share: Share, entries: list[Any]) -> None:
-        """Handles the first entries, until it is time for a commit."""
+        """Handles entries in order until it is time to commit."""
         deadline = time.monotonic() + HEARTBEAT
         for id, fields in entries:
             if share.ending.is_set() or time.monotonic() > deadline:

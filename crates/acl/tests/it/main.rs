@@ -1,5 +1,5 @@
-//! What Flin adds to the rules of Redis, and their limits. The tests of `flin-node` compare the
-//! rest with Redis.
+//! Tests Flin's extensions to Redis's ACL rules, and the limits on rules. The `flin-node` tests
+//! compare the remaining behaviour with Redis.
 
 use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, PasswordHash, RULES_BYTES_MAX, RuleError, User};
@@ -12,7 +12,8 @@ fn user(rules: &str) -> User {
     User::default().with(&words(rules)).expect("the rules are valid")
 }
 
-/// Requests are separated by commas.
+/// Asserts that `rules` allow the `allowed` requests and deny the `denied` ones. Both are
+/// comma-separated lists.
 #[track_caller]
 fn assert_rights(rules: &str, allowed: &str, denied: &str) {
     let user = user(rules);
@@ -132,9 +133,12 @@ fn user_sees_the_names_that_any_of_its_patterns_match() {
     let seen = keys.map(|key| user.sees_key(key.as_bytes()));
     assert_eq!(seen, [true, true, true, true, false, false, false]);
     let prefixes = ["shop:", "shop:eu:a:", "shop:us:", "hr:"];
-    assert_eq!(prefixes.map(|it| user.sees_prefix(it.as_bytes())), [true, true, false, false]);
+    assert_eq!(
+        prefixes.map(|prefix| user.sees_prefix(prefix.as_bytes())),
+        [true, true, false, false]
+    );
     let channels = ["news.a", "chat", "jobs"];
-    assert_eq!(channels.map(|it| user.sees_channel(it.as_bytes())), [true, true, false]);
+    assert_eq!(channels.map(|channel| user.sees_channel(channel.as_bytes())), [true, true, false]);
     assert!(!user.sees_all_channels() && !user.sees_all_under(b""));
 }
 
@@ -180,7 +184,11 @@ fn user_cannot_grow_without_limit() {
 #[test]
 fn rules_can_name_every_category_of_a_command() {
     for command in CommandInfo::all() {
-        assert!(command.categories.iter().all(|it| CATEGORIES.contains(it)), "{}", command.name);
+        assert!(
+            command.categories.iter().all(|name| CATEGORIES.contains(name)),
+            "{}",
+            command.name
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! Encryption: AES-256-GCM, with a key for each backup that PBKDF2-HMAC-SHA256 derives from a
-//! passphrase and the backup's id.
+//! Encrypts backups with AES-256-GCM. Each backup has its own key, which is derived from a
+//! passphrase and the backup's id with PBKDF2-HMAC-SHA256.
 
 use std::num::NonZeroU32;
 
@@ -9,13 +9,14 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::{Error, Result};
 
-/// As OWASP recommends.
+/// The number of PBKDF2 iterations, as recommended by OWASP.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("it is not zero");
-/// A manifest that asks for more would only keep its reader busy.
+/// The maximum number of iterations that a manifest may specify. A higher count would only waste
+/// the reader's time.
 pub(crate) const ITERATIONS_MAX: u32 = 20_000_000;
 const PASSPHRASE_BYTES_MIN: usize = 12;
 
-/// The secret of encrypted backups.
+/// The passphrase for encrypted backups.
 #[derive(Clone)]
 pub struct Passphrase {
     text: String,
@@ -23,11 +24,11 @@ pub struct Passphrase {
 }
 
 impl Passphrase {
-    /// White space around `text` and a byte order mark do not count, so that a file and a variable
-    /// give the same key.
+    /// Creates a passphrase. Surrounding whitespace and a byte order mark are ignored, so that a
+    /// file and an environment variable produce the same key.
     ///
     /// # Errors
-    /// [`Error::Key`] unless it is one line of at least 12 bytes.
+    /// Returns [`Error::Key`] unless the text is a single line of at least 12 bytes.
     pub fn new(text: &str) -> Result<Passphrase> {
         let text = text.trim_start_matches('\u{feff}').trim();
         if text.len() < PASSPHRASE_BYTES_MIN || text.contains(char::is_control) {
@@ -39,8 +40,8 @@ impl Passphrase {
         Ok(Passphrase { text: text.to_owned(), iterations: ITERATIONS })
     }
 
-    /// Derives the keys of new backups in a single iteration. Only for a passphrase that is too
-    /// random to be guessed.
+    /// Derives the keys of new backups with a single iteration. This is only safe for a passphrase
+    /// that is too random to guess.
     pub fn without_stretching(self) -> Passphrase {
         Passphrase { iterations: NonZeroU32::MIN, ..self }
     }
@@ -58,12 +59,13 @@ impl Passphrase {
     }
 }
 
-/// The key of one backup.
+/// The encryption key of one backup.
 #[derive(Clone)]
 pub(crate) struct Key(LessSafeKey);
 
 impl Key {
-    /// Returns ciphertext, tag and nonce. `context` is authenticated, and not stored.
+    /// Encrypts `content`, and returns the ciphertext, tag and nonce. `context` is authenticated
+    /// but not stored.
     pub fn seal(&self, context: &[u8], mut content: Vec<u8>) -> Vec<u8> {
         let nonce = random::<NONCE_LEN>();
         self.0
@@ -77,7 +79,8 @@ impl Key {
         content
     }
 
-    /// The inverse of [`Key::seal`]; `None` if key, context or content differ.
+    /// Decrypts the output of [`Key::seal`]. Returns `None` if the key, context or content does not
+    /// match.
     pub fn open<'a>(&self, context: &[u8], sealed: &'a mut [u8]) -> Option<&'a [u8]> {
         let (content, nonce) = sealed.split_last_chunk_mut::<NONCE_LEN>()?;
         let opened =

@@ -1,4 +1,4 @@
-//! The manifest of a backup. It is JSON and never encrypted, so that backups can be listed and
+//! A backup's manifest. It is stored as JSON and never encrypted, so that backups can be listed and
 //! deleted without their key.
 
 use std::num::NonZeroU32;
@@ -13,46 +13,49 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::error::{Error, Result};
 use crate::format::key::{ITERATIONS_MAX, Key, Passphrase};
 
-/// The format that this version writes, and the newest that it reads.
+/// The format version that this release writes, which is also the newest version that it can read.
 const FORMAT: u32 = 1;
-/// In place of a cluster id, for an embedded database.
+/// The placeholder that an embedded database uses instead of a cluster id.
 pub(crate) const EMBEDDED: &str = "embedded";
-/// How far clocks may differ before one of them counts as wrong.
+/// The maximum difference between two clocks before one of them is considered wrong.
 pub(crate) const CLOCK_SKEW_MS_MAX: u64 = 5 * 60_000;
 
-/// A complete backup.
+/// The description of a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Its name among the backups of its cluster.
+    /// The backup's name, which is unique within its cluster.
     pub name: String,
-    /// The cluster, or `embedded`.
+    /// The cluster id, or `embedded` for an embedded database.
     pub cluster_id: String,
-    /// It has the data of this time, in milliseconds since 1970.
+    /// The point in time that the backup's data reflects, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The number of keys in its snapshots.
+    /// The number of keys in the backup's snapshots.
     pub keys: u64,
-    /// The number of its users; `None` if the program, the nodes or the database could not include
-    /// any.
+    /// The number of users in the backup, or `None` if the backup tool, the nodes or the database
+    /// could not include users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<usize>,
-    /// The size of its objects before compression, without the log that was archived later.
+    /// The size of the backup's objects before compression, excluding any log that was archived
+    /// later.
     pub data_bytes: u64,
-    /// Their size in the store.
+    /// The size of the same objects in the store.
     pub stored_bytes: u64,
-    /// When it was begun, and a random number.
+    /// The backup's id, which consists of its start time and a random number.
     pub(crate) id: String,
-    /// That of its rows and of its log. Versions that do not know it refuse the backup.
+    /// The feature level of the backup's rows and log. Versions that do not know this level reject
+    /// the backup.
     pub(crate) feature_level: FeatureLevel,
-    /// Those of PBKDF2; `None` without encryption.
+    /// The number of PBKDF2 iterations, or `None` if the backup is not encrypted.
     pub(crate) key_iterations: Option<NonZeroU32>,
     pub(crate) snapshots: Vec<Snapshot>,
-    /// The index of each partition after all snapshots were taken. Every restore includes at least
-    /// these entries.
+    /// Each partition's log index after all snapshots were taken. Every restore includes at least
+    /// the entries up to these indexes.
     pub(crate) floors: Vec<u64>,
-    /// The key families of the cluster. A backup with any has feature level 5 or higher.
+    /// The cluster's key families. A backup that has any key families is at feature level 5 or
+    /// higher.
     #[serde(default, skip_serializing_if = "KeyFamilies::is_empty")]
     pub(crate) key_families: KeyFamilies,
-    /// The partitions that its transactions were using together.
+    /// The partitions that the cluster's transactions were using together.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tied_partitions: Vec<u32>,
 }
@@ -61,61 +64,64 @@ pub struct Manifest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub partition: PartitionId,
-    /// The last entry that it includes.
+    /// The index of the last entry that the snapshot includes.
     pub index: u64,
     /// See [`flin_data::restore::RestoreState::index_offset`].
     pub index_offset: u64,
     pub keys: u64,
-    /// The time of the partition; 0 in backups from before 0.5.0.
+    /// The partition's time, or 0 in backups from before 0.5.0.
     #[serde(default)]
     pub time_ms: u64,
     pub parts: u32,
-    /// The token of the demotion after which the partition was
-    /// [promoted](flin_data::standby::Role::Promoted), if it was.
+    /// If the partition was [promoted](flin_data::standby::Role::Promoted), the token of the
+    /// demotion that preceded the promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub succeeds: Option<u64>,
 }
 
-/// A manifest as it is stored.
+/// The stored form of a manifest.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope {
     format: u32,
-    /// Of `seal` and `manifest`.
+    /// The checksum of `seal` and `manifest`.
     checksum: String,
-    /// Nothing, encrypted with the manifest as context; empty without encryption.
+    /// An empty message, encrypted with the manifest as its context, which authenticates the
+    /// manifest. It is empty if the backup is not encrypted.
     seal: String,
     manifest: Box<RawValue>,
 }
 
-/// What the manifests of all formats have.
+/// The fields that are common to the manifests of all format versions.
 #[derive(Deserialize)]
 struct Versioned {
     format: u32,
 }
 
 impl Manifest {
-    /// The number of partitions that the cluster had.
+    /// Returns the number of partitions that the cluster had.
     pub fn partitions(&self) -> usize {
         self.snapshots.len()
     }
 
-    /// Whether a restore needs a key.
+    /// Returns whether restoring the backup requires a key.
     pub fn is_encrypted(&self) -> bool {
         self.key_iterations.is_some()
     }
 
-    /// Whether a wrong clock has dated it ahead. Such a backup must not pass for the newest.
+    /// Returns whether a wrong clock dated the backup in the future. Such a backup must not be
+    /// mistaken for the newest.
     pub(crate) fn is_from_future(&self, now_ms: u64) -> bool {
         is_from_future(self.time_ms, now_ms)
     }
 
-    /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a
-    /// forced recovery can lower it.
+    /// Returns the total number of log entries that the backup includes, across all partitions.
+    /// Unlike the backup's time, this does not depend on any clock, but a forced recovery can lower
+    /// it.
     pub(crate) fn log_entries(&self) -> u128 {
         self.floors.iter().copied().map(u128::from).sum()
     }
 
-    /// The last entry in the snapshot of each partition.
+    /// Returns the index of the last entry in each partition's snapshot.
     pub(crate) fn snapshot_indexes(&self) -> Vec<u64> {
         self.snapshots.iter().map(|snapshot| snapshot.index).collect()
     }
@@ -137,14 +143,17 @@ impl Manifest {
         let damaged = |error| Error::damaged(path, error);
         let newer =
             |what| Error::Refused(format!("{path} has {what}: use a newer version of Flin"));
+
         let Versioned { format } = serde_json::from_slice(json).map_err(damaged)?;
         if format != FORMAT {
             return Err(newer(format!("format {format}")));
         }
+
         let envelope: Envelope = serde_json::from_slice(json).map_err(damaged)?;
         if envelope.checksum != checksum(&envelope.seal, &envelope.manifest) {
             return Err(Error::damaged(path, "its checksum is wrong"));
         }
+
         let manifest: Manifest = serde_json::from_str(envelope.manifest.get()).map_err(damaged)?;
         if manifest.feature_level > FeatureLevel::NEWEST {
             return Err(newer(format!("feature level {}", manifest.feature_level)));
@@ -171,18 +180,19 @@ impl Manifest {
 }
 
 impl Envelope {
-    /// The key of the backup, after a check that it has sealed this manifest.
+    /// Derives the backup's key, and verifies that this manifest was sealed with it.
     pub fn key(&self, manifest: &Manifest, passphrase: Option<&Passphrase>) -> Result<Option<Key>> {
         let refused = |what| Err(Error::Key(format!("the backup {} {what}", manifest.name)));
         let key = match (manifest.key_iterations, passphrase) {
             (None, None) => return Ok(None),
-            // Anybody who can write to the store could have made it.
+            // Anyone with write access to the store could have created an unencrypted backup.
             (None, Some(_)) => {
                 return refused("is not encrypted: leave the key out if you trust it");
             }
             (Some(_), None) => return refused("is encrypted: give its key"),
             (Some(iterations), Some(passphrase)) => passphrase.key(&manifest.id, iterations),
         };
+
         match key
             .open(self.manifest.get().as_bytes(), &mut hex::decode(&self.seal).unwrap_or_default())
         {
@@ -192,7 +202,7 @@ impl Envelope {
     }
 }
 
-/// When the backup with this id was begun; `None` if it is not an id.
+/// Returns the start time of the backup with this id, or `None` if `id` is not a valid backup id.
 pub(crate) fn begun_ms(id: &str) -> Option<u64> {
     let (time, random) = id.split_once('-')?;
     hex::decode(random).ok().and(time.parse().ok())
@@ -202,7 +212,7 @@ fn checksum(seal: &str, manifest: &RawValue) -> String {
     format!("{:016x}", xxh3_64(format!("{seal}{manifest}").as_bytes()))
 }
 
-/// Whether a wrong clock has dated a backup or a checkpoint ahead.
+/// Returns whether a wrong clock dated a backup or checkpoint in the future.
 pub(crate) fn is_from_future(time_ms: u64, now_ms: u64) -> bool {
     time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX)
 }

@@ -1,4 +1,4 @@
-//! The format of backups. It is persisted, so later versions have to read it
+//! The backup format. Backups are persistent, so later versions must be able to read this format
 //! (docs/internals/formats.md).
 //!
 //! ```text
@@ -8,8 +8,8 @@
 //! CLUSTER/data/ID/users/RANDOM                   the users, for the checkpoints that name it; 0.2.0 ignores it
 //! ```
 //!
-//! Objects are a few MiB each, and no name is used for two contents, so a store needs no multipart
-//! or conditional writes.
+//! Each object is only a few MiB in size, and a name is never reused for different contents, so a
+//! store does not need to support multipart or conditional writes.
 
 pub(crate) mod key;
 pub(crate) mod manifest;

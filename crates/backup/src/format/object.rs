@@ -1,7 +1,8 @@
-//! The envelope of an object: a Zstandard frame, encrypted if there is a key, then its XXH3-64 (big
-//! endian).
+//! The stored form of an object. It consists of a Zstandard frame, which is encrypted if there is a
+//! key, followed by its XXH3-64 checksum (big endian).
 //!
-//! Checksum and encryption cover the object's name, so that one object cannot stand in for another.
+//! Both the checksum and the encryption cover the object's name, so that one object cannot be
+//! substituted for another.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -9,9 +10,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::error::{Error, Result};
 use crate::format::key::Key;
 
-/// The fastest regular level of Zstandard.
+/// The fastest regular Zstandard compression level.
 const COMPRESSION_LEVEL: i32 = 1;
-/// Room for the largest entry of a log.
+/// The maximum size of an object, which has to fit the largest log entry.
 const OBJECT_BYTES_MAX: u64 = 272 << 20;
 
 pub(crate) fn encode(name: &str, key: Option<&Key>, payload: &[u8]) -> Result<Bytes> {
@@ -34,13 +35,15 @@ pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Byt
             .ok_or_else(|| Error::damaged(name, "it was altered"))?,
         None => content,
     };
+
     let bytes = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(0);
     check_size(name, bytes)?;
     let payload = zstd::bulk::decompress(frame, bytes as usize);
     payload.map(Bytes::from).map_err(|error| Error::damaged(name, error))
 }
 
-/// The object without its checksum, if that is right. This needs no key.
+/// Verifies the object's checksum, and returns the object without it. This does not require the
+/// key.
 pub(crate) fn checked<'a>(name: &str, object: &'a mut [u8]) -> Result<&'a mut [u8]> {
     match object.split_last_chunk_mut() {
         Some((content, sum)) if *sum == checksum(name, content) => Ok(content),
@@ -48,7 +51,7 @@ pub(crate) fn checked<'a>(name: &str, object: &'a mut [u8]) -> Result<&'a mut [u
     }
 }
 
-/// Refuses an object before it takes more memory than any that was written.
+/// Rejects an object that is larger than any valid object, before memory is allocated for it.
 pub(crate) fn check_size(name: &str, bytes: u64) -> Result<()> {
     if bytes > OBJECT_BYTES_MAX { Err(Error::damaged(name, "it is too large")) } else { Ok(()) }
 }

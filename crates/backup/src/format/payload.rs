@@ -1,4 +1,4 @@
-//! The content of objects, as Protocol Buffers. Never use a tag twice.
+//! The contents of objects, encoded as Protocol Buffers. Never reuse a tag.
 
 use std::cmp::Ordering;
 
@@ -6,13 +6,13 @@ use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 use prost::Message;
 
-/// A part or a chunk is complete at this size.
+/// The size at which a part or chunk is considered full.
 pub(crate) const PAYLOAD_BYTES: usize = 4 << 20;
 
 /// A part of a partition's snapshot.
 #[derive(Message)]
 pub(crate) struct Part {
-    /// The group's record; only in the first part.
+    /// The group's record. It is only set in the first part.
     #[prost(bytes = "bytes", tag = "1")]
     pub state: Bytes,
     /// Pages of rows.
@@ -20,7 +20,7 @@ pub(crate) struct Part {
     pub pages: Vec<Bytes>,
 }
 
-/// A piece of the log of all partitions. It may repeat entries of earlier chunks.
+/// A piece of the log of all partitions. It may repeat entries from earlier chunks.
 #[derive(Message)]
 pub(crate) struct Chunk {
     #[prost(message, repeated, tag = "1")]
@@ -34,31 +34,32 @@ pub(crate) struct Chunk {
 pub(crate) struct Run {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// The index before the first entry.
+    /// The index that precedes the first entry.
     #[prost(uint64, tag = "2")]
     pub after: u64,
-    /// That of an entry without writes is empty.
+    /// The entries' commands. An entry without writes has an empty command.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub commands: Vec<Bytes>,
 }
 
-/// Says that the chunks so far can be restored up to the time in the name of the last.
+/// A marker that the chunks so far can be restored up to the time in the last chunk's name.
 #[derive(Clone, Message)]
 pub(crate) struct Checkpoint {
-    /// The last index of each partition that such a restore may include, read after that time.
+    /// For each partition, the last index that such a restore may include. The ceilings are read
+    /// after the checkpoint's time.
     #[prost(uint64, repeated, tag = "1")]
     pub ceilings: Vec<u64>,
-    /// How far the chunks reach. These were read after all ceilings, so they include whatever an
-    /// entry up to a ceiling depends on.
+    /// The positions that the chunks reach. They are read after all the ceilings, so they include
+    /// everything that an entry up to a ceiling depends on.
     #[prost(message, repeated, tag = "2")]
     pub ends: Vec<Position>,
-    /// The object with the [`Users`] of that time; `None` from a program or a node of 0.2.0, and
-    /// from an embedded database.
+    /// The path of the object with the [`Users`] at that time. It is `None` if the backup tool or a
+    /// node was at version 0.2.0, and for an embedded database.
     #[prost(string, optional, tag = "3")]
     pub users: Option<String>,
 }
 
-/// All users of a cluster at one moment.
+/// All users of a cluster at one point in time.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Users {
     #[prost(message, repeated, tag = "1")]
@@ -68,39 +69,41 @@ pub(crate) struct Users {
 /// A user of a cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct User {
-    /// Its name.
+    /// The user's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its ACL rules, with hashes in place of passwords.
+    /// The user's ACL rules, with hashes in place of passwords.
     #[prost(string, repeated, tag = "2")]
     pub rules: Vec<String>,
-    /// Its manager, such as a FlinUser; empty for an unmanaged user.
+    /// The user's manager, such as a FlinUser. It is empty for an unmanaged user.
     #[prost(string, tag = "3")]
     pub managed_by: String,
 }
 
-/// An entry of a partition's log.
+/// The position of an entry in a partition's log.
 ///
-/// Index and term do not identify it, because a cluster whose disks are rolled back reuses them.
-/// The fingerprint does. The time serves the same purpose when the nodes have dropped the entry.
+/// The index and term do not identify an entry, because a cluster whose disks are rolled back
+/// reuses them. The fingerprint identifies it instead, and the time serves the same purpose once
+/// the nodes have discarded the entry.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Position {
-    /// Its index.
+    /// The entry's index.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// Its term.
+    /// The entry's term.
     #[prost(uint64, tag = "2")]
     pub term: u64,
-    /// The time of the partition at that entry, in milliseconds since 1970; 0 if unknown.
+    /// The partition's time at this entry, in milliseconds since the Unix epoch, or 0 if unknown.
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
-    /// See [`flin_data::standby::ArchivedEntry::fingerprint`]; 0 if unknown.
+    /// The entry's fingerprint, or 0 if unknown. See
+    /// [`flin_data::standby::ArchivedEntry::fingerprint`].
     #[prost(fixed32, tag = "4")]
     pub fingerprint: u32,
 }
 
 impl Position {
-    /// Whether a log that contains `other` cannot contain this position.
+    /// Returns whether a log that contains `other` cannot also contain this position.
     pub(crate) fn excludes(&self, other: &Position) -> bool {
         let differ = |own: u64, other: u64| own != 0 && other != 0 && own != other;
         let is_fork = match other.index.cmp(&self.index) {

@@ -1,7 +1,8 @@
-//! Keeps transactions whole where the logs are cut.
+//! Keeps transactions atomic at the point where the logs are cut.
 //!
-//! The rule is that of the commit protocol (ADR-0035): **a transaction is restored if and only if
-//! all its partitions have prepared it before the cut.** It does not depend on clocks.
+//! The rule is the same as in the commit protocol (docs/internals/transactions.md): **a transaction
+//! is restored if and only if all its partitions have prepared it before the cut.** The rule does
+//! not depend on clocks.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +13,12 @@ use flin_storage::ids::PartitionId;
 use crate::error::Result;
 use crate::restore::log::{Log, Table};
 
-/// Moves the cut back until no partition commits a transaction that another prepares after the cut,
-/// as happens if clocks differ.
+/// Moves the cut back until no partition commits a transaction that another partition prepares
+/// after the cut. This situation can arise when clocks differ.
 ///
-/// It never passes a snapshot: the floors were read after all snapshots, so a `Prepare` beyond them
-/// is later than every snapshot, and so is all that is cut off because of it.
+/// The cut never moves back past a snapshot. The floors were read after all snapshots, so a
+/// `Prepare` beyond the floors is later than every snapshot, and so is everything that is cut off
+/// because of it.
 pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     let mut late = BTreeSet::new();
     loop {
@@ -29,6 +31,9 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
         if late.len() == known {
             return Ok(());
         }
+
+        // Cut each partition before its first commit of a late transaction. This can cut off more
+        // prepares, so repeat until nothing changes.
         for (partition, mut last) in log.partitions() {
             log.steps(Table::Commits, partition, 0..=last, |index, id| {
                 if late.contains(&id) {
@@ -40,11 +45,12 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     }
 }
 
-/// The transactions that one partition has forgotten at the cut, and another commits after it.
-/// `earlier` has those of the cut at which the log begins.
+/// Returns the transactions that one partition has already forgotten at the cut, but that another
+/// partition commits after the cut. `earlier` contains the same set for the cut at which the log
+/// begins.
 ///
-/// A transaction is forgotten only after all its partitions have committed it, so the log reaches
-/// that commit.
+/// A transaction is only forgotten after all its partitions have committed it, so the log is
+/// guaranteed to include that commit.
 pub(crate) fn forgotten(
     log: &Log<'_>,
     earlier: &BTreeSet<TransactionId>,
@@ -55,6 +61,7 @@ pub(crate) fn forgotten(
             _ = unfinished.insert(id)
         })?;
     }
+
     let mut forgotten = &unfinished & earlier;
     for (partition, last) in log.partitions() {
         if !unfinished.is_empty() {
@@ -66,8 +73,8 @@ pub(crate) fn forgotten(
     Ok(forgotten)
 }
 
-/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are
-/// committed.
+/// Returns which of the prepared transactions in `states` count as committed. `states` contains the
+/// state of each partition at the cut.
 pub(crate) fn committed(
     states: &[PartitionState],
     forgotten: &BTreeSet<TransactionId>,

@@ -1,4 +1,4 @@
-//! The steps of a restore in its target.
+//! Performs the steps of a restore on its target.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,22 +12,22 @@ use flin_storage::ids::FeatureLevel;
 use crate::cluster::Target;
 use crate::error::{Error, Result};
 
-/// One restore in one target. Attempts with the same id send the same rows, so they may follow or
-/// overlap each other.
+/// One restore into one target. Attempts with the same id send the same rows, so they can safely
+/// run one after another or overlap.
 pub(super) struct Ingest<'a> {
     target: &'a dyn Target,
     id: u64,
     keys: AtomicU64,
 }
 
-/// How far the same restore has come in the target before.
+/// How far an earlier attempt at the same restore got in the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EarlierAttempt {
-    /// There was none, or it was interrupted.
+    /// There was no earlier attempt, or it was interrupted.
     Incomplete,
-    /// It has sent all rows and users.
+    /// An earlier attempt sent all rows and users.
     Complete,
-    /// It has, but the target has no keys now.
+    /// An earlier attempt sent all rows and users, but the target currently has no keys.
     CompleteWithoutKeys,
 }
 
@@ -36,21 +36,23 @@ impl<'a> Ingest<'a> {
         Ingest { target, id, keys: AtomicU64::new(0) }
     }
 
-    /// A target with other keys is refused, and so is one that may not store the rows of a backup
-    /// of `level`.
+    /// Queries the target for earlier attempts. Rejects a target that contains other keys, or that
+    /// cannot store the rows of a backup at `level`.
     pub fn inquire(&self, level: FeatureLevel) -> Result<EarlierAttempt> {
         let statuses = self.step(match level.0 {
             ..3 => RestoreWrite::Inquire,
             3 => RestoreWrite::InquireFormat3,
             _ => RestoreWrite::InquireFormat4,
         })?;
-        // No partition finishes before all have their rows.
+
+        // No partition finishes before all partitions have received their rows.
         let is_complete = statuses.contains(&Finished);
         if statuses.contains(&Occupied) || (is_complete && statuses.contains(&Free)) {
             return Err(Error::Refused(
                 "the target is not empty: restore into a new one, or empty it with FLUSHALL".into(),
             ));
         }
+
         Ok(match (is_complete, statuses.contains(&FinishedEmpty)) {
             (true, _) => EarlierAttempt::Complete,
             (false, true) => EarlierAttempt::CompleteWithoutKeys,
@@ -75,7 +77,7 @@ impl<'a> Ingest<'a> {
         self.expect(RestoreWrite::Finish, &[Finished, FinishedEmpty])
     }
 
-    /// How many keys of clients were sent.
+    /// Returns the number of client keys that have been sent.
     pub fn keys(&self) -> u64 {
         self.keys.load(Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The log of a backup in the scratch engine, sorted by partition.
+//! Stores a backup's log in the scratch engine, sorted by partition.
 
 use std::ops::RangeInclusive;
 
@@ -16,19 +16,19 @@ use crate::format::payload::Checkpoint;
 use crate::objects::{ChunkName, LogSpan, Objects};
 use crate::restore::scratch::Scratch;
 
-/// The entries after the snapshots.
+/// The log entries that follow the snapshots.
 pub(crate) struct Log<'a> {
     scratch: &'a Scratch<'a>,
-    /// The last entry of each partition that is restored.
+    /// For each partition, the index of the last entry that is restored.
     pub cut: Vec<u64>,
-    /// No id and no version was made of a greater index.
+    /// An upper bound on the indexes from which ids and versions were derived.
     pub index_max: u64,
-    /// Whether a restore into the cluster begins in it.
+    /// Whether the log contains the start of a restore into the cluster.
     pub has_restore: bool,
 }
 
-/// What is stored by partition and index: commands, and the transactions that take each kind of
-/// step.
+/// The tables in the scratch engine, which are keyed by partition and index. One table holds the
+/// commands, and the others record the transactions that take each kind of step.
 #[derive(Clone, Copy)]
 pub(super) enum Table {
     Commands,
@@ -38,8 +38,8 @@ pub(super) enum Table {
 }
 
 impl<'a> Log<'a> {
-    /// Downloads `span`, and cuts each partition after its last entry that was proposed by
-    /// `time_ms`. It calls `visit` with each checkpoint.
+    /// Downloads `span`, and cuts each partition after its last entry that was proposed at or
+    /// before `time_ms`. Calls `visit` for each checkpoint.
     pub fn download(
         scratch: &'a Scratch<'a>,
         (objects, backup): (&Objects<'_>, &Manifest),
@@ -51,10 +51,12 @@ impl<'a> Log<'a> {
         let mut has_restore = false;
         let mut offset =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
+
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
             let ArchivedEntry { command, link, .. } = decode_entry(partition, encoded)?;
             let Some(Command { stamp, writes }) = command else { return Ok(()) };
+
             if stamp.0 <= time_ms {
                 let last = &mut cut[usize::from(partition.0)];
                 *last = index.max(*last);
@@ -64,7 +66,9 @@ impl<'a> Log<'a> {
                     (offset, has_restore) = (offset.max(*index_offset), true);
                 }
             }
-            // Linked sections are cut like a transaction that prepares and commits in each of them.
+
+            // Linked sections are cut as if they were a transaction that prepares and commits in
+            // each of them.
             let id = TransactionId { started: Timestamp(0), nonce: link };
             let linked =
                 [(Table::Prepares, id), (Table::Commits, id)].into_iter().filter(|_| link != 0);
@@ -74,21 +78,22 @@ impl<'a> Log<'a> {
             }
             Ok(())
         };
+
         let checkpoint = objects.read_log(span, store, visit)?;
 
         let cut = cut.into_iter().zip(checkpoint.ceilings).map(|(last, ceiling)| last.min(ceiling));
         let cut = cut.zip(&span.after).map(|(last, known)| last.max(*known));
         let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
-        // One more for the entry that finishes prepared transactions.
+        // Add one for the entry that finishes prepared transactions.
         Ok(Log { scratch, cut: cut.collect(), index_max: offset + end + 1, has_restore })
     }
 
-    /// Each partition with its last restored entry.
+    /// Returns each partition with the index of its last restored entry.
     pub fn partitions(&self) -> Vec<(PartitionId, u64)> {
         (0..).map(PartitionId).zip(self.cut.iter().copied()).collect()
     }
 
-    /// Visits the entries of a partition up to the cut, with their sizes.
+    /// Visits a partition's entries up to the cut, along with their sizes.
     pub fn entries(
         &self,
         partition: PartitionId,
@@ -99,7 +104,7 @@ impl<'a> Log<'a> {
         })
     }
 
-    /// The same entries as the archive has them.
+    /// Visits a partition's entries up to the cut, in the encoded form that the archive stores.
     pub fn encoded_entries(
         &self,
         partition: PartitionId,
@@ -110,7 +115,7 @@ impl<'a> Log<'a> {
         self.scratch.scan(&from, &to, |_, encoded| visit(encoded))
     }
 
-    /// Visits the steps of one kind, with the indexes of their entries.
+    /// Visits the transaction steps of one kind, along with the indexes of their entries.
     pub(super) fn steps(
         &self,
         table: Table,
@@ -132,7 +137,7 @@ impl<'a> Log<'a> {
     }
 }
 
-/// Decodes an entry of the log of `partition`.
+/// Decodes a log entry of `partition`.
 pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<ArchivedEntry> {
     ArchivedEntry::decode(partition, encoded).map_err(|error| match error {
         UnreadableEntry::Malformed(error) => {
@@ -154,7 +159,8 @@ fn step(write: &Write) -> Option<(Table, TransactionId)> {
     }
 }
 
-/// No key of a partition begins with 0xFF.
+/// Returns a table's key in the scratch engine. It cannot collide with partition keys, which never
+/// begin with 0xFF.
 fn key(table: Table, partition: PartitionId, index: u64) -> Vec<u8> {
     [&[0xFF, table as u8][..], &partition.0.to_be_bytes(), &index.to_be_bytes()].concat()
 }

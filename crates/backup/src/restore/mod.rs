@@ -1,14 +1,15 @@
-//! Restores a backup into any number of partitions.
+//! Restores a backup into a target with any number of partitions.
 //!
-//! Entries can only be applied to the partition that they were written for, so the log is replayed
-//! here and not in the target:
+//! Log entries can only be applied to the partition that they were written for, so the log is
+//! replayed locally instead of in the target:
 //!
-//! 1. [`log`] downloads it into a temporary engine ([`scratch`]), and [`cut`] chooses the last
-//!    entry of each partition.
+//! 1. [`log`] downloads the log into a temporary engine ([`scratch`]), and [`cut`] chooses the last
+//!    entry to restore in each partition.
 //! 2. [`replay`] loads the keys that the log touches into that engine, and applies the log. All
-//!    other keys go straight on.
-//! 3. Transactions that are prepared at the cut are finished, in all their partitions alike.
-//! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that it lacks.
+//!    other keys are sent straight to the target.
+//! 3. Transactions that are prepared at the cut are finished, with the same outcome in all their
+//!    partitions.
+//! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that the target lacks.
 
 pub(crate) mod cut;
 mod ingest;
@@ -37,28 +38,30 @@ pub(crate) use scratch::Scratch;
 pub(crate) use users::DEFAULT_USER;
 pub use users::RestoredUsers;
 
-/// A finished restore.
+/// The result of a finished restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// The backup that it began with.
+    /// The backup that the restore was based on.
     pub backup: Manifest,
-    /// The time of the data, in milliseconds since 1970.
+    /// The point in time that was restored, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The number of keys that were sent, including those that have expired since; `None` if an
-    /// earlier attempt had sent all.
+    /// The number of keys that were sent, including keys that have since expired. It is `None` if
+    /// an earlier attempt had already sent all keys.
     pub keys: Option<u64>,
-    /// `None` if the backup has no users for that time. Empty if an earlier attempt had added them.
+    /// The outcome for the backup's users. It is `None` if the backup has no users for that time,
+    /// and empty if an earlier attempt had already added them.
     pub users: Option<RestoredUsers>,
 }
 
 impl Repository {
-    /// Restores the newest selected backup that reaches `until`. It may be repeated, also after it
-    /// has finished. The log and the keys that it touches are kept in a temporary folder in
-    /// `scratch`.
+    /// Restores the newest selected backup that covers `until`. The restore can safely be retried,
+    /// even after it has finished. The log and the keys that it touches are kept in a temporary
+    /// directory under `scratch`.
     ///
     /// # Errors
-    /// [`crate::Error::Refused`] if there is no such backup, or the target has other keys. After an
-    /// error in the middle, the target refuses writes until a restore finishes or it is emptied.
+    /// Returns [`crate::Error::Refused`] if there is no such backup, or if the target contains
+    /// other keys. If the restore fails partway through, the target rejects writes until a restore
+    /// finishes or the target is emptied.
     pub fn restore(
         &self,
         selection: &Selection,
@@ -68,6 +71,7 @@ impl Repository {
     ) -> Result<Restored> {
         let (backup, time_ms) = self.find(selection, until)?;
         let objects = self.open(&backup)?;
+
         let ingest =
             Ingest::new(target, xxh3_64(format!("{} {time_ms}", backup.id).as_bytes()).max(1));
         let earlier = ingest.inquire(backup.feature_level)?;
@@ -80,16 +84,19 @@ impl Repository {
                 users: Some(RestoredUsers::default()),
             });
         }
+
         // Users that were deleted after a finished restore stay deleted.
         let users = match earlier {
             EarlierAttempt::CompleteWithoutKeys => Some(Vec::new()),
             _ => objects.users_at(time_ms)?,
         };
+
         self.progress.begin(backup.partitions());
         let scratch = Scratch::create(scratch, &self.progress)?;
         let span = objects.log_until(&backup, time_ms)?;
         let mut log = Log::download(&scratch, (&objects, &backup), &span, time_ms, |_, _| {})?;
         cut::make_consistent(&mut log)?;
+
         ingest.begin(log.index_max)?;
         let replay = Replay {
             objects: &objects,
@@ -101,7 +108,8 @@ impl Repository {
         send_partitions(&replay, &backup.snapshots)?;
         let users = users.map(|users| users::add(users, target)).transpose()?;
 
-        // Only now can the target tell whether the tied partitions fit on the disks of one group.
+        // The target can only tell whether the tied partitions fit on one group's disks once it has
+        // all the rows.
         if !backup.tied_partitions.is_empty() {
             target.adopt_ties(&backup)?;
         }
@@ -110,8 +118,8 @@ impl Repository {
     }
 }
 
-/// A partition with prepared transactions waits in the scratch engine until all others have been
-/// replayed.
+/// Replays all partitions and sends them to the target. A partition with prepared transactions
+/// stays in the scratch engine until all other partitions have been replayed.
 fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
     let waits = |state: &PartitionState| {
         state.transactions.entries.values().any(|entry| entry.phase == Phase::Prepared)
@@ -123,6 +131,7 @@ fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
         }
         Ok(state)
     })?;
+
     let waiting: Vec<_> = snapshots.iter().zip(&states).filter(|(_, state)| waits(state)).collect();
     if waiting.is_empty() {
         return Ok(());

@@ -1,12 +1,14 @@
-//! Brings a partition from its snapshot to the cut, with the state machine that the nodes have.
+//! Replays a partition from its snapshot up to the cut, using the same state machine as the nodes.
 //!
-//! A `Prepare` validates marks, which are hashes of records. If the replay has given a record other
-//! bytes than it had in the cluster, the transaction aborts here although it has committed there.
-//! So a section with a `Prepare` has to give the digest that its leader has logged.
+//! A `Prepare` validates key versions, which are hashes of records. If the replay produces a record
+//! with different bytes than it had in the cluster, the transaction aborts during the replay even
+//! though it committed in the cluster. A section that contains a `Prepare` must therefore produce
+//! the digest that its leader logged.
 //!
-//! That holds for a healthy backup although only some keys are loaded. A digest covers replies,
-//! changed records without their namespaces, and the number of keys. Every key that the log reads,
-//! changes or expires is loaded, and the number of keys goes on from the snapshot's record.
+//! A healthy backup meets this requirement even though only some keys are loaded. A digest covers
+//! the replies, the changed records (without their namespaces) and the key count. Every key that
+//! the log reads, changes or expires is loaded, and the key count continues from the value in the
+//! snapshot's record.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -32,13 +34,13 @@ use crate::restore::ingest::Ingest;
 use crate::restore::log::Log;
 use crate::restore::scratch::Scratch;
 
-/// The bytes of commands that are applied together.
+/// The total size of the commands that are applied together, in bytes.
 const RUN_BYTES: usize = 256 << 10;
 
 /// The size of the filter in [`TouchedKeys`].
 const FILTER_BITS: u64 = 1 << 23;
 
-/// The way of rows from the store to the target.
+/// The pipeline that carries rows from the store to the target.
 pub(super) struct Replay<'a> {
     pub objects: &'a Objects<'a>,
     pub scratch: &'a Scratch<'a>,
@@ -48,8 +50,8 @@ pub(super) struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Sends the keys that the log does not touch, and leaves the others in the scratch engine.
-    /// Returns the state at the cut.
+    /// Replays a partition. Keys that the log does not touch are sent to the target, and the
+    /// remaining keys are left in the scratch engine. Returns the partition's state at the cut.
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
         let mut touched = TouchedKeys::new();
@@ -61,6 +63,7 @@ impl Replay<'_> {
             }
             Ok(())
         })?;
+
         let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
         let mut run = Vec::new();
         let mut run_bytes = 0;
@@ -74,6 +77,7 @@ impl Replay<'_> {
             Ok(())
         })?;
         self.scratch.apply(partition, &mut state, run)?;
+
         if state.restore.is_running {
             return Err(Error::Refused(
                 "at that time the cluster was being restored itself: choose another".into(),
@@ -82,15 +86,15 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Ends the transactions that the partition has prepared, and makes the changes of those that
-    /// are `committed`.
+    /// Finishes the partition's prepared transactions, applying the changes of those that are in
+    /// `committed`.
     pub fn commit(
         &self,
         partition: PartitionId,
         mut state: PartitionState,
         committed: &BTreeSet<TransactionId>,
     ) -> Result<()> {
-        // A flush takes several steps, and waits for the transactions before it.
+        // Loop because a flush takes several steps, and has to wait for the transactions before it.
         loop {
             let steps = finishing_writes(&state, Phase::Prepared, |id| committed.contains(id));
             if steps.is_empty() {
@@ -101,8 +105,8 @@ impl Replay<'_> {
         }
     }
 
-    /// Moves the keys of a partition from the scratch engine to the target. Intents, locks and
-    /// staged elements stay behind.
+    /// Moves a partition's keys from the scratch engine to the target. Intents, locks and staged
+    /// elements are not sent.
     pub fn send(&self, partition: PartitionId) -> Result<()> {
         read_pages(&self.scratch.engine, partition, |page| {
             let mut rows = decode("the scratch folder", page)?;
@@ -127,11 +131,13 @@ impl Replay<'_> {
             let path = part_path(snapshot, number);
             let part: Part = self.objects.get(&path)?;
             if number == 0 {
-                // A copy, because the state would keep the whole part in memory.
+                // Copy the record, because the state would otherwise keep the entire part in
+                // memory.
                 let record = Bytes::copy_from_slice(&part.state);
                 state =
                     PartitionState::decode(record).map_err(|error| Error::damaged(&path, error))?;
             }
+
             for page in part.pages {
                 let (needed, others) =
                     self.split(decode(&path, page)?, &mut touched, &state, last_stamp)?;
@@ -142,8 +148,8 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Returns the records and elements that the replay needs, and the others. It stores intents
-    /// and removals.
+    /// Splits `rows` into the records and elements that the replay needs and those that it does
+    /// not. Intents and removals are stored directly in the scratch engine.
     fn split(
         &self,
         rows: Vec<Row>,
@@ -161,8 +167,8 @@ impl Replay<'_> {
                         || state.transactions.is_locked(key);
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }
-                // One entry removes a limited number of expired keys, so each of them decides what
-                // happens to the others.
+                // An entry only removes a limited number of expired keys, so every due key affects
+                // what happens to the other due keys.
                 Some(EngineKey::Expiry(at, key) | EngineKey::Timer(at, key))
                     if at <= last_stamp.max(state.last_time) =>
                 {
@@ -177,7 +183,8 @@ impl Replay<'_> {
         Ok((needed, others))
     }
 
-    /// Stores rows in the scratch engine as a target does, which builds their indexes.
+    /// Stores rows in the scratch engine in the same way as a target would, which also builds their
+    /// indexes.
     fn load(&self, partition: PartitionId, rows: Vec<Row>) -> Result<()> {
         let restore = RestoreState { id: 1, is_running: true, index_offset: 0 };
         let write = Write::Restore { id: restore.id, write: RestoreWrite::Rows(rows) };
@@ -210,9 +217,10 @@ fn decode(origin: &str, page: Bytes) -> Result<Vec<Row>> {
     Row::decode_page(page).map_err(|error| Error::damaged(origin, error))
 }
 
-/// The keys that the replay of a partition's log may read or change.
+/// The keys that replaying a partition's log may read or change.
 ///
-/// A Bloom filter with one hash. A key that is in it by mistake is only restored more slowly.
+/// This is a Bloom filter with a single hash function. A false positive only makes a key slower to
+/// restore.
 struct TouchedKeys {
     bits: Vec<u8>,
     has_all: bool,
@@ -231,7 +239,8 @@ impl TouchedKeys {
             Write::Transaction { write: TransactionWrite::PrepareFlush(_), .. } => {
                 self.has_all = true;
             }
-            // Their keys are those that are locked or expire, which the snapshot names.
+            // These writes only affect keys that are locked or expiring, which are already known
+            // from the snapshot.
             Write::Transaction { .. } | Write::ExpireDue { .. } => {}
             Write::Database(DatabaseWrite::ResetTime { .. }) => {}
             Write::Atomic(writes) => writes.iter().for_each(|write| self.add(write)),

@@ -1,4 +1,5 @@
-//! A temporary engine, so that a restore needs little memory however large its log and keys are.
+//! A temporary engine, which lets a restore run in little memory regardless of the size of its log
+//! and keys.
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -17,7 +18,8 @@ use tempfile::TempDir;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// An engine that is deleted when it is dropped. Its operations fail once the restore is cancelled.
+/// An engine whose files are deleted when it is dropped. Its operations fail once the restore is
+/// cancelled.
 pub(crate) struct Scratch<'a> {
     pub engine: RocksEngine,
     progress: &'a Progress,
@@ -26,8 +28,9 @@ pub(crate) struct Scratch<'a> {
 
 impl<'a> Scratch<'a> {
     pub fn create(parent: &Path, progress: &'a Progress) -> Result<Self> {
-        let folder = TempDir::with_prefix_in("flin-restore-", parent);
-        let folder = folder.map_err(|error| Error::storage("create a scratch folder", error))?;
+        let directory = TempDir::with_prefix_in("flin-restore-", parent);
+        let directory =
+            directory.map_err(|error| Error::storage("create a scratch folder", error))?;
         let options = RocksOptions {
             block_cache_bytes: 32 << 20,
             write_buffer_bytes: 16 << 20,
@@ -35,9 +38,9 @@ impl<'a> Scratch<'a> {
             ..RocksOptions::default()
         };
         Ok(Scratch {
-            engine: RocksEngine::open(folder.path(), options)?,
+            engine: RocksEngine::open(directory.path(), options)?,
             progress,
-            _folder: folder,
+            _folder: directory,
         })
     }
 
@@ -46,7 +49,7 @@ impl<'a> Scratch<'a> {
         Ok(self.engine.write(WriteBatch { edits: vec![Edit::Put { key, value }] })?)
     }
 
-    /// Visits the pairs with `from <= key < to`.
+    /// Visits the key-value pairs with `from <= key < to`.
     pub fn scan(
         &self,
         from: &[u8],
@@ -61,10 +64,11 @@ impl<'a> Scratch<'a> {
         visited
     }
 
-    /// Applies `entries`, which follow `state`.
+    /// Applies `entries`, which must directly follow `state`.
     ///
     /// # Errors
-    /// [`Error::ReplayDiffers`] if one does not give its digest, and those of the engine.
+    /// Returns [`Error::ReplayDiffers`] if an entry does not produce its logged digest, or any
+    /// error from the engine.
     pub fn apply(
         &self,
         partition: PartitionId,

@@ -1,29 +1,31 @@
-//! Brings the users of a backup back.
+//! Restores the users of a backup.
 //!
-//! A restore only adds users. So it locks no user out of the target, not even its own caller, and
-//! it does not make a password valid again that was changed there.
+//! A restore only ever adds users. It therefore never locks a user out of the target, including the
+//! user who runs the restore, and never reinstates a password that was changed in the target.
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};
 use crate::format::payload::User;
 
-/// Every cluster has this user.
+/// The name of the user that every cluster has.
 pub(crate) const DEFAULT_USER: &str = "default";
 
-/// What a restore has done with the users of its backup, by their names.
+/// The names of a backup's users, grouped by what the restore did with them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredUsers {
-    /// Those that it has created.
+    /// The users that the restore created.
     pub added: Vec<String>,
-    /// Those that the target has already, and that keep their passwords and rights.
+    /// The users that already exist in the target. They keep their passwords and permissions.
     pub existing: Vec<String>,
-    /// Those that are missing until their manager creates them. It may have deleted them since.
+    /// The managed users, which are missing until their manager creates them. The manager may have
+    /// deleted them since the backup.
     pub managed: Vec<String>,
-    /// Those that the target does not accept, each with its reason.
+    /// The users that the target rejected, each with the reason.
     pub refused: Vec<(String, String)>,
 }
 
-/// A user that the target refuses does not hold the keys back.
+/// Adds the missing users to the target. A rejected user does not prevent the keys from being
+/// restored.
 pub(super) fn add(users: Vec<User>, target: &dyn Target) -> Result<RestoredUsers> {
     let names = target.user_names()?;
     let mut restored = RestoredUsers::default();

@@ -1,5 +1,5 @@
-//! How far a standby is. Its first partition stores this as Protocol Buffers: never use a tag
-//! twice.
+//! Records a standby's progress. The standby's first partition stores the cursor as Protocol
+//! Buffers, so never reuse a tag.
 
 use std::collections::BTreeSet;
 
@@ -13,45 +13,48 @@ use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, Users};
 
-/// A round that is decided, with all that its completion and a promotion need.
+/// A decided round, with all the information that is needed to complete it or to promote the
+/// standby.
 #[derive(Clone, Message)]
 pub(super) struct Cursor {
-    /// Its number; 0 for the snapshots.
+    /// The round number, which is 0 for the snapshots.
     #[prost(uint64, tag = "1")]
     pub round: u64,
-    /// The source.
+    /// The id of the source cluster.
     #[prost(string, tag = "2")]
     pub cluster_id: String,
-    /// The id and the time of the backup whose log it has read.
+    /// The id and time of the backup whose log the round read.
     #[prost(string, tag = "3")]
     pub backup_id: String,
     #[prost(uint64, tag = "4")]
     pub backup_time_ms: u64,
-    /// The time and the sequence of its checkpoint.
+    /// The time and sequence number of the round's checkpoint.
     #[prost(uint64, tag = "5")]
     pub time_ms: u64,
     #[prost(uint64, tag = "6")]
     pub sequence: u64,
-    /// The ends of that checkpoint.
+    /// The end positions of that checkpoint.
     #[prost(message, repeated, tag = "7")]
     pub ends: Vec<Position>,
-    /// The chunks of `resume_writer` before `resume_sequence` have no entry beyond the cut.
+    /// The point at which to resume reading. The chunks of `resume_writer` before `resume_sequence`
+    /// contain no entries beyond the cut.
     #[prost(uint64, tag = "8")]
     pub resume_sequence: u64,
     #[prost(uint64, tag = "9")]
     pub resume_writer: u64,
-    /// The last entry of each partition, and the offset behind it in the staged log.
+    /// The index of each partition's last entry, and the offset that follows that entry in the
+    /// staged log.
     #[prost(uint64, repeated, tag = "10")]
     pub cut: Vec<u64>,
     #[prost(uint64, repeated, tag = "11")]
     pub offsets: Vec<u64>,
-    /// See [`crate::restore::cut::forgotten`]. Two numbers are one id.
+    /// See [`crate::restore::cut::forgotten`]. Each id is stored as two consecutive numbers.
     #[prost(uint64, repeated, tag = "12")]
     pub forgotten: Vec<u64>,
     /// See [`crate::restore::Log::index_max`].
     #[prost(uint64, tag = "13")]
     pub index_max: u64,
-    /// The users of the checkpoint, and their object.
+    /// The checkpoint's users, and the path of the object that contains them.
     #[prost(message, optional, tag = "14")]
     pub users: Option<Users>,
     #[prost(string, optional, tag = "15")]
@@ -59,7 +62,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// The snapshots of `backup`, which are no cut yet.
+    /// Returns a cursor for the snapshots of `backup`, which do not form a consistent cut yet.
     pub fn at_snapshots(backup: &Manifest) -> Cursor {
         Cursor {
             cluster_id: backup.cluster_id.clone(),

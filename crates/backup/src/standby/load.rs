@@ -1,4 +1,4 @@
-//! Fills a standby with the snapshots of a backup.
+//! Loads a backup's snapshots into a standby.
 
 use flin_data::restore::Row;
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -15,7 +15,7 @@ use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 
 impl<'a> Follower<'a> {
-    /// Loads the newest backup, or goes on with that, and takes the first round.
+    /// Loads the newest backup, or resumes loading it, and then runs the first round.
     pub(super) fn load_newest(&mut self) -> Result<()> {
         let own_id = Partitions::of(self.target)?.cluster_id;
         let backup = &self.backups.newest(self.cluster_id.as_deref(), &own_id)?;
@@ -40,7 +40,8 @@ impl<'a> Follower<'a> {
         self.follow_log(&partitions, &cursor, backup, span).map(drop)
     }
 
-    /// Empties the partitions that have not begun with `backup`, and returns the phases of all.
+    /// Empties the partitions that have not started loading `backup`, and returns the phases of all
+    /// partitions.
     pub(super) fn begin(
         &mut self,
         backup: &Manifest,
@@ -49,7 +50,11 @@ impl<'a> Follower<'a> {
         check_fit(backup, &partitions)?;
         let objects = self.backups.open(backup)?;
         let statuses = partitions.inquire()?;
-        let replaced = statuses.iter().zip(&backup.snapshots).map(|(it, of)| replaced(it, of));
+
+        let replaced = statuses
+            .iter()
+            .zip(&backup.snapshots)
+            .map(|(status, snapshot)| replaced(status, snapshot));
         let replaced = replaced.collect::<Result<Vec<_>>>()?;
         if replaced[0] != partitions.id && !statuses.iter().all(|status| status.is_empty) {
             self.verify(backup, &objects)?;
@@ -64,12 +69,15 @@ impl<'a> Follower<'a> {
         Ok((partitions, phases))
     }
 
-    /// No data is given up for a backup that cannot be read to its end.
+    /// Reads `backup` in full, so that the standby never discards its data for a backup that turns
+    /// out to be unreadable.
     fn verify(&mut self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
         if let Some((_, reason)) = self.unreadable.as_ref().filter(|(id, _)| *id == backup.id) {
             return Err(Error::Refused(reason.clone()));
         }
-        // Progress would look like that of a load, during which no promotion works.
+
+        // Do not report progress. It would look like a load, during which a promotion is not
+        // possible.
         let verified =
             self.repository.decode_all(backup, objects, &self.repository.progress.unseen());
         if let Some(error) = verified.as_ref().err().filter(|error| !error.is_transient()) {
@@ -102,7 +110,8 @@ fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
     }))
 }
 
-/// What `snapshot` replaces in a partition, see [`StandbyWrite::Begin`].
+/// Returns the id or token of the state that `snapshot` replaces in a partition. See
+/// [`StandbyWrite::Begin`].
 fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
     match status.role {
         Role::Primary if status.is_empty => Ok(0),

@@ -1,8 +1,8 @@
-//! Finds the logs that could take a standby further.
+//! Finds the logs that can advance a standby.
 //!
-//! An archiver continues the log of a backup until after the next backup, and only then goes on
-//! with that one. So a standby that reads each log to its end finds its cut in the next, and needs
-//! no snapshots again.
+//! An archiver extends a backup's log until after the time of the next backup, and only then
+//! switches to that backup. A standby that reads each log to its end therefore finds its cut in the
+//! next log, and never has to reload snapshots.
 
 use std::sync::Arc;
 
@@ -13,24 +13,24 @@ use crate::format::manifest::{Manifest, is_from_future};
 use crate::objects::{ChunkName, LogSpan, Objects, checkpoints};
 use crate::repository::Repository;
 
-/// A round ends at the last checkpoint within so many chunks, or else at the first. This limits
-/// what the standby stages.
+/// A round ends at the last checkpoint within this many chunks of the first new checkpoint. This
+/// limits how much data the standby stages.
 const ROUND_CHUNKS: usize = 32;
-/// How far the chunks of a second archiver may be behind those that were read.
+/// How many chunks a second archiver may lag behind the chunks that have already been read.
 const OVERLAP_CHUNKS: u64 = 100;
-/// A manifest that cannot be read is reported once the standby is so far behind. It may be an old
-/// one, which does no harm.
+/// How far the standby must fall behind before an unreadable manifest is reported. The manifest may
+/// belong to an old backup, in which case it is harmless.
 const STALLED_MS: u64 = 60_000;
 
-/// The backups of the source, as far as they have to be read again and again.
+/// A cache of the information about the source's backups that every round needs.
 pub(super) struct Backups<'a> {
     repository: &'a Repository,
     names: Vec<(String, String)>,
-    /// Those with these names, if all can be read.
+    /// The backups with these names, provided that they can all be read.
     catalog: Catalog,
-    /// The last one that was opened, because deriving its key is slow.
+    /// The most recently opened backup, which is cached because deriving its key is slow.
     open: Option<(String, Arc<Objects<'a>>)>,
-    /// The newest one whose log has something new.
+    /// The newest backup whose log contains new data.
     newest_with_news: Option<Manifest>,
 }
 
@@ -40,7 +40,8 @@ impl<'a> Backups<'a> {
         Backups { repository, names, catalog, open, newest_with_news }
     }
 
-    /// The newest backup of the cluster with the `wanted` id, or of the only one besides `own_id`.
+    /// Returns the newest backup of the cluster with the `wanted` id. If no id is given, uses the
+    /// only cluster other than `own_id`.
     pub fn newest(&self, wanted: Option<&str>, own_id: &str) -> Result<Manifest> {
         self.repository.store.check_exists()?;
         let selection = Selection { cluster_id: wanted.map(str::to_owned), name: None };
@@ -54,24 +55,26 @@ impl<'a> Backups<'a> {
         newest.ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
     }
 
-    /// What is new for `cursor` in the log of its backup, and in those of later ones. The oldest is
-    /// first.
+    /// Returns the log spans that are new for `cursor`, from the cursor's backup and from later
+    /// backups, oldest first.
     pub fn news(&mut self, cursor: &Cursor) -> Result<Vec<(Manifest, LogSpan)>> {
         self.newest_with_news = None;
         self.refresh(&cursor.cluster_id)?;
 
-        // The newest first: once its log goes on, the older ones are complete.
+        // List the newest backup first, because once its log is being extended, the older logs are
+        // complete.
         let mut news = Vec::new();
         for backup in self.catalog.backups.iter().rev() {
             let is_current = backup.id == cursor.backup_id;
             if backup.time_ms < cursor.backup_time_ms || backup.is_from_future(now_ms()) {
                 continue;
             }
+
             let from = if is_current { cursor.resume_sequence } else { 0 };
             let objects = self.repository.without_key(&backup.cluster_id, &backup.id);
             let chunks = objects.chunks_from(from.saturating_sub(OVERLAP_CHUNKS))?;
-            let goes_on = chunks.iter().any(|chunk| chunk.time_ms > Some(backup.time_ms));
-            let span = next_span(cursor, backup, chunks).filter(|_| is_current || goes_on);
+            let is_extended = chunks.iter().any(|chunk| chunk.time_ms > Some(backup.time_ms));
+            let span = next_span(cursor, backup, chunks).filter(|_| is_current || is_extended);
             news.extend(span.map(|span| (backup.clone(), span)));
         }
 
@@ -82,8 +85,8 @@ impl<'a> Backups<'a> {
         Ok(news.into_iter().rev().collect())
     }
 
-    /// The backup with which the standby can begin again if none of the last [news](Backups::news)
-    /// continues `cursor`.
+    /// Returns the backup from which the standby can start over if none of the latest
+    /// [news](Backups::news) continues from `cursor`.
     pub fn replacement(&self, cursor: &Cursor) -> Option<Manifest> {
         self.newest_with_news.clone().filter(|backup| backup.time_ms > cursor.time_ms)
     }
@@ -96,8 +99,8 @@ impl<'a> Backups<'a> {
         Ok(self.open.insert(open).1.clone())
     }
 
-    /// Reads the manifests again at the next round. A backup may have been deleted and made again
-    /// under the same name.
+    /// Makes the next round reread the manifests, in case a backup was deleted and recreated under
+    /// the same name.
     pub fn forget(&mut self) {
         self.names.clear();
     }
@@ -123,8 +126,8 @@ impl<'a> Backups<'a> {
     }
 }
 
-/// What the round after `cursor` reads of `chunks`, the log of `backup`; `None` if they have no new
-/// checkpoint.
+/// Returns the span of `chunks` that the round after `cursor` reads, where `chunks` is the log of
+/// `backup`. Returns `None` if the chunks contain no new checkpoint.
 pub(super) fn next_span(
     cursor: &Cursor,
     backup: &Manifest,
@@ -135,15 +138,18 @@ pub(super) fn next_span(
     let last = new.into_iter().rfind(|at| *at < first + ROUND_CHUNKS)?;
     chunks.truncate(last + 1);
 
-    // The chunks of each writer are complete by themselves.
+    // Each writer's chunks form a complete log on their own.
     let writer = Some(chunks[last].writer).filter(|writer| *writer != cursor.resume_writer);
     if backup.id == cursor.backup_id {
-        chunks.retain(|it| it.sequence >= cursor.resume_sequence || Some(it.writer) == writer);
+        chunks.retain(|chunk| {
+            chunk.sequence >= cursor.resume_sequence || Some(chunk.writer) == writer
+        });
     }
     Some(LogSpan { after: cursor.cut.clone(), known: cursor.ends.clone(), chunks })
 }
 
-/// The positions of the checkpoints among `chunks` of `backup` that come after `cursor`.
+/// Returns the positions in `chunks` of the checkpoints that come after `cursor`. The chunks belong
+/// to `backup`.
 pub(super) fn new_checkpoints(
     cursor: &Cursor,
     backup: &Manifest,

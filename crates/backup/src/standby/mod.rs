@@ -1,17 +1,19 @@
-//! Keeps a standby cluster up to date with the archive of another one, and promotes it (ADR 69).
+//! Keeps a standby cluster up to date from another cluster's archive, and promotes the standby
+//! (docs/internals/backup-design.md).
 //!
-//! The partitions of the standby apply the entries themselves ([`flin_data::standby`]), and also
-//! keep all state of the protocol. So a follower may be killed at any moment, and two may run at
-//! once. A round takes the standby from one cut of the log to a later one:
+//! The standby's partitions apply the entries themselves ([`flin_data::standby`]), and also store
+//! all of the protocol's state. A follower can therefore be killed at any time, and two followers
+//! can run concurrently. Each round advances the standby from one cut of the log to a later one:
 //!
 //! ```text
 //! download and cut  ->  Stage in each partition  ->  Decide in the first  ->  Apply in each, and the users
 //!   (as a restore)        nothing has changed yet       the new cursor          needs no store
 //! ```
 //!
-//! The invariant: **the standby can always reach the cut of its cursor by itself.** Whoever comes
-//! next completes that round first. [`load`] begins with the snapshots of a backup, [`logs`] finds
-//! the next piece of the log, and [`promote`] ends it all.
+//! The invariant is that **the standby can always reach its cursor's cut on its own.** The next
+//! follower or promotion completes that round first. [`load`] initializes the standby from a
+//! backup's snapshots, [`logs`] finds the next piece of the log, and [`promote`] turns the standby
+//! into a regular cluster.
 
 mod cursor;
 mod load;
@@ -35,60 +37,60 @@ use logs::Backups;
 use partitions::{FIRST, Partitions};
 use users::UserMirror;
 
-/// How often a standby is given the ties of its source.
+/// The interval at which a standby's ties are renewed from its source.
 const TIE_RENEWAL_MS: u64 = 3_600_000;
 
 /// Follows the archive of one cluster.
 pub struct Follower<'a> {
     repository: &'a Repository,
     target: &'a dyn StandbyTarget,
-    /// The source, if it was named.
+    /// The id of the source cluster, if one was specified.
     cluster_id: Option<String>,
     scratch: &'a Path,
     backups: Backups<'a>,
     users: UserMirror,
-    /// The last round, while it is known to be complete.
+    /// The last round, as long as it is known to be complete.
     current: Option<(Partitions<'a>, Cursor)>,
-    /// That of the last complete round. Unlike `current`, it stays when the next round fails.
+    /// The moment of the last complete round. Unlike `current`, it is kept if the next round fails.
     moment: Option<Moment>,
     reloaded_because: Option<String>,
-    /// The id of the last backup that could not be read to its end, and why.
+    /// The id of the last backup that could not be read in full, and the reason.
     unreadable: Option<(String, String)>,
-    /// When the standby was last given the ties of its source.
+    /// The time at which the standby last received its source's ties.
     tied_ms: u64,
 }
 
-/// The moment of its source that a standby has.
+/// The point in the source's history that a standby has reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// The source.
+    /// The id of the source cluster.
     pub cluster_id: String,
-    /// In milliseconds since 1970.
+    /// The time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
-/// What a round has done.
+/// The outcome of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Round {
-    /// The standby has a later moment or has begun again, and there may be more to do.
+    /// The standby reached a later moment or started over, and there may be more to do.
     Advanced,
-    /// The archive has nothing new.
+    /// The archive contains nothing new.
     Idle,
-    /// A promotion has begun or ended. [`Follower::promote`] completes it.
+    /// A promotion has started or finished. [`Follower::promote`] completes it.
     Promoted,
 }
 
-/// What the first partition says about the cluster.
+/// The cluster's state, as reported by its first partition.
 enum Found<'a> {
     NoStandby,
-    /// It has no round to go on from.
+    /// The standby has no round to continue from yet.
     Loading,
     Following(Partitions<'a>, Cursor),
     Promoting(Partitions<'a>, Cursor),
     Promoted(Cursor),
 }
 
-/// Whether a round may discard the data of the standby if no log continues it.
+/// Whether a round may discard the standby's data if no log continues from it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnGap {
     Reload,
@@ -96,8 +98,9 @@ enum OnGap {
 }
 
 impl<'a> Follower<'a> {
-    /// A follower that has done nothing yet. `own_user` is its login in the target, which it leaves
-    /// as it is. The log of a round is kept in a temporary folder in `scratch`.
+    /// Creates a follower. `own_user` is the user that the follower logs in to the target as, and
+    /// the follower never modifies this user. Each round's log is kept in a temporary directory
+    /// under `scratch`.
     pub fn new(
         repository: &'a Repository,
         cluster_id: Option<String>,
@@ -119,27 +122,28 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// What a promotion would give now; `None` if none would work.
+    /// Returns the moment that a promotion would currently produce, or `None` if a promotion is not
+    /// possible.
     pub fn moment(&self) -> Option<&Moment> {
         self.moment.as_ref()
     }
 
-    /// Why this follower has last discarded the data of the standby, and loaded a full backup
-    /// again.
+    /// Returns the reason why this follower last discarded the standby's data and reloaded a full
+    /// backup.
     pub fn reloaded_because(&self) -> Option<&str> {
         self.reloaded_because.as_deref()
     }
 
-    /// The users of the source that the standby does not accept, each with its reason.
+    /// Returns the source's users that the standby rejected, each with the reason.
     pub fn refused_users(&self) -> &[(String, String)] {
         &self.users.refused
     }
 
-    /// Completes the round that an earlier follower has decided, and so learns the
-    /// [moment](Follower::moment). It needs no store.
+    /// Completes the round that an earlier follower decided, which also determines the current
+    /// [moment](Follower::moment). This does not access the store.
     ///
     /// # Errors
-    /// Those of the cluster.
+    /// Returns any error from the cluster.
     pub fn recover(&mut self) -> Result<()> {
         if let Found::Following(partitions, cursor) = self.inquire()? {
             self.reach(&partitions, &cursor)?;
@@ -148,18 +152,19 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Takes the standby to a later moment of the archive, if there is one. An empty or demoted
-    /// cluster becomes a standby.
+    /// Advances the standby to a later moment in the archive, if there is one. An empty or demoted
+    /// cluster is turned into a standby.
     ///
     /// # Errors
-    /// Those of the store and of the cluster, and whatever keeps the archive from being followed.
-    /// The standby keeps what it has, and the next round tries again.
+    /// Returns any error from the store or the cluster, or the reason why the archive cannot be
+    /// followed. The standby keeps its data, and the next round tries again.
     pub fn round(&mut self) -> Result<Round> {
         self.next_round(OnGap::Reload)
     }
 
-    /// Completes the round of `cursor`, unless that is known to be done. It clears `current`: a
-    /// step that fails after it may have been decided, so the next one has to ask the standby.
+    /// Completes the round of `cursor`, unless it is already known to be complete. This clears
+    /// `current`, because a later step may fail after its round has been decided, so the next round
+    /// has to query the standby.
     fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
@@ -184,8 +189,10 @@ impl<'a> Follower<'a> {
                 return Ok(Round::Promoted);
             }
         };
+
         let completed = self.reach(&partitions, &cursor);
         let result = self.advance(partitions, &cursor, completed);
+
         let may_reload = |error: &Error| on_gap == OnGap::Reload && !error.is_transient();
         match (result, self.backups.replacement(&cursor)) {
             (Err(reason), Some(backup)) if may_reload(&reason) => {
@@ -197,8 +204,9 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// A standby has no joint work of its own, so its ties would end within a day. They only affect
-    /// its speed after a promotion, so a failure does not stop the round.
+    /// Periodically renews the standby's ties. A standby runs no cross-partition transactions of
+    /// its own, so its ties would otherwise expire within a day. Ties only affect performance after
+    /// a promotion, so a failure does not stop the round.
     fn renew_ties(&mut self, backup: &Manifest) {
         if !backup.tied_partitions.is_empty() && now_ms().abs_diff(self.tied_ms) > TIE_RENEWAL_MS {
             self.tied_ms = now_ms();

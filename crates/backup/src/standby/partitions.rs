@@ -1,4 +1,4 @@
-//! Sends steps to the partitions of a standby.
+//! Sends protocol steps to a standby's partitions.
 
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Refusal, Write};
@@ -11,14 +11,14 @@ use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::parallel;
 
-/// The partition that decides. It is the first to begin, and the last to open.
+/// The partition that decides each round. It is the first to start loading, and the last to open.
 pub(super) const FIRST: PartitionId = PartitionId(0);
 
-/// The partitions of a standby that has begun with one backup.
+/// The partitions of a standby that was initialized from a particular backup.
 #[derive(Clone)]
 pub(super) struct Partitions<'a> {
     target: &'a dyn StandbyTarget,
-    /// The cluster's own id.
+    /// The id of the standby cluster itself.
     pub cluster_id: String,
     pub count: usize,
     pub layout: Layout,
@@ -28,7 +28,8 @@ pub(super) struct Partitions<'a> {
 }
 
 impl<'a> Partitions<'a> {
-    /// Those of `target`. They can only be inquired before they have an [id](Partitions::with_id).
+    /// Returns the partitions of `target`. Until they are given an [id](Partitions::with_id), they
+    /// can only be queried.
     pub fn of(target: &'a dyn StandbyTarget) -> Result<Self> {
         let Positions { cluster_id, ends, feature_level, layout, .. } = target.positions()?;
         Ok(Partitions { target, cluster_id, count: ends.len(), layout, feature_level, id: 1 })
@@ -49,7 +50,7 @@ impl<'a> Partitions<'a> {
         )))
     }
 
-    /// The results of `work` in all partitions.
+    /// Runs `work` for all partitions, and returns the results.
     pub fn map<T: Send>(&self, work: impl Fn(PartitionId) -> Result<T> + Sync) -> Result<Vec<T>> {
         let all: Vec<_> = (0..).map(PartitionId).take(self.count).collect();
         parallel::map(&all, |partition| work(*partition))
@@ -69,7 +70,8 @@ impl<'a> Partitions<'a> {
         StandbyStatus::from_reply(reply).ok_or_else(unknown)
     }
 
-    /// Sends a step to a partition that has to be of this standby afterwards.
+    /// Sends a step to a partition, and checks that the partition belongs to this standby
+    /// afterwards.
     pub fn step(&self, partition: PartitionId, step: StandbyWrite) -> Result<Standby> {
         self.standby(partition, self.send(partition, step)?.role)
     }
@@ -86,7 +88,7 @@ impl<'a> Partitions<'a> {
     }
 }
 
-/// See [`Standby::source`].
+/// Decodes the source's partition state. See [`Standby::source`].
 pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone())
         .map_err(|error| Error::Refused(format!("use a newer program: {error}")))

@@ -1,9 +1,9 @@
-//! Opens a standby for clients.
+//! Promotes a standby, which opens it to clients.
 //!
-//! It completes the last round, closes the first partition to further ones, and ends the
-//! transactions of the source by the rule of a restore. Only then do the partitions open. Each step
-//! may be repeated: a transaction that is finished in some partitions gets the same outcome in the
-//! others.
+//! A promotion completes the last round, closes the first partition to further rounds, and finishes
+//! the source's transactions by the same rule as a restore. The partitions are only opened after
+//! that. Every step can be retried, because a transaction that has been finished in some partitions
+//! gets the same outcome in the remaining partitions.
 
 use flin_data::keys::PartitionState;
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -15,15 +15,17 @@ use super::{Follower, Found, Moment, OnGap, Round};
 use crate::error::{Error, Result};
 use crate::restore::cut;
 
-/// The source may have given out ids and versions after the moment of the standby. A promotion
-/// skips those of so many entries in each partition, which is an hour of writes without a pause.
+/// The number of indexes that a promotion skips in each partition, because the source may have
+/// issued ids and versions after the standby's moment. This corresponds to an hour of continuous
+/// writes.
 const SKIPPED_INDEXES: u64 = 1 << 24;
 
 impl Follower<'_> {
-    /// Whether the standby is being promoted, or was.
+    /// Returns whether the standby is being promoted or has been promoted.
     ///
     /// # Errors
-    /// [`Error::Refused`] if no follower has made the cluster a standby, and those of the cluster.
+    /// Returns [`Error::Refused`] if no follower has made the cluster a standby, or any error from
+    /// the cluster.
     pub fn has_begun_promotion(&mut self) -> Result<bool> {
         match self.inquire()? {
             Found::NoStandby => Err(Error::Refused("the cluster is no standby".into())),
@@ -31,11 +33,12 @@ impl Follower<'_> {
         }
     }
 
-    /// Whether the source was demoted at the moment of the standby, which then has all its writes.
-    /// A moment before `since_ms` does not count, because that demotion may have been undone.
+    /// Returns whether the source was demoted as of the standby's moment, in which case the standby
+    /// has all of the source's writes. A moment before `since_ms` does not count, because that
+    /// demotion may have been rolled back.
     ///
     /// # Errors
-    /// Those of the cluster.
+    /// Returns any error from the cluster.
     pub fn has_demotion(&self, since_ms: u64) -> Result<bool> {
         let recent = self.current.as_ref().filter(|(_, cursor)| cursor.time_ms >= since_ms);
         let Some((partitions, _)) = recent else { return Ok(false) };
@@ -43,10 +46,11 @@ impl Follower<'_> {
         Ok(sources.iter().all(|source| matches!(source.role, Role::Demoted { .. })))
     }
 
-    /// Takes what the archive has up to `time_ms`. It never discards the data of the standby.
+    /// Applies the archive up to `time_ms`, as far as it is available. This never discards the
+    /// standby's data.
     ///
     /// # Errors
-    /// As [`Follower::round`].
+    /// Returns the same errors as [`Follower::round`].
     pub fn catch_up(&mut self, time_ms: u64) -> Result<()> {
         self.recover()?;
         while self.current.is_some()
@@ -56,18 +60,19 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Promotes the standby with what it has, and returns that moment. It needs no store, and may
-    /// be repeated.
+    /// Promotes the standby with the data that it currently has, and returns the moment of that
+    /// data. This does not access the store, and can safely be retried.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the
-    /// cluster.
+    /// Returns [`Error::Refused`] if the cluster has not reached a complete moment of any source,
+    /// or any error from the cluster.
     pub fn promote(&mut self) -> Result<Moment> {
         let (partitions, cursor) = loop {
             match self.inquire()? {
                 Found::Following(partitions, cursor) => {
                     self.reach(&partitions, &cursor)?;
-                    // If a follower has decided another round, that is completed next.
+                    // If a follower has decided another round in the meantime, the next iteration
+                    // completes it.
                     partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
                 }
                 Found::Promoting(partitions, cursor) => break (partitions, cursor),
@@ -79,6 +84,7 @@ impl Follower<'_> {
                 }
             }
         };
+
         self.current = None;
         resolve(&partitions, &cursor)?;
         open(&partitions, cursor.index_max + SKIPPED_INDEXES)?;
@@ -86,7 +92,8 @@ impl Follower<'_> {
     }
 }
 
-/// The records of the source. A partition that is open has no transaction of it left.
+/// Returns the source's record for each partition. A partition that is already open has none of the
+/// source's transactions left.
 fn sources(statuses: &[StandbyStatus]) -> Result<Vec<PartitionState>> {
     let source = |status: &StandbyStatus| match &status.role {
         Role::Standby(standby) => source_of(standby),
@@ -99,6 +106,7 @@ fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
     let statuses = partitions.inquire()?;
     let committed: Vec<_> =
         cut::committed(&sources(&statuses)?, &cursor.forgotten_ids()).into_iter().collect();
+
     partitions.map(|partition| {
         let mut role = statuses[usize::from(partition.0)].role.clone();
         while matches!(role, Role::Standby(_)) {

@@ -1,4 +1,5 @@
-//! One round of a follower: from the archive to the staged log, and from there to the keys.
+//! Runs one round of a follower, which copies entries from the archive to the staged log and then
+//! applies them to the keys.
 
 use std::mem;
 
@@ -19,12 +20,12 @@ use crate::history::rolled_back;
 use crate::objects::{ChunkName, LogSpan, Objects};
 use crate::restore::{Log, Scratch, cut};
 
-/// The bytes of a piece of the staged log.
+/// The size of the pieces in which the staged log is sent, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
 impl<'a> Follower<'a> {
-    /// Takes the round after `cursor`, in the first log that continues it. `completed` says whether
-    /// the standby has reached `cursor`.
+    /// Runs the round after `cursor`, using the first log that continues from it. `completed` is
+    /// the result of bringing the standby to `cursor`.
     pub(super) fn advance(
         &mut self,
         partitions: Partitions<'a>,
@@ -37,6 +38,7 @@ impl<'a> Follower<'a> {
                 "this standby follows cluster {source}: make a new one for {other}"
             )));
         }
+
         let news = self.backups.news(cursor);
         completed?;
 
@@ -55,7 +57,8 @@ impl<'a> Follower<'a> {
         problem.map_or(Ok(Round::Idle), Err)
     }
 
-    /// Takes a round that reads `span`, or what comes before a damaged part of it.
+    /// Runs a round that reads `span`. If the span is corrupted, retries with only the chunks up to
+    /// its first new checkpoint.
     pub(super) fn follow_log(
         &mut self,
         partitions: &Partitions<'a>,
@@ -91,6 +94,7 @@ impl<'a> Follower<'a> {
             |name: &ChunkName, checkpoint: &Checkpoint| seen.push((*name, checkpoint.clone()));
         let mut log = Log::download(&scratch, (objects, backup), span, time_ms, note)?;
         cut::make_consistent(&mut log)?;
+
         let Some(mut next) = next_cursor(cursor, backup, &log, &seen)? else {
             return Ok(Round::Idle);
         };
@@ -117,7 +121,8 @@ impl<'a> Follower<'a> {
         Ok(Round::Advanced)
     }
 
-    /// Brings the standby to the cut of `cursor`, perhaps from the `reached` one.
+    /// Brings the standby to the cut of `cursor`. `reached` is a cursor that the standby is known
+    /// to have reached, if any.
     pub(super) fn complete(
         &mut self,
         partitions: &Partitions<'_>,
@@ -132,8 +137,8 @@ impl<'a> Follower<'a> {
             while index < Some(until) {
                 progress.check()?;
                 let standby = partitions.step(partition, StandbyWrite::Apply { until })?;
-                let now = Some(source_of(&standby)?.applied.0);
-                if mem::replace(&mut index, now) == now {
+                let current = Some(source_of(&standby)?.applied.0);
+                if mem::replace(&mut index, current) == current {
                     return Err(overtaken());
                 }
             }
@@ -150,8 +155,8 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// The cursor at the cut of `log`, with the offsets and users of `last`; `None` if the last of the
-/// `checkpoints` is not ahead of that.
+/// Returns the cursor at the cut of `log`, with the offsets and users carried over from `last`.
+/// Returns `None` if the last of the `checkpoints` is behind `last`.
 fn next_cursor(
     last: &Cursor,
     backup: &Manifest,
@@ -168,7 +173,7 @@ fn next_cursor(
         ));
     }
 
-    // A second archiver can be a little behind the first, but not by minutes.
+    // A second archiver can lag slightly behind the first, but not by minutes.
     let is_much_later = name.time_ms > Some(last.time_ms.saturating_add(CLOCK_SKEW_MS_MAX));
     let has_forked = |(new, old): (&Position, &Position)| {
         old.excludes(new) || (is_much_later && new.index < old.index)
@@ -183,19 +188,21 @@ fn next_cursor(
         return Err(rolled_back());
     }
 
-    // It would not reach the commits that `forgotten` relies on.
+    // A checkpoint that is behind the previous one would not include the commits that `forgotten`
+    // relies on.
     if both.any(|(new, old)| new.index < old.index) {
         return Ok(None);
     }
 
     let is_applied =
-        |it: &Checkpoint| it.ends.iter().zip(&log.cut).all(|(end, cut)| end.index <= *cut);
-    let (resume_sequence, resume_writer) = match checkpoints.iter().rfind(|(_, it)| is_applied(it))
-    {
-        Some((name, _)) => (name.sequence + 1, name.writer),
-        None if backup.id == last.backup_id => (last.resume_sequence, last.resume_writer),
-        None => (0, 0),
-    };
+        |point: &Checkpoint| point.ends.iter().zip(&log.cut).all(|(end, cut)| end.index <= *cut);
+    let (resume_sequence, resume_writer) =
+        match checkpoints.iter().rfind(|(_, point)| is_applied(point)) {
+            Some((name, _)) => (name.sequence + 1, name.writer),
+            None if backup.id == last.backup_id => (last.resume_sequence, last.resume_writer),
+            None => (0, 0),
+        };
+
     let earlier_ms = Some(last.time_ms).filter(|time_ms| !is_from_future(*time_ms, now_ms()));
     let forgotten = cut::forgotten(log, &last.forgotten_ids())?;
     Ok(Some(Cursor {
@@ -215,8 +222,8 @@ fn next_cursor(
     }))
 }
 
-/// Stages the entries of a partition up to the cut from `offset` on, and returns the offset behind
-/// them.
+/// Stages a partition's entries up to the cut, starting at `offset`. Returns the offset that
+/// follows them.
 fn stage(
     partitions: &Partitions<'_>,
     log: &Log<'_>,
@@ -228,6 +235,7 @@ fn stage(
         offset += piece.len() as u64;
         if partitions.step(partition, step)?.log.end < offset { Err(overtaken()) } else { Ok(()) }
     };
+
     let mut unsent = Vec::new();
     log.encoded_entries(partition, |entry| {
         append_staged_entry(&mut unsent, entry);

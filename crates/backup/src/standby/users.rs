@@ -1,7 +1,7 @@
-//! Gives a standby the users of its source.
+//! Mirrors the source's users to a standby.
 //!
-//! As in a restore, `default` and the users that have a manager stay as they are. So does the
-//! follower's own, which it needs to go on.
+//! As in a restore, `default` and managed users are left unchanged. The follower's own user is also
+//! left unchanged, because the follower needs it to keep running.
 
 use crate::cluster::StandbyTarget;
 use crate::error::{Error, Result};
@@ -10,9 +10,9 @@ use crate::restore::DEFAULT_USER;
 
 pub(super) struct UserMirror {
     own_user: Option<String>,
-    /// The users that the standby has got last.
+    /// The users that were most recently mirrored to the standby.
     mirrored: Option<Users>,
-    /// Those of them that it does not accept, each with its reason.
+    /// The mirrored users that the standby rejected, each with the reason.
     pub refused: Vec<(String, String)>,
 }
 
@@ -21,12 +21,14 @@ impl UserMirror {
         UserMirror { own_user, mirrored: None, refused: Vec::new() }
     }
 
-    /// Creates, changes and deletes users of `target` until it has those of the source. A user that
-    /// it refuses does not hold the keys back.
+    /// Creates, updates and deletes users in `target` until they match the source's users. A
+    /// rejected user does not prevent the keys from being replicated.
     pub fn mirror(&mut self, of_source: Option<&Users>, target: &dyn StandbyTarget) -> Result<()> {
-        let Some(wanted) = of_source.filter(|it| Some(*it) != self.mirrored.as_ref()) else {
+        let Some(wanted) = of_source.filter(|source| Some(*source) != self.mirrored.as_ref())
+        else {
             return Ok(());
         };
+
         let existing = target.users()?.unwrap_or_default();
         let mut refused = Vec::new();
         let may_change = |user: &&User| {
@@ -47,6 +49,7 @@ impl UserMirror {
                 put => put?,
             }
         }
+
         (self.mirrored, self.refused) = (Some(wanted.clone()), refused);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A folder of the file system as a store.
+//! A store that is backed by a directory in the file system.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,20 +13,22 @@ use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
 
-/// How long one call may take. A network file system whose server is gone blocks for ever.
+/// The timeout for one call. It is needed because a network file system blocks forever if its
+/// server is gone.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A store with a file for each object. The folder is created with the first one.
+/// A store that keeps each object in its own file. The directory is created when the first object
+/// is written.
 #[derive(Clone, Debug)]
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// The store at `path`.
+    /// Creates a store at `path`.
     pub fn new(path: impl Into<PathBuf>) -> Folder {
         Folder(path.into())
     }
 
-    /// Does `work` at the path of `name`; `None` if there is no such file or folder.
+    /// Calls `work` with the path of `name`. Returns `None` if there is no such file or directory.
     fn at<T: Send + 'static>(
         &self,
         verb: &str,
@@ -89,7 +91,8 @@ impl Store for Folder {
         if !self.at("delete", folder, fs::symlink_metadata)?.is_some_and(|found| found.is_dir()) {
             return self.at("delete", folder, fs::remove_file).map(drop);
         }
-        // One by one, because a long log has too many files for one deadline.
+        // Delete the files one by one, because a long log has too many files to delete within one
+        // timeout.
         for name in self.list(folder)? {
             self.delete_folder(&format!("{folder}/{name}"))?;
         }
@@ -97,8 +100,8 @@ impl Store for Folder {
     }
 }
 
-/// A call to the file system cannot be cancelled, so it runs on a thread that is left behind after
-/// `timeout`.
+/// Runs `work` with a timeout. File system calls cannot be cancelled, so `work` runs on a separate
+/// thread that is abandoned after `timeout`.
 fn within<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -106,28 +109,33 @@ fn within<T: Send + 'static>(
     let (result, done) = sync_channel(1);
     thread::Builder::new().spawn(move || drop(result.send(work())))?;
     done.recv_timeout(timeout).unwrap_or_else(|_| {
-        let words = format!("the file system has not answered for {} s", timeout.as_secs());
-        Err(io::Error::new(ErrorKind::TimedOut, words))
+        let message = format!("the file system has not answered for {} s", timeout.as_secs());
+        Err(io::Error::new(ErrorKind::TimedOut, message))
     })
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path);
-    let missing: Vec<_> = folder.ancestors().take_while(|folder| !folder.exists()).collect();
-    fs::create_dir_all(folder)?;
+    let directory = path.parent().unwrap_or(path);
+    let missing: Vec<_> =
+        directory.ancestors().take_while(|directory| !directory.exists()).collect();
+    fs::create_dir_all(directory)?;
     missing.into_iter().try_for_each(sync_parent)?;
-    let mut file = tempfile::Builder::new().make_in(folder, |path| File::create_new(path))?;
+
+    let mut file = tempfile::Builder::new().make_in(directory, |path| File::create_new(path))?;
     file.as_file_mut().write_all(content)?;
     file.as_file().sync_all()?;
-    // Nobody reads it soon, and its pages would push out those of a node on the same machine.
+
+    // The file will not be read soon, and its cached pages would displace the pages of a node on
+    // the same host.
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+
     file.persist(path)?;
     sync_parent(path)
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Where backups are kept.
+//! The stores in which backups are kept.
 
 pub(crate) mod folder;
 #[cfg(feature = "remote")]
@@ -8,25 +8,26 @@ use bytes::Bytes;
 
 use crate::error::Result;
 
-/// Objects with names like paths: `a/b/c`. Every call has a deadline.
+/// A store of objects with path-like names, such as `a/b/c`. Every call has a timeout.
 pub trait Store: Send + Sync {
-    /// Fails if there is no such store, as opposed to an empty one. A store that cannot tell them
-    /// apart accepts both.
+    /// Fails if the store does not exist, as opposed to being empty. A store that cannot
+    /// distinguish the two cases succeeds in both.
     fn check_exists(&self) -> Result<()> {
         Ok(())
     }
 
-    /// Writes an object durably. Nobody ever sees a part of it.
+    /// Writes an object durably and atomically, so that readers never see a partial object.
     fn put(&self, name: &str, content: Bytes) -> Result<()>;
 
-    /// Reads an object; `None` if there is none.
+    /// Reads an object. Returns `None` if it does not exist.
     fn get(&self, name: &str) -> Result<Option<Bytes>>;
 
-    /// The last parts of the names of the objects and folders in `folder`, in any order. The top
-    /// folder is `""`.
+    /// Returns the last path component of each object and directory in `folder`, in no particular
+    /// order. The root directory is `""`.
     fn list(&self, folder: &str) -> Result<Vec<String>>;
 
-    /// As [`Store::list`] for a folder of objects, without the names up to `after`.
+    /// Works like [`Store::list`] for a directory of objects, but only returns the names that sort
+    /// after `after`.
     fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
         Ok(self.list(folder)?.into_iter().filter(|name| **name > *after).collect())
     }
@@ -34,6 +35,6 @@ pub trait Store: Send + Sync {
     /// Removes an object if it exists.
     fn delete(&self, name: &str) -> Result<()>;
 
-    /// Removes a folder with everything in it, if it exists.
+    /// Removes a directory and all its contents, if it exists.
     fn delete_folder(&self, folder: &str) -> Result<()>;
 }

@@ -1,4 +1,4 @@
-//! A bucket of S3, or of a compatible server, as a store.
+//! A store that is backed by a bucket in S3 or an S3-compatible server.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -17,22 +17,24 @@ use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
 
-/// The least pause before each of the ten retries of a request.
+/// The minimum delay before each of a request's ten retries.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long one request may take. It is not repeated after three minutes.
+/// The timeout for one request. Retries stop after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Amazon answers an upload that stalls with this code and the status 400, which the client does
-/// not repeat.
+/// The error code that Amazon returns for a stalled upload. It comes with status 400, which the
+/// client does not retry.
 const STALLED: &str = "<Code>RequestTimeout<";
-/// How often such an upload is begun. The server has waited each time, so there is no pause.
+/// The maximum number of attempts for a stalled upload. There is no delay between attempts, because
+/// the server has already waited each time.
 const UPLOAD_ATTEMPTS: usize = 5;
-/// What the errors of refused credentials contain. The client shows the status of a failed listing
-/// only in its text, and Amazon answers an outdated session token with 400.
+/// Substrings that identify errors caused by rejected credentials. The text has to be matched
+/// because the client only reports a failed listing's status in its message, and because Amazon
+/// returns status 400 for an expired session token.
 const DENIALS: [&str; 4] =
     ["status code: 401", "status code: 403", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
 
-/// The objects under a prefix of a bucket. Its methods must not be called on the threads of an
-/// asynchronous runtime.
+/// A store for the objects under a prefix in a bucket. Its methods block, so they must not be
+/// called on the threads of an async runtime.
 #[derive(Debug)]
 pub struct S3 {
     client: AmazonS3,
@@ -41,12 +43,12 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// The store at `location`, which is `BUCKET` or `BUCKET/PREFIX`, with the settings in the
-    /// `AWS_*` ones of `variables`. Only with `ambient_credentials` may it ask the platform for
-    /// credentials. Nothing is sent yet.
+    /// Creates a store at `location`, which is `BUCKET` or `BUCKET/PREFIX`. The settings are taken
+    /// from the `AWS_*` entries in `variables`. The store only asks the platform for credentials if
+    /// `ambient_credentials` is set. This does not send any requests.
     ///
     /// # Errors
-    /// [`Error::Refused`] for missing credentials and malformed settings.
+    /// Returns [`Error::Refused`] if credentials are missing or a setting is malformed.
     pub fn new(
         location: &str,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -68,10 +70,10 @@ impl S3 {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
 
-    /// Whether the folder of an object can be listed, and does not have it.
+    /// Returns whether the object's directory can be listed and does not contain the object.
     fn is_unlisted(&self, name: &str) -> bool {
-        let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
-        self.list(folder).is_ok_and(|files| files.iter().all(|listed| listed != file))
+        let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
+        self.list(directory).is_ok_and(|files| files.iter().all(|listed| listed != file))
     }
 
     fn run<T>(
@@ -110,8 +112,8 @@ impl Store for S3 {
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = self.path(name);
         let found = match self.run("read", &path, if_found(self.client.get(&path))) {
-            // Older Ceph answers 403 for a missing object if the right to list is limited to a
-            // prefix.
+            // Older Ceph versions return 403 for a missing object if the list permission is limited
+            // to a prefix.
             Err(Error::Denied(_)) if self.is_unlisted(name) => None,
             found => found?,
         };
@@ -158,14 +160,16 @@ fn configure(
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
     let backoff = BackoffConfig { init_backoff: RETRY_PAUSE, ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, ..RetryConfig::default() };
-    // Not every store can delete several objects with one request.
+
+    // Not every store can delete several objects in one request.
     let mut builder = AmazonS3Builder::new()
         .with_client_options(options)
         .with_retry(retry)
         .with_disable_bulk_delete(true);
+
     let mut has_default_checksum = true;
     for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
-        // Values of Secrets often end with a newline.
+        // Values from Kubernetes Secrets often end with a newline.
         let value = value.trim();
         let Ok(setting) = name.to_ascii_lowercase().parse::<Setting>() else { continue };
         if value.is_empty() {
@@ -174,17 +178,19 @@ fn configure(
         if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("{name} has a character that is not visible ASCII"));
         }
+
         if matches!(setting, Setting::Checksum) {
             has_default_checksum = false;
             if value.eq_ignore_ascii_case("none") {
                 continue;
             }
         }
+
         if matches!(setting, Setting::Endpoint | Setting::S3Endpoint) {
             builder = match Url::parse(value).as_ref().map(Url::scheme) {
                 Ok("https") => builder,
-                // The client does not start without certificates of the system, unless it is told
-                // to need none.
+                // The client fails to start without system certificates, unless it is told not to
+                // load them.
                 Ok("http") => builder
                     .with_allow_http(true)
                     .with_config(Setting::Client(ClientConfigKey::NoSystemCertificates), "true"),
@@ -197,7 +203,8 @@ fn configure(
         }
         builder = builder.with_config(setting, value);
     }
-    // A bucket with Object Lock refuses uploads without a checksum.
+
+    // A bucket with Object Lock rejects uploads that have no checksum.
     Ok(if has_default_checksum {
         builder.with_checksum_algorithm(Checksum::SHA256)
     } else {
@@ -216,6 +223,7 @@ fn check(builder: &AmazonS3Builder, ambient_credentials: bool) -> std::result::R
             "names of buckets and regions consist of letters, digits, dots and dashes".into()
         );
     }
+
     if !ambient_credentials
         && value(Setting::AccessKeyId).and(value(Setting::SecretAccessKey)).is_none()
     {
@@ -236,7 +244,7 @@ async fn if_found<T>(
     }
 }
 
-/// The error in one line, with its innermost cause.
+/// Formats the error and its innermost cause as a single line.
 fn explain(error: &object_store::Error) -> String {
     let mut text = error.to_string();
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();

@@ -1,4 +1,4 @@
-//! The archived log, and points in time.
+//! Tests the archived log and point-in-time restores.
 
 use flin_backup::{Archiver, Error, Repository, Selection, Until};
 use flin_data::operation::Write;
@@ -23,6 +23,7 @@ fn keys_at(repository: &Repository, time_ms: u64) -> String {
 fn every_time_is_restorable_across_backups_and_archivers() {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
+
     let mut archiver = Archiver::new(&repository, source.at(5));
     archiver.round(|_| {}).unwrap();
     source.at(10).write(Write::set("a", "1"));
@@ -35,6 +36,7 @@ fn every_time_is_restorable_across_backups_and_archivers() {
     Archiver::new(&repository, &source).round(no_gap).unwrap();
     source.at(50).write(Write::set("b", "1"));
     archiver.round(no_gap).unwrap();
+
     assert_eq!(
         [9, 19, 20, 39, 40].map(|time| keys_at(&repository, time)),
         ["", "a", "ab", "abc", ""]
@@ -69,11 +71,13 @@ fn archive_continues_in_the_middle_of_a_round_once_the_store_has_room() {
     };
     append("a");
     repository.create(&source, None).unwrap();
+
     let objects = store.lock().objects.len();
     store.lock().objects_max = Some(objects + 1);
     let mut archiver = Archiver::new(&repository, source.at(10));
     append("b");
     append("a");
+
     assert!(archiver.round(no_gap).unwrap_err().is_transient());
     store.lock().objects_max = None;
     archiver.round(no_gap).unwrap();

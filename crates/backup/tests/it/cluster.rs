@@ -1,4 +1,4 @@
-//! Partitions in memory, with the real state machine and a clock that tests set.
+//! An in-memory cluster that uses the real state machine and a clock that the tests control.
 
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard};
@@ -34,25 +34,28 @@ pub struct Cluster {
 pub struct State {
     pub id: u128,
     pub now_ms: u64,
-    /// The level that the cluster reports, and the one at which its leaders log.
+    /// The feature level that the cluster reports, and the level at which its leaders write log
+    /// entries.
     pub feature_level: FeatureLevel,
     pub entry_level: FeatureLevel,
-    /// It changes with a recovery.
+    /// The Raft term, which changes when the cluster is recovered.
     pub term: u64,
-    /// Entries up to this index are dropped.
+    /// The index up to which log entries have been discarded.
     pub compacted: u64,
-    /// After so many writes of a restore, all others fail.
+    /// The number of restore writes that will succeed before all further ones fail.
     pub restore_writes_left: Option<usize>,
     pub groups: Vec<(PartitionState, Vec<Bytes>)>,
-    /// `None` as in a cluster that cannot tell them.
+    /// The users, or `None` to simulate a cluster that cannot report them.
     pub users: Option<Vec<User>>,
-    /// It is only reported: keys are stored by their slots.
+    /// The layout that the cluster reports. It has no effect on storage, where keys are always
+    /// placed by their slots.
     pub layout: Layout,
-    /// How often the cluster was given the ties of a backup.
+    /// The number of times that the cluster has adopted a backup's ties.
     pub adopted_ties: usize,
 }
 
-/// The value is too long for the record, so the field has a row.
+/// Returns a write that sets a hash field. The value is too long for the record, so the field gets
+/// its own row.
 pub fn put_field(key: &str, field: &str) -> Write {
     let write = MembersWrite::Put {
         members: vec![(field.to_owned().into(), vec![7; 5_000].into())],
@@ -81,7 +84,7 @@ impl Cluster {
         }
     }
 
-    /// A new cluster with three partitions, restored.
+    /// Restores a backup into a new cluster with three partitions.
     pub fn restored(repository: &Repository, until: Until) -> Cluster {
         let cluster = Cluster::new(3);
         cluster.restore_from(repository, until).unwrap();
@@ -108,7 +111,7 @@ impl Cluster {
             (FeatureLevel(reported), FeatureLevel(of_entries));
     }
 
-    /// Gives it another cluster id.
+    /// Sets a different cluster id.
     pub fn with_id(self, id: u128) -> Cluster {
         self.lock().id = id;
         self
@@ -152,7 +155,7 @@ impl Cluster {
         .unwrap()
     }
 
-    /// Those of the keys, each one letter, that exist.
+    /// Returns the keys that exist, where each letter in `keys` is one key.
     pub fn existing(&self, keys: &str) -> String {
         let exists = |key: &char| {
             self.read(Read::Exists { keys: vec![key.to_string().into()] }) == Reply::Int(1)
@@ -160,7 +163,7 @@ impl Cluster {
         keys.chars().filter(exists).collect()
     }
 
-    /// All records and elements, without their groups.
+    /// Returns all records and elements, without their group prefixes.
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let mut rows = Vec::new();
         for partition in (0..self.partitions).map(PartitionId) {
@@ -174,8 +177,8 @@ impl Cluster {
         rows
     }
 
-    /// Checks that a follower, which applies many entries in one run, gets the digests and the rows
-    /// of this leader.
+    /// Checks that a follower, which applies many entries in one run, produces the same digests and
+    /// rows as this leader.
     pub fn assert_follower_agrees(&self) {
         let engine = MemoryEngine::new();
         for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().groups) {
@@ -194,7 +197,8 @@ impl Cluster {
                 engine.write(batch).unwrap();
             }
         }
-        let [own, follower] = [&self.engine, &engine].map(|engine| {
+
+        let [leader, follower] = [&self.engine, &engine].map(|engine| {
             let mut rows = Vec::new();
             let mut add = |key: &[u8], value: &[u8]| {
                 rows.extend((!Space::Meta.has(key)).then(|| (key.to_vec(), value.to_vec())));
@@ -203,17 +207,18 @@ impl Cluster {
             engine.scan(&[], &[u8::MAX], &mut add).unwrap();
             rows
         });
-        assert!(own == follower, "{} and {} rows", own.len(), follower.len());
+        assert!(leader == follower, "{} and {} rows", leader.len(), follower.len());
     }
 
-    /// Whether it has rows in this key space.
+    /// Returns whether the cluster has any rows in this key space.
     pub fn has_rows_in(&self, space: Space) -> bool {
-        // The first partition of a standby keeps its cursor.
-        let mut ranges = (1..self.partitions).map(|it| space_range(PartitionId(it), space));
+        // Skip the first partition, where a standby stores its cursor.
+        let mut ranges = (1..self.partitions).map(|id| space_range(PartitionId(id), space));
         ranges.any(|(from, to)| self.engine.has_any(&from, &to).unwrap())
     }
 
-    /// Runs a transaction, and returns the `Prepare` of each of its partitions, in their order.
+    /// Runs a transaction, and returns the `Prepare` for each of its partitions, in partition
+    /// order.
     pub fn prepares(&self, writes: impl IntoIterator<Item = Write>) -> Vec<TransactionWrite> {
         let mut workspace =
             Workspace::new(Partitioner::new(self.partitions), Timestamp(self.lock().now_ms));
@@ -277,7 +282,7 @@ impl Source for Cluster {
     }
 }
 
-/// Each row is a write of its own, so that a restore can be interrupted anywhere.
+/// Each row is applied as a separate write, so that a restore can be interrupted at any point.
 impl Target for Cluster {
     fn restore(&self, write: Write) -> Result<Vec<Reply>> {
         let Write::Restore { id, write } = write else { panic!("{write:?}") };

@@ -1,4 +1,4 @@
-//! Damaged objects and wrong keys.
+//! Tests corrupted objects and wrong keys.
 
 use bytes::Bytes;
 use flin_backup::{Archiver, Error, Selection, Store, Until};
@@ -10,7 +10,7 @@ use crate::store::MemoryStore;
 const KEY: Option<&str> = Some("the right passphrase");
 const VALUE: &str = "confidential";
 
-/// A backup, and two rounds of its archive.
+/// Returns a store with one backup and two archive rounds.
 fn stored(key: Option<&str>) -> MemoryStore {
     let source = Cluster::new(1);
     let store = MemoryStore::default();

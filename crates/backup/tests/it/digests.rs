@@ -1,4 +1,4 @@
-//! A restore checks the digest of each section with a `Prepare`.
+//! Tests that a restore checks the digest of every section that contains a `Prepare`.
 
 use flin_backup::{Archiver, Error, Folder, Repository, Until};
 use flin_data::apply::Digest;
@@ -14,8 +14,9 @@ fn append(key: &'static str) -> Write {
     Write::Append { key: key.into(), value: "more".into() }
 }
 
-/// One partition. Its snapshot has a key that the log does not touch. The log has a write of `a` at
-/// 20 ms, and then entry 3: a transaction at 30 ms that depends on this write.
+/// Returns a single-partition cluster and a repository with a backup of it. The snapshot contains a
+/// key that the log never touches. The log contains a write to `a` at 20 ms, followed by entry 3, a
+/// transaction at 30 ms that depends on that write.
 fn cluster_with_transaction() -> (Cluster, Repository) {
     let source = Cluster::new(1);
     let repository = Repository::new(MemoryStore::default());
@@ -30,7 +31,8 @@ fn cluster_with_transaction() -> (Cluster, Repository) {
     (source, repository)
 }
 
-/// Changes the logged write of `a`, so that its replay gives another record than the cluster has.
+/// Alters the logged write to `a`, so that replaying it produces a record that differs from the
+/// cluster's.
 fn falsify_write(source: &Cluster) {
     let mut state = source.lock();
     let entry = &mut state.groups[0].1[1];
@@ -51,14 +53,15 @@ fn transaction_gives_its_digest_although_the_replay_loads_only_some_keys() {
     assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
 }
 
-/// `crates/data/tests/recorded-logs/record.py` has made it. Its snapshots have every type of key.
-/// Its log changes them, and has expiries, transactions over Raft groups and paged copies.
+/// The archive was recorded by `crates/data/tests/recorded-logs/record.py`. Its snapshots contain
+/// every key type. Its log modifies those keys, and includes expiries, transactions across Raft
+/// groups and paged copies.
 #[test]
 fn archive_of_a_released_cluster_gives_its_digests() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded-archive");
     let target = Cluster::restored(&Repository::new(Folder::new(folder)), Until::Latest);
 
-    // The last transaction of the archive is the only one that writes this key.
+    // Only the last transaction in the archive writes this key.
     assert_eq!(target.read(Read::Get { key: "spread:5".into() }), Reply::Bytes("1".into()));
 }
 

@@ -1,4 +1,5 @@
-//! Logs with entries of several feature levels, and the level that a backup records.
+//! Tests logs that mix entries of several feature levels, and the feature level that a backup
+//! records.
 
 use bytes::Bytes;
 use flin_backup::{
@@ -16,7 +17,7 @@ fn append(cluster: &Cluster, text: &'static str) {
     }
 }
 
-/// The feature levels in the manifests of a store, ascending.
+/// Returns the feature levels recorded in the store's manifests, in ascending order.
 fn recorded_levels(store: &MemoryStore) -> Vec<u64> {
     let level = |json: &Bytes| {
         serde_json::from_slice::<serde_json::Value>(json).ok()?["manifest"]["feature_level"]
@@ -62,6 +63,7 @@ fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
             source.read(Read::Mark { key: key.into() }).to_integer().unwrap().cast_unsigned(),
         )
     };
+
     push("a");
     rename("a", "b");
     push("u");
@@ -105,7 +107,7 @@ fn archive_begins_a_new_backup_when_the_cluster_or_an_entry_has_a_higher_level()
     }
 }
 
-/// A cluster whose leaders log entries of level 3 once a backup has begun.
+/// A cluster whose leaders start logging level 3 entries once a backup is under way.
 struct Finalizing(Cluster);
 
 impl Source for Finalizing {

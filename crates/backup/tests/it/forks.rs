@@ -1,4 +1,4 @@
-//! A source whose disks are rolled back. The mutation tests use this scenario too.
+//! A scenario in which the source's disks are rolled back. The mutation tests also use it.
 
 use flin_backup::Archiver;
 use flin_data::operation::Write;
@@ -6,8 +6,8 @@ use flin_data::operation::Write;
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
 
-/// Archives a write at 10 ms, and then a source that has another write at the same index instead.
-/// Returns how many gaps the archiver reports.
+/// Archives a write at 10 ms, then archives a source that has a different write at the same log
+/// index. Returns the number of gaps that the archiver reports.
 pub fn gaps_after_rollback(time_ms: u64) -> usize {
     let repository = MemoryStore::default().open(None);
     let source = Cluster::new(2);

@@ -1,4 +1,5 @@
-//! Backups of partitions in memory. `node/tests/it/processes/backup.rs` has those of real nodes.
+//! Tests backups of in-memory partitions. Backups of real nodes are tested in
+//! `node/tests/it/processes/backup.rs`.
 
 #![allow(clippy::unwrap_used)]
 

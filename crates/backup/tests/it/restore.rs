@@ -1,4 +1,4 @@
-//! What a restore does to its target.
+//! Tests the effects of a restore on its target cluster.
 
 use flin_backup::{Error, Repository, Until};
 use flin_data::operation::{ExpireCondition, ExpireTime, Refusal, Reply, Write};
@@ -17,8 +17,9 @@ fn backed_up(field: &str) -> (Cluster, Repository) {
     (source, repository)
 }
 
-/// Two partitions take ten writes: two each to inquire, to begin, for the element and record of
-/// each key, and to finish.
+/// Returns a two-partition cluster whose restore was interrupted after `writes` writes. A complete
+/// restore takes ten writes: two to inquire, two to begin, two for each key (its element and its
+/// record), and two to finish.
 fn interrupted(repository: &Repository, writes: usize) -> Cluster {
     let target = Cluster::new(2);
     target.lock().restore_writes_left = Some(writes);
@@ -102,6 +103,7 @@ fn key_that_expired_before_the_restore_is_removed_with_its_elements() {
         condition: ExpireCondition::Always,
     });
     repository.create(source.at(10), None).unwrap();
+
     let target = Cluster::new(2);
     let sweep = Write::ExpireDue { limit: 10 };
     write_to_both(target.at(100), &sweep);

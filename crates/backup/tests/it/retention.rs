@@ -1,4 +1,4 @@
-//! What pruning deletes, and what it never does.
+//! Tests which backups pruning deletes and which it must always keep.
 
 use bytes::Bytes;
 use flin_backup::{Archiver, Created, Retention, Selection, Store};
@@ -14,7 +14,7 @@ const KEEP_ONE: Retention = Retention { count: 1, window_ms: None, now_ms: WEEK_
 const KEY: Option<&str> = Some("the right passphrase");
 const OTHER_KEY: Option<&str> = Some("another passphrase");
 
-/// A cluster with one key, and its store.
+/// A cluster that contains one key, together with its backup store.
 struct Fixture {
     source: Cluster,
     store: MemoryStore,
@@ -27,7 +27,8 @@ impl Fixture {
         Fixture { source, store: MemoryStore::default() }
     }
 
-    /// A backup with each of these keys. Their names and times are 1, 2 and so on.
+    /// Creates a fixture with one backup for each of the given encryption keys. The backups' names
+    /// and times are 1, 2 and so on.
     fn with_backups(keys: &[Option<&str>]) -> Self {
         let fixture = Fixture::new();
         for (time_ms, key) in (1..).zip(keys) {
@@ -36,7 +37,7 @@ impl Fixture {
         fixture
     }
 
-    /// A backup that is named after its time.
+    /// Creates a backup that is named after its time.
     fn create(&self, time_ms: u64, key: Option<&str>) -> Created {
         self.store.open(key).create(self.source.at(time_ms), Some(&time_ms.to_string())).unwrap()
     }
@@ -45,7 +46,8 @@ impl Fixture {
         self.store.open(key).prune(None, KEEP_ONE).unwrap()
     }
 
-    /// Empties or removes the objects in a folder of the backup of this time.
+    /// Corrupts the backup taken at `time_ms` by emptying the objects in `folder`, or by deleting
+    /// them if `removes` is set.
     fn damage(&self, time_ms: u64, folder: &str, removes: bool) {
         let objects = &mut self.store.lock().objects;
         objects.retain(|name, object| {
@@ -69,11 +71,13 @@ fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
     for begun in [4, WEEK_MS - 1] {
         store.put(&format!("{id}/data/{begun}-00/rows/part"), Bytes::new()).unwrap();
     }
+
     let retention = Retention { count: 2, ..KEEP_ONE };
     assert!(
         repository.prune(None, retention).unwrap_err().to_string().contains("several clusters")
     );
     assert_eq!(repository.prune(Some(id.clone()), retention).unwrap(), ["2"]);
+
     let folders = store.list(&format!("{id}/data")).unwrap();
     let begun: Vec<u64> =
         folders.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();

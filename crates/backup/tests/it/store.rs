@@ -1,4 +1,4 @@
-//! A store in memory that can be full.
+//! An in-memory backup store that can be made to run out of space.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

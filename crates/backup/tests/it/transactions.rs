@@ -1,5 +1,5 @@
-//! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions
-//! say.
+//! Tests that transactions are restored atomically, regardless of where the logs are cut and of
+//! skew between the partitions' clocks.
 
 use flin_backup::{Archiver, Repository, Until};
 use flin_data::database::Database;
@@ -16,8 +16,8 @@ use crate::store::MemoryStore;
 
 pub type Step = (PartitionId, Write);
 
-/// The steps of a transaction over both of two partitions: prepare, finish and forget, each in
-/// partition 0 and then in 1.
+/// Returns the steps of a transaction that spans both partitions of a two-partition cluster:
+/// prepare, finish and forget. Each step runs first in partition 0, then in partition 1.
 pub fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
     assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
@@ -25,7 +25,7 @@ pub fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     in_turn(nonce, writes)
 }
 
-/// The same for a flush of database 0, with so many rounds of `Finish`.
+/// Returns the steps of a transaction that flushes database 0, with `rounds` rounds of `Finish`.
 pub fn flush_steps(rounds: usize) -> Vec<Step> {
     let participants = vec![PartitionId(0), PartitionId(1)];
     let database = Some(Database::DEFAULT);
@@ -66,6 +66,7 @@ fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_by_then() 
         for (number, step) in steps(&source, 1, ["a", "b"]).iter().enumerate() {
             take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
         }
+
         let expected = if early.contains(&0) { "" } else { "ab" };
         assert_eq!(
             archive_and_restore(&source, &repository, 20).existing("ab"),
@@ -96,8 +97,8 @@ fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_
     let source = Cluster::new(3);
     let repository = Repository::new(MemoryStore::default());
     repository.create(&source, None).unwrap();
-    // `b`, `c` and `a` are in partitions 0, 1 and 2. Only the clock of partition 0 is beyond the
-    // cut.
+    // `b`, `c` and `a` belong to partitions 0, 1 and 2, respectively. Only partition 0's clock is
+    // past the cut.
     for (partition, write) in steps(&source, 1, ["b", "c"]) {
         source.at(if partition.0 == 0 { 30 } else { 10 }).write_to(partition, write);
     }
@@ -123,13 +124,14 @@ fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() 
         source.write(Write::Members { key: key.into(), kind: Kind::Hash, write });
     }
     repository.create(&source, None).unwrap();
+
     source.at(10).write_to(PartitionId(0), Write::ExpireDue { limit: 1 });
     steps(&source, 1, ["a", "b"]).iter().for_each(|step| take(&source, step));
     assert_eq!(archive_and_restore(&source, &repository, 20).rows(), source.rows());
 }
 
-/// Two partitions that each take two steps to remove the keys of database 0, and keep one other
-/// key.
+/// Returns a cluster with two partitions. Each partition needs two steps to remove the keys of
+/// database 0, and holds one other key that survives the flush.
 pub fn cluster_to_flush() -> Cluster {
     let cluster = Cluster::new(2);
     for tag in ["a", "b"] {
@@ -181,12 +183,13 @@ fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
     }
 }
 
-/// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead
-/// to the second `Prepare`.
+/// Returns the steps that rename `a`, which is in partition 1, to `b`, copying one field per page.
+/// Also returns the number of steps up to and including the second `Prepare`.
 pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
     let mut workspace = Workspace::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
     workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
+
     let mut writes = vec![lock("b"), lock("a")];
     let mut copy = workspace.paged_copy().unwrap();
     while let Some(fetch) = copy.next_fetch() {
@@ -196,6 +199,7 @@ pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     for share in workspace.into_commit().unwrap().prepares.into_values() {
         writes.push(TransactionWrite::Prepare(share.into()));
     }
+
     let committed = writes.len();
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
     (in_turn(1, writes), committed)
@@ -212,7 +216,7 @@ fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_th
         let cluster = Cluster::new(2);
         let writes = fields("a").into_iter().chain([put_field("b", "old")]);
         writes.for_each(|write| drop(cluster.write(write)));
-        // The first step in a partition raises its fence.
+        // The first transaction step in a partition raises the partition's fence.
         in_turn(0, Vec::new()).iter().for_each(|step| take(&cluster, step));
         cluster
     };
@@ -232,6 +236,7 @@ fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_th
             }
             take(source.at(if number < cut { 10 } else { 30 }), step);
         }
+
         let target = archive_and_restore(&source, &repository, 20);
         assert_eq!(target.existing("ab"), if cut < committed { "ab" } else { "b" });
         assert!(

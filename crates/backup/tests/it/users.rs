@@ -1,4 +1,4 @@
-//! Users in backups, in the archive and in a restore.
+//! Tests how users are backed up, archived and restored.
 
 use flin_backup::{Archiver, Repository, RestoredUsers, Target, Until, User};
 use flin_data::operation::Write;
@@ -26,6 +26,7 @@ fn restore_adds_only_the_unmanaged_users_that_the_target_lacks() {
     let repository = backed_up(&Cluster::new(1), Some(users));
     let target = Cluster::new(1);
     target.put_user(&user("admin", "on")).unwrap();
+
     let expected = RestoredUsers {
         added: vec!["shop".into()],
         existing: vec!["admin".into(), "default".into()],
@@ -47,6 +48,7 @@ fn point_in_time_has_the_users_of_the_round_before_it_and_each_change_is_stored_
         source.at(time).lock().users = Some(users.collect());
         archiver.round(|_| {}).unwrap();
     }
+
     let names = |until| Cluster::restored(&repository, until).user_names().unwrap().concat();
     assert_eq!([19, 20, 39, 40].map(Until::Time).map(names), ["a", "ab", "ab", "b"]);
     assert_eq!([Until::Backup, Until::Latest].map(names), ["a", ""]);

@@ -1,5 +1,5 @@
-//! The shards assigned to a group member, and its position in each. Pure state; the member's task
-//! does the requests.
+//! Tracks the shards assigned to a group member and the member's position in each. This module only
+//! holds state. The member's task sends the requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -16,7 +16,7 @@ pub(super) struct Grant {
     pub(super) generation: u64,
     /// The committed position.
     pub(super) position: EntryId,
-    /// Another member waits for it.
+    /// Whether another member is waiting for this shard.
     pub(super) wanted: bool,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Position {
     pub(super) id: EntryId,
 }
 
-/// An entry that the program has dropped.
+/// An entry that the application has dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Finished {
     pub(super) entry: Position,
@@ -38,7 +38,8 @@ pub(super) struct Finished {
 #[derive(Debug, Default)]
 pub(super) struct Assignments {
     assignments: BTreeMap<u32, Assignment>,
-    /// The shard of the last delivered entry; the next entry is from another one.
+    /// The shard of the most recently delivered entry. The search for the next entry starts after
+    /// this shard.
     last: u32,
 }
 
@@ -46,16 +47,16 @@ pub(super) struct Assignments {
 struct Assignment {
     stream: Bytes,
     generation: u64,
-    /// The last entry that was read.
+    /// The id of the last entry that was read.
     read: EntryId,
-    /// Fetched, and not delivered yet.
+    /// Entries that have been fetched but not yet delivered.
     waiting: VecDeque<Entry>,
-    /// Delivered entries in order, from the first one on that is not done.
+    /// The delivered entries in order, starting with the first entry that is not done.
     out: VecDeque<(EntryId, State)>,
-    /// Everything up to here is done.
+    /// The id up to which all entries are done.
     done: EntryId,
     committed: EntryId,
-    /// The shard is to be released, so none of its entries is delivered any more.
+    /// Whether the shard is being released, in which case no more of its entries are delivered.
     is_releasing: bool,
 }
 
@@ -63,20 +64,20 @@ struct Assignment {
 enum State {
     Held,
     Done,
-    /// Dropped without being done.
+    /// The application dropped the entry without marking it as done.
     Dropped,
 }
 
 impl Assignments {
-    /// Updates the assigned shards, and returns the streams of lost ones.
+    /// Updates the assigned shards, and returns the stream names of the shards that were lost.
     pub(super) fn update(&mut self, grants: Vec<Grant>) -> Vec<Bytes> {
-        let mut before = std::mem::take(&mut self.assignments);
+        let mut previous = std::mem::take(&mut self.assignments);
         let mut lost = Vec::new();
         for grant in grants {
-            let mut assignment = match before.remove(&grant.shard) {
+            let mut assignment = match previous.remove(&grant.shard) {
                 Some(assignment) if assignment.generation == grant.generation => assignment,
-                other => {
-                    lost.extend(other);
+                stale => {
+                    lost.extend(stale);
                     Assignment::new(&grant)
                 }
             };
@@ -85,11 +86,13 @@ impl Assignments {
             }
             self.assignments.insert(grant.shard, assignment);
         }
-        lost.extend(before.into_values());
+
+        lost.extend(previous.into_values());
         lost.into_iter().map(|assignment| assignment.stream).collect()
     }
 
-    /// The positions to fetch from; none while fetched entries are left.
+    /// Returns the positions to fetch from. Returns none while fetched entries are still waiting to
+    /// be delivered.
     pub(super) fn to_read(&self) -> Vec<(Bytes, EntryId)> {
         if self.has_waiting() {
             return Vec::new();
@@ -98,9 +101,10 @@ impl Assignments {
         open.map(|assignment| (assignment.stream.clone(), assignment.read)).collect()
     }
 
-    /// Adds the entries that were fetched from the positions of the last [`Assignments::to_read`].
+    /// Adds the entries that were fetched from the positions last returned by
+    /// [`Assignments::to_read`].
     pub(super) fn keep(&mut self, mut found: Found) {
-        for assignment in self.assignments.values_mut().filter(|it| !it.is_releasing) {
+        for assignment in self.assignments.values_mut().filter(|shard| !shard.is_releasing) {
             let entries = found.remove(&assignment.stream).unwrap_or_default();
             assignment.read = entries.last().map_or(assignment.read, |entry| entry.id);
             assignment.waiting.extend(entries);
@@ -111,7 +115,7 @@ impl Assignments {
         self.assignments.values().any(|assignment| !assignment.waiting.is_empty())
     }
 
-    /// The next entry to deliver, from each shard in turn.
+    /// Returns the next entry to deliver, visiting the shards in round-robin order.
     pub(super) fn next(&mut self) -> Option<(Position, Bytes, Entry)> {
         let after = (Excluded(self.last), Unbounded);
         let mut turns = self.assignments.range(after).chain(self.assignments.range(..=self.last));
@@ -124,13 +128,14 @@ impl Assignments {
         Some((position, assignment.stream.clone(), entry))
     }
 
-    /// Handles an entry that the program has dropped. If it was not done it has to be delivered
-    /// again, and its shard is released for that.
+    /// Handles an entry that the application has dropped. If the entry is not done, its shard is
+    /// released so that the entry is redelivered.
     pub(super) fn finish(&mut self, Finished { entry, is_done }: Finished) {
         let Some(assignment) = self.assignments.get_mut(&entry.shard) else { return };
         if assignment.generation != entry.generation {
             return;
         }
+
         if let Some((_, state)) = assignment.out.iter_mut().find(|(id, _)| *id == entry.id) {
             *state = if is_done { State::Done } else { State::Dropped };
         }
@@ -138,17 +143,19 @@ impl Assignments {
             assignment.done = *id;
             assignment.out.pop_front();
         }
+
         if !is_done {
             assignment.end();
         }
     }
 
-    /// The positions to commit.
+    /// Returns the positions that need to be committed.
     pub(super) fn to_commit(&self) -> Vec<Position> {
         self.positions(|assignment| assignment.done > assignment.committed)
     }
 
-    /// Handles the result of a commit; returns the stream if the shard belongs to another member.
+    /// Handles the result of a commit. Returns the shard's stream name if the shard has moved to
+    /// another member.
     pub(super) fn commit(&mut self, position: Position, is_good: bool) -> Option<Bytes> {
         if !is_good {
             return self.assignments.remove(&position.shard).map(|assignment| assignment.stream);
@@ -159,8 +166,8 @@ impl Assignments {
         None
     }
 
-    /// The shards that can be released: the program holds none of their entries, and everything
-    /// done is committed.
+    /// Returns the shards that are ready to be released. The application must hold none of a
+    /// shard's entries, and all completed entries must be committed.
     pub(super) fn to_release(&self) -> Vec<Position> {
         let is_held =
             |assignment: &Assignment| assignment.out.iter().any(|(_, state)| *state == State::Held);
@@ -220,8 +227,8 @@ mod tests {
         Grant { shard: 7, stream: "s".into(), generation, position: START, wanted }
     }
 
-    /// A member with one shard, of which the program has the first three entries and does not have
-    /// a fourth one.
+    /// Returns the assignments of a member with one shard. Three entries have been delivered to the
+    /// application, and a fourth is still waiting.
     fn assignments() -> Assignments {
         let mut assignments = Assignments::default();
         assert!(assignments.update(vec![grant(1, false)]).is_empty());

@@ -1,5 +1,5 @@
-//! The task of a group member: sends heartbeats, fetches and delivers entries, and commits
-//! positions.
+//! A group member's background task, which sends heartbeats, fetches and delivers entries, and
+//! commits positions.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ use crate::request::{Effect, Request, WAIT_MAX, ms};
 use crate::stream::read;
 use crate::topic::Topic;
 
-/// The longest time between two heartbeats, which return the assigned shards. A change of members
-/// takes as long.
+/// The maximum interval between heartbeats. Heartbeat replies carry the shard assignments, so a
+/// membership change can take this long to take effect.
 const SHOW_EVERY: Duration = Duration::from_secs(3);
 
-/// The pause after a fetch with entries: fetching each entry by itself would be more work for the
-/// nodes than the entries.
+/// The pause after a fetch that returned entries, which lets more entries accumulate. Fetching
+/// entries one by one would cost the nodes more than the entries themselves.
 const GATHER: Duration = Duration::from_millis(5);
 
 /// How often positions are committed.
@@ -35,12 +35,12 @@ pub(super) struct Member {
     group: String,
     membership: Membership,
     assignments: Assignments,
-    /// Shards that were lost, which the program has not been told yet.
+    /// Lost shards that have not been reported to the application yet.
     lost: VecDeque<Bytes>,
-    /// The time of the last successful heartbeat. Other members may have the shards one session
-    /// later.
+    /// The time of the last successful heartbeat. One session timeout after this time, the shards
+    /// may belong to other members.
     heard: Instant,
-    /// How many entries the program has.
+    /// The number of entries that the application currently holds.
     held: usize,
     finished: (mpsc::Sender<Finished>, mpsc::Receiver<Finished>),
 }
@@ -65,20 +65,22 @@ impl Member {
         Ok(member)
     }
 
-    /// Runs until the program drops the consumer, or an error cannot be retried.
+    /// Runs until the application drops the consumer or a non-retryable error occurs.
     pub(super) async fn run(mut self, program: mpsc::Sender<Result<Delivery>>) -> Result<()> {
-        let worked = self.work(&program).await;
-        if let Err(error) = &worked {
-            // Nobody hears it who has gone already.
+        let result = self.work(&program).await;
+        if let Err(error) = &result {
+            // The send fails only if the application has already dropped the consumer.
             let _ = program.send(Err(error.clone())).await;
         }
+
+        // Commit the remaining progress before leaving the group.
         while let Ok(finished) = self.finished.1.try_recv() {
             self.assignments.finish(finished);
         }
         self.commit().await?;
         let leave = self.request("T.LEAVE").arg(&self.membership.member);
         self.topic.client.ask::<bool>(leave).await?;
-        worked
+        result
     }
 
     async fn work(&mut self, program: &mpsc::Sender<Result<Delivery>>) -> Result<()> {
@@ -86,10 +88,12 @@ impl Member {
         let mut commits = interval(COMMIT_EVERY);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         commits.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let client = self.topic.client.clone();
         let mut places = Vec::new();
         let mut pause = Duration::ZERO;
         let mut reading = Fuse::terminated();
+
         loop {
             let to_read = self.assignments.to_read();
             if to_read != places {
@@ -105,6 +109,7 @@ impl Member {
                     reading = read.boxed().fuse();
                 }
             }
+
             tokio::select! {
                 () = program.closed() => return Ok(()),
                 _ = heartbeat.tick() => ignore_transient(self.show().await)?,
@@ -119,16 +124,16 @@ impl Member {
                     places.clear();
                     self.assignments.keep(found);
                 }
-                Ok(place) = program.reserve(), if self.has_news() => {
+                Ok(permit) = program.reserve(), if self.has_news() => {
                     if let Some(news) = self.news() {
-                        place.send(news);
+                        permit.send(news);
                     }
                 }
             }
         }
     }
 
-    /// Whether an entry can be delivered.
+    /// Returns whether there is an entry or a lost shard to pass on to the application.
     fn has_news(&self) -> bool {
         let is_member = self.heard.elapsed() < self.membership.session;
         let has_entries = is_member && self.held < HELD_MAX && self.assignments.has_waiting();
@@ -150,9 +155,9 @@ impl Member {
         self.topic.request(name, Effect::Idempotent).arg(&self.group)
     }
 
-    /// Sends a heartbeat, and updates the assigned shards.
+    /// Sends a heartbeat and updates the assigned shards.
     async fn show(&mut self) -> Result<()> {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let request = self.request("T.JOIN").arg(&self.membership.member);
         let request = request.arg("SESSION").arg(ms(self.membership.session));
         let request = match self.membership.start {
@@ -160,22 +165,24 @@ impl Member {
             Start::Now => request.arg("START").arg("$"),
             Start::After(id) => request.arg("START").arg(id.to_string()),
         };
+
         let grants = self.topic.client.ask(request).await?;
         self.lost.extend(self.assignments.update(grants));
-        self.heard = asked;
+        self.heard = sent_at;
         Ok(())
     }
 
-    /// Commits positions, and releases shards for other members.
+    /// Commits the current positions and releases shards to other members.
     async fn commit(&mut self) -> Result<()> {
         let done = self.assignments.to_commit();
         let answers = self.tell("T.COMMIT", &done).await?;
         for (position, is_good) in done.into_iter().zip(answers) {
             self.lost.extend(self.assignments.commit(position, is_good));
         }
-        let back = self.assignments.to_release();
-        self.tell("T.RELEASE", &back).await?;
-        for position in back {
+
+        let releasable = self.assignments.to_release();
+        self.tell("T.RELEASE", &releasable).await?;
+        for position in releasable {
             self.assignments.release(position);
         }
         Ok(())
@@ -192,7 +199,7 @@ impl Member {
     }
 }
 
-/// Turns errors that may pass into an empty result; the next attempt follows soon.
+/// Turns a transient error into an empty result, because the caller will try again soon.
 fn ignore_transient<T: Default>(result: Result<T>) -> Result<T> {
     match result {
         Err(error @ (Error::TryLater(_) | Error::Unknown(_))) => {

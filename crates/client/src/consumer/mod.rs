@@ -1,4 +1,4 @@
-//! Consumer groups: the shards of a topic are distributed over the members.
+//! Consumer groups, which distribute a topic's shards among their members.
 
 mod assignments;
 mod member;
@@ -17,57 +17,58 @@ use crate::topic::Topic;
 use assignments::{Finished, Position};
 use member::Member;
 
-/// How many entries the program may hold at a time; more are delivered once it has dropped some.
+/// The maximum number of entries that the application can hold at a time. Delivery resumes once the
+/// application drops some of them.
 const HELD_MAX: usize = 1_000;
 
-/// A member of a group, as a [`futures::Stream`] of the entries of its shards.
+/// A member of a consumer group, exposed as a [`futures::Stream`] of the entries in its shards.
 ///
-/// Entries of one shard come in order. While a member has a shard no entry is delivered twice,
-/// unless the program drops it without [`done`](Delivery::done). A shard moves to another member
-/// once the program has dropped all entries of it.
+/// Entries from the same shard arrive in order. While a member owns a shard, no entry is delivered
+/// twice unless the application drops it without calling [`done`](Delivery::done). A shard moves to
+/// another member only after the application has dropped all of that shard's entries.
 ///
-/// [`Error::ShardLost`](crate::Error::ShardLost) means that the session of this member has expired;
-/// the stream continues. After any other error it ends. Dropping the consumer leaves the group too,
-/// but errors are not reported.
+/// [`Error::ShardLost`](crate::Error::ShardLost) means that this member's session has expired. The
+/// stream continues after that error, but ends after any other. Dropping the consumer also leaves
+/// the group, but does not report errors.
 #[derive(Debug)]
 pub struct Consumer {
     entries: mpsc::Receiver<Result<Delivery>>,
     member: JoinHandle<Result<()>>,
 }
 
-/// How a program joins a group.
+/// Options for joining a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// A name that no other member has; random by default.
+    /// The member's name, which must be unique within the group. Defaults to a random name.
     pub member: String,
-    /// The session timeout, 1 second to 1 hour: a member that is not heard of for so long loses its
-    /// shards to others.
+    /// The session timeout, from 1 second to 1 hour. A member that sends no heartbeat for this long
+    /// loses its shards to other members.
     pub session: Duration,
-    /// Where a new group starts.
+    /// The position at which a new group starts reading.
     pub start: Start,
 }
 
-/// Where a new group starts.
+/// The position at which a new consumer group starts reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Start {
-    /// With the oldest entry.
+    /// Start with the oldest entry.
     #[default]
     Oldest,
-    /// With what comes from now on.
+    /// Start with entries that are published from now on.
     Now,
-    /// With what is behind this place.
+    /// Start with the entries after this id.
     After(EntryId),
 }
 
-/// An entry that was delivered to the program.
+/// An entry that was delivered to the application.
 ///
-/// Call [`done`](Delivery::done) when it is processed. If it is dropped before, its shard goes back
-/// to the group, which delivers again from the first entry that is not done.
+/// Call [`done`](Delivery::done) once you have processed the entry. If you drop it without doing
+/// so, its shard is released to the group, which redelivers from the first entry that is not done.
 #[derive(Debug)]
 pub struct Delivery {
-    /// The shard that it is from.
+    /// The shard that the entry came from.
     pub stream: Bytes,
-    /// What was published.
+    /// The published entry.
     pub entry: Entry,
     position: Position,
     is_done: bool,
@@ -85,26 +86,28 @@ impl Default for Membership {
 }
 
 impl Topic {
-    /// Joins a group, which its first member creates.
+    /// Joins a consumer group. The first member to join creates the group.
     pub async fn consume(&self, group: &str) -> Result<Consumer> {
         self.consume_with(group, Membership::default()).await
     }
 
-    /// The same, with a name, a session and a start.
+    /// Joins a consumer group with a custom member name, session timeout and start position.
     pub async fn consume_with(&self, group: &str, membership: Membership) -> Result<Consumer> {
-        let (program, entries) = mpsc::channel(1);
+        let (deliveries, entries) = mpsc::channel(1);
         let member = Member::join(self.clone(), group.to_owned(), membership).await?;
-        // The task runs until the member has left the group, also after the consumer is dropped.
-        let member = tokio::spawn(member.run(program));
+        // The task runs until the member has left the group, even after the consumer is dropped.
+        let member = tokio::spawn(member.run(deliveries));
         Ok(Consumer { entries, member })
     }
 }
 
 impl Consumer {
-    /// Commits what is done and leaves the group. Other members get the rest.
+    /// Commits the entries that are done and leaves the group. The remaining entries go to other
+    /// members.
     ///
     /// # Errors
-    /// If the group cannot be reached; it removes the member when the session expires.
+    /// Fails if the group is unreachable. The group then removes the member when its session
+    /// expires.
     pub async fn close(self) -> Result<()> {
         drop(self.entries);
         self.member.await.expect("a member does not panic and is not aborted")
@@ -122,8 +125,8 @@ impl futures::Stream for Consumer {
 impl Delivery {
     /// Marks the entry as processed.
     ///
-    /// This is committed within half a second; if the program ends before, the entry is delivered
-    /// again.
+    /// The progress is committed within half a second. If the application exits before then, the
+    /// entry is redelivered.
     pub fn done(mut self) {
         self.is_done = true;
     }
@@ -132,8 +135,8 @@ impl Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         let finished = Finished { entry: self.position, is_done: self.is_done };
-        // The channel has room for all entries that the program holds. If the member has left,
-        // there is nothing to do.
+        // The channel has capacity for every entry that the application can hold, so this fails
+        // only if the member has left. In that case there is nothing to do.
         let _ = self.finished.try_send(finished);
     }
 }

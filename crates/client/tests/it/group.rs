@@ -1,5 +1,5 @@
-//! A server with one topic and one group, by the rules of docs/build/streams.md: what members of a
-//! group are tested against.
+//! A mock server with one topic and one consumer group, used to test group members. It follows the
+//! rules in docs/build/streams.md.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,14 +13,14 @@ use flin_resp::Value;
 
 use crate::server::{Action, Server};
 
-/// What is known of a topic. Clones are the same one.
+/// The mock topic's state. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Topics(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     shards: Vec<Shard>,
-    /// Until when each member is one.
+    /// The time at which each member's session expires.
     members: BTreeMap<String, Instant>,
     published: u64,
 }
@@ -59,7 +59,7 @@ impl Topics {
         Server::start(move |request| Action::Reply(topics.answer(request)))
     }
 
-    /// How many entries the group has not done.
+    /// Returns the number of entries that the group has not committed.
     pub fn lag(&self) -> usize {
         let state = self.0.lock().unwrap();
         let lag =
@@ -71,7 +71,7 @@ impl Topics {
         self.0.lock().unwrap().members.len()
     }
 
-    /// Gives all shards to somebody else, as if no member had been heard of for long.
+    /// Reassigns all shards to an unrelated owner, as if every member's session had expired.
     pub fn take_away(&self) {
         let mut state = self.0.lock().unwrap();
         for shard in &mut state.shards {
@@ -113,11 +113,12 @@ impl Topics {
         }
     }
 
-    /// `T.READ COUNT count BLOCK ms STREAMS stream ... id ...`
+    /// Handles `T.READ COUNT count BLOCK ms STREAMS stream ... id ...`.
     fn read(&self, request: &[Bytes]) -> Value {
         let count: usize = number(&request[2]);
         let deadline = Instant::now() + Duration::from_millis(number(&request[4]));
         let (streams, places) = request[6..].split_at((request.len() - 6) / 2);
+
         loop {
             let state = self.0.lock().unwrap();
             let found = streams.iter().zip(places).filter_map(|(stream, place)| {
@@ -129,6 +130,7 @@ impl Topics {
             });
             let found: Vec<_> = found.collect();
             drop(state);
+
             if !found.is_empty() {
                 return Value::Named(found);
             }
@@ -146,7 +148,7 @@ fn entry((id, fields): &(EntryId, Vec<Bytes>)) -> Value {
 }
 
 impl State {
-    /// Adds entries and returns the ids of the first and the last.
+    /// Adds entries and returns the ids of the first and last entry.
     fn add(
         &mut self,
         shard: usize,
@@ -154,23 +156,25 @@ impl State {
     ) -> (EntryId, EntryId) {
         self.published += 1;
         let id = |sequence| EntryId { ms: self.published, sequence };
-        let there = &mut self.shards[shard].entries;
-        there.extend((0..).map(id).zip(entries));
-        (id(0), there.last().unwrap().0)
+        let shard_entries = &mut self.shards[shard].entries;
+        shard_entries.extend((0..).map(id).zip(entries));
+        (id(0), shard_entries.last().unwrap().0)
     }
 
     fn join(&mut self, member: &str, session: Duration) -> Value {
         let now = Instant::now();
-        let gone: Vec<_> = self
+        let expired: Vec<_> = self
             .members
             .iter()
             .filter(|(_, end)| **end < now)
             .map(|(name, _)| name.clone())
             .collect();
-        for name in gone {
+        for name in expired {
             self.leave(&name);
         }
         self.members.insert(member.to_owned(), now + session);
+
+        // Grant unowned shards to the member up to its fair share, and mark any excess as wanted.
         let fair = self.shards.len().div_ceil(self.members.len());
         let mut owned = 0;
         let mut grants = Vec::new();
@@ -198,7 +202,8 @@ impl State {
         Value::Array(grants)
     }
 
-    /// `shard generation id ...`
+    /// Commits positions given as `shard generation id ...`, and releases the shards if `releases`
+    /// is set.
     fn commit(&mut self, positions: &[Bytes], releases: bool) -> Value {
         let commit = |position: &[Bytes]| {
             let shard = &mut self.shards[number::<usize>(&position[0])];

@@ -1,4 +1,4 @@
-//! Members of a group.
+//! Tests the members of a consumer group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::group::Topics;
 
 const SHARDS: u32 = 4;
 
-/// A topic with entries `0` to `count`, each with its number as its key.
+/// Creates a topic with entries numbered `0..count`. Each entry's key is its number.
 async fn orders(topics: &Topics, count: u32) -> Topic {
     let url = format!("redis://{}", topics.serve().address);
     let topic = Client::connect(&url).await.unwrap().topic("orders");
@@ -26,7 +26,7 @@ async fn publish(topic: &Topic, numbers: std::ops::Range<u32>) {
     }
 }
 
-/// Joins with so short a session that the tests need not wait for long.
+/// Joins the group with a short session timeout, so that tests do not have to wait long.
 async fn join(topic: &Topic) -> Consumer {
     let session = Duration::from_millis(1_500);
     topic.consume_with("billing", Membership { session, ..Membership::default() }).await.unwrap()
@@ -55,6 +55,7 @@ async fn lone_member_gets_everything_once_and_each_shard_in_order() {
         shards.entry(delivery.stream.clone()).or_default().push(number(&delivery));
         delivery.done();
     }
+
     assert_eq!(shards.len(), SHARDS as usize);
     assert!(shards.values().all(|numbers| numbers.is_sorted()));
     let mut all: Vec<u32> = shards.into_values().flatten().collect();
@@ -74,14 +75,16 @@ async fn second_member_gets_its_shards_once_the_first_has_finished_them() {
     for _ in 0..40 {
         held.push(next(&mut first).await);
     }
+
     let mut second = join(&topic).await;
     publish(&topic, 40..80).await;
-    // The first member has not finished anything, so there is nothing for the second one.
+    // The first member has not finished any entries, so the second member receives nothing.
     tokio::select! {
         early = second.next() => panic!("{early:?}"),
-        // By now it has asked for shards several times.
+        // This is long enough for the second member to ask for shards several times.
         () = tokio::time::sleep(Duration::from_millis(1_200)) => {}
     }
+
     held.drain(..).for_each(Delivery::done);
     let mut numbers = Vec::new();
     let mut by_second = 0;
@@ -96,6 +99,7 @@ async fn second_member_gets_its_shards_once_the_first_has_finished_them() {
         numbers.push(number(&delivery));
         delivery.done();
     }
+
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(40..80), "everything once");
     assert!(by_second > 0);

@@ -1,4 +1,4 @@
-//! The client against nodes that behave badly on purpose, and against real ones.
+//! Tests the client against deliberately misbehaving mock nodes and against real nodes.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! What the client does when a node says no, or nothing.
+//! Tests how the client behaves when a node rejects a request or does not reply.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,8 +12,8 @@ async fn client_of(server: &Server) -> Client {
     Client::connect(&format!("redis://{}", server.address)).await.unwrap()
 }
 
-/// A server that does `act` with the first request that is about a key, and answers 7 to all
-/// others.
+/// Starts a server that responds to the first key request with `act`, and replies 7 to all later
+/// ones.
 fn at_first(act: impl Fn() -> Action + Send + Sync + 'static) -> Server {
     let count = AtomicUsize::new(0);
     Server::start(move |request| match &request[0][..] {
@@ -54,9 +54,9 @@ async fn read_whose_answer_is_lost_is_sent_again() {
 #[tokio::test]
 async fn what_surely_was_not_done_is_sent_again() {
     let refusals = ["MOVED 1 a:1", "TRYAGAIN busy", "CLUSTERDOWN no leader", "LOADING not yet"];
-    for words in refusals {
-        let server = at_first(says(words));
-        assert_eq!(client_of(&server).await.increment("a", 1).await, Ok(7), "{words}");
+    for error in refusals {
+        let server = at_first(says(error));
+        assert_eq!(client_of(&server).await.increment("a", 1).await, Ok(7), "{error}");
         assert_eq!(server.count("INCRBY"), 2);
     }
 }

@@ -1,4 +1,4 @@
-//! A server that does with each request what a test wants.
+//! A mock server that handles each request as the test specifies.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -9,20 +9,21 @@ use std::thread;
 use bytes::{Bytes, BytesMut};
 use flin_resp::{Limits, Protocol, RequestDecoder, Value};
 
-/// What a server does with a request.
+/// The server's response to a request.
 pub enum Action {
     Reply(Value),
-    /// Closes the connection without an answer.
+    /// Closes the connection without replying.
     HangUp,
-    /// Answers, closes its half of the connection, and waits until the client has closed the other.
+    /// Replies, closes the server's half of the connection, and waits for the client to close its
+    /// half.
     ReplyAndClose(Value),
 }
 
-/// Clones are the same server, which runs until the process ends.
+/// A handle to a mock server, which runs until the process exits. Clones refer to the same server.
 #[derive(Clone)]
 pub struct Server {
     pub address: String,
-    /// What it was asked, but for what clients say to begin with.
+    /// The requests that the server has received, excluding the connection handshake.
     requests: Arc<Mutex<Vec<String>>>,
     has_left: Arc<AtomicBool>,
 }
@@ -50,7 +51,7 @@ impl Server {
         server
     }
 
-    /// How often it was asked this.
+    /// Returns the number of received requests that start with `command`.
     pub fn count(&self, command: &str) -> usize {
         let requests = self.requests.lock().unwrap();
         requests.iter().filter(|request| request.starts_with(command)).count()
@@ -60,18 +61,18 @@ impl Server {
         self.has_left.load(Ordering::SeqCst)
     }
 
-    /// Answers until one side has had enough.
+    /// Serves requests until either side closes the connection.
     fn serve(&self, mut stream: TcpStream, answer: &Handler) -> Option<()> {
         let mut decoder = RequestDecoder::new(Limits::default());
         let mut input = BytesMut::new();
         loop {
             while let Some(request) = decoder.decode(&mut input).unwrap() {
-                let turn = match &request[0][..] {
+                let action = match &request[0][..] {
                     b"CLIENT" => Action::Reply(Value::OK),
                     b"HELLO" => match answer(&request) {
-                        // A test that has nothing to say about it.
+                        // A null reply means that the test wants the default greeting.
                         Action::Reply(Value::Null) => Action::Reply(greeting("standalone")),
-                        turn => turn,
+                        action => action,
                     },
                     _ => {
                         let words: Vec<_> =
@@ -80,7 +81,8 @@ impl Server {
                         answer(&request)
                     }
                 };
-                let (value, leaves) = match turn {
+
+                let (value, closes) = match action {
                     Action::Reply(value) => (value, false),
                     Action::ReplyAndClose(value) => (value, true),
                     Action::HangUp => return None,
@@ -88,13 +90,14 @@ impl Server {
                 let mut output = BytesMut::new();
                 value.encode(Protocol::Resp3, &mut output);
                 stream.write_all(&output).ok()?;
-                if leaves {
+                if closes {
                     stream.shutdown(Shutdown::Write).unwrap();
                     let _ = stream.read_to_end(&mut Vec::new());
                     self.has_left.store(true, Ordering::SeqCst);
                     return None;
                 }
             }
+
             let mut piece = [0; 4096];
             let count = stream.read(&mut piece).ok().filter(|count| *count > 0)?;
             input.extend_from_slice(&piece[..count]);
@@ -102,12 +105,12 @@ impl Server {
     }
 }
 
-/// What `HELLO` is answered.
+/// Returns a reply to `HELLO`.
 pub fn greeting(mode: &'static str) -> Value {
     Value::Map(vec![(Value::text("mode"), Value::text(mode))])
 }
 
-/// What `CLUSTER SLOTS` is answered if this server leads all keys.
+/// Returns a reply to `CLUSTER SLOTS` in which the server at `address` leads all slots.
 pub fn led_by(address: &str) -> Value {
     let (host, port) = address.rsplit_once(':').unwrap();
     let port = Value::Integer(port.parse().unwrap());

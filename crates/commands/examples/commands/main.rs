@@ -1,4 +1,5 @@
-//! Prints `docs/reference/commands.md`, which `cargo xtask generate` writes.
+//! Prints the content of `docs/reference/commands.md`. `cargo xtask generate` writes the output to
+//! that file.
 
 mod page;
 

@@ -1,5 +1,5 @@
-//! `docs/reference/commands.md`, written from the table so that it cannot drift from what the node
-//! does.
+//! Generates `docs/reference/commands.md` from the command table, so that the page cannot drift
+//! from the implementation.
 
 use std::fmt::Write;
 
@@ -94,7 +94,7 @@ command and option of Redis 8.8 except these:
 | `DEBUG`, `LOLWUT`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG` | they concern the internals of Redis |
 ";
 
-/// The whole of `docs/reference/commands.md`.
+/// Returns the complete content of `docs/reference/commands.md`.
 pub fn markdown() -> String {
     let mut page = String::from(INTRODUCTION);
     for (group, title) in [

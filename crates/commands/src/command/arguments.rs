@@ -1,4 +1,4 @@
-//! The arguments of a request, and those that several commands have.
+//! Parses request arguments, including the argument types that several commands share.
 
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -9,50 +9,52 @@ use flin_resp::Value;
 
 use crate::errors::{self, NOT_AN_INTEGER, NOT_POSITIVE, SYNTAX, out_of_range};
 
-/// The arguments of a request, taken one after the other. The table has checked their number.
+/// A cursor that consumes a request's arguments one at a time. Their number has already been
+/// checked against the command table.
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
-    /// The name of the command, in lower case.
+    /// The command's name in lowercase.
     pub name: &'static str,
     rest: &'a [Bytes],
 }
 
-/// What can be taken from the front of the arguments.
+/// A type that can be parsed from the front of the remaining arguments.
 pub trait FromArgs: Sized {
-    /// Takes it.
+    /// Consumes and parses a value.
     ///
     /// # Errors
-    /// The error reply if it is missing or invalid.
+    /// Returns the error reply if the value is missing or invalid.
     fn take(args: &mut Args<'_>) -> Result<Self, Value>;
 }
 
 impl<'a> Args<'a> {
-    /// The arguments that follow the `name` of a command.
+    /// Creates a cursor over `rest`, the arguments that follow the command `name`.
     pub fn new(name: &'static str, rest: &'a [Bytes]) -> Self {
         Args { name, rest }
     }
 
-    /// Takes one value, or a tuple of them from left to right.
+    /// Consumes and parses one value, or a tuple of values from left to right.
     pub fn parse<T: FromArgs>(&mut self) -> Result<T, Value> {
         T::take(self)
     }
 
-    /// Takes the next argument as it is.
+    /// Consumes the next argument without parsing it.
     pub fn value(&mut self) -> Result<&'a Bytes, Value> {
         self.rest.split_off_first().ok_or(SYNTAX)
     }
 
-    /// Takes the last argument.
+    /// Consumes the last argument.
     pub fn last(&mut self) -> Result<&'a Bytes, Value> {
         self.rest.split_off_last().ok_or(SYNTAX)
     }
 
-    /// Takes the next `count` arguments, if there are so many.
+    /// Consumes the next `count` arguments. Returns `None` if fewer are left.
     pub fn values(&mut self, count: usize) -> Option<&'a [Bytes]> {
         self.rest.split_off(..count)
     }
 
-    /// Takes the next argument in upper case; it is empty if it is too long to be an option.
+    /// Consumes the next argument and returns it in uppercase. Returns an empty string if the
+    /// argument is too long to be an option name.
     pub fn option(&mut self) -> Option<String> {
         const NAME_BYTES_MAX: usize = 16;
         let name = self.rest.split_off_first()?;
@@ -62,29 +64,32 @@ impl<'a> Args<'a> {
         Some(String::from_utf8_lossy(name).to_ascii_uppercase())
     }
 
-    /// Takes the next argument if it is `word`, in any case of letters.
+    /// Consumes the next argument if it equals `word`, ignoring case, and returns whether it did.
     pub fn flag(&mut self, word: &str) -> bool {
-        let is_next = self.rest.first().is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()));
+        let is_next =
+            self.rest.first().is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes()));
         self.rest = &self.rest[usize::from(is_next)..];
         is_next
     }
 
-    /// Takes the next argument, which has to be one of two `words`, and returns what it stands for.
+    /// Consumes the next argument, which must be one of the two `words`, and returns the value
+    /// paired with that word.
     pub(crate) fn one_of<T>(&mut self, words: [(&str, T); 2]) -> Result<T, Value> {
         words.into_iter().find_map(|(word, value)| self.flag(word).then_some(value)).ok_or(SYNTAX)
     }
 
-    /// The arguments that are left. They are not taken.
+    /// Returns the remaining arguments without consuming them.
     pub fn rest(&self) -> &'a [Bytes] {
         self.rest
     }
 
-    /// A syntax error if an argument is left.
+    /// Returns a syntax error if any arguments are left.
     pub fn end(&self) -> Result<(), Value> {
         if self.rest.is_empty() { Ok(()) } else { Err(SYNTAX) }
     }
 
-    /// The error reply to a number of arguments that the table allows, but the command does not.
+    /// Returns the error reply for an argument count that satisfies the table's arity but is
+    /// invalid for the command.
     pub fn wrong_arity(&self) -> Value {
         Value::error(format!("ERR wrong number of arguments for '{}' command", self.name))
     }
@@ -114,7 +119,7 @@ impl<A: FromArgs, B: FromArgs, C: FromArgs> FromArgs for (A, B, C) {
     }
 }
 
-/// A 64-bit integer as Redis reads it: exactly as it would write it.
+/// Parses a 64-bit integer as strictly as Redis does, accepting only the canonical decimal form.
 pub fn integer(argument: &Bytes) -> Result<i64, Value> {
     let digits = argument.strip_prefix(b"-").unwrap_or(argument);
     let is_plain = match digits {
@@ -125,12 +130,13 @@ pub fn integer(argument: &Bytes) -> Result<i64, Value> {
     from_text(argument).filter(|_| is_plain).ok_or(NOT_AN_INTEGER)
 }
 
-/// A number in any form that Rust parses.
+/// Parses a number in any form that Rust accepts.
 pub(crate) fn from_text<T: FromStr>(argument: &[u8]) -> Option<T> {
     str::from_utf8(argument).ok()?.parse().ok()
 }
 
-/// A number of elements, from 0 on. One that is too large for the type stands for all.
+/// Parses a non-negative element count. A count that is too large for `u32` saturates, and then
+/// stands for all elements.
 pub(crate) fn natural(argument: &Bytes) -> Result<u32, Value> {
     match integer(argument) {
         Ok(number) if number >= 0 => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
@@ -138,17 +144,18 @@ pub(crate) fn natural(argument: &Bytes) -> Result<u32, Value> {
     }
 }
 
-/// The number of the keys, fields or ids that follow; `None` unless it is positive and fits into 31
-/// bits.
+/// Parses the number of keys, fields or ids that follow. Returns `None` unless the number is
+/// positive and fits into 31 bits.
 pub(crate) fn item_count(argument: &Bytes) -> Option<usize> {
     let count = i32::try_from(integer(argument).ok()?).ok()?;
     usize::try_from(count).ok().filter(|count| *count > 0)
 }
 
-/// The allowed values of a number without an upper limit.
+/// The allowed range for a non-negative number with no upper limit.
 pub(crate) const NOT_NEGATIVE: RangeInclusive<u64> = 0..=u64::MAX;
 
-/// The value of the option `name`; the error names the unit and the allowed values.
+/// Parses the value of the option `name`, which must be in the `allowed` range. The error states
+/// the unit and the range.
 pub(crate) fn number_in(
     name: &str,
     unit: &str,
@@ -160,43 +167,47 @@ pub(crate) fn number_in(
     number.filter(|number| allowed.contains(number)).ok_or_else(refused)
 }
 
-/// Like [`natural`], but with the error of [`number_in`] instead of that of Redis.
+/// Parses a count like [`natural`], but fails with the error from [`number_in`] instead of the
+/// Redis error.
 pub fn named_natural(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Value> {
     let number = number_in(name, unit, argument, NOT_NEGATIVE)?;
     Ok(u32::try_from(number).unwrap_or(u32::MAX))
 }
 
-/// The position of the setting `name` among the `known` ones.
+/// Returns the position of the setting `name` in `known`, ignoring case.
 pub(crate) fn setting_position(name: &[u8], known: &[&str]) -> Result<usize, Value> {
-    known.iter().position(|it| name.eq_ignore_ascii_case(it.as_bytes())).ok_or_else(|| {
-        let name = String::from_utf8_lossy(name);
-        let known = known.join(", ");
-        Value::error(format!("ERR unknown setting '{name}', there are {known}"))
-    })
+    known.iter().position(|setting| name.eq_ignore_ascii_case(setting.as_bytes())).ok_or_else(
+        || {
+            let name = String::from_utf8_lossy(name);
+            let known = known.join(", ");
+            Value::error(format!("ERR unknown setting '{name}', there are {known}"))
+        },
+    )
 }
 
-/// A number of milliseconds, given in `unit`; any sign.
+/// Parses a time that is given in `unit` and returns it in milliseconds. The time may be zero or
+/// negative.
 pub(crate) fn milliseconds(argument: &Bytes, unit: TtlUnit, command: &str) -> Result<i64, Value> {
     let scale = if unit == TtlUnit::Seconds { 1_000 } else { 1 };
     integer(argument)?.checked_mul(scale).ok_or_else(|| errors::invalid_expire(command))
 }
 
-/// Like [`milliseconds`], but only more than zero.
+/// Parses a time like [`milliseconds`], but requires it to be positive.
 pub(crate) fn positive_ms(argument: &Bytes, unit: TtlUnit, command: &str) -> Result<i64, Value> {
     let ms = milliseconds(argument, unit, command)?;
     if ms > 0 { Ok(ms) } else { Err(errors::invalid_expire(command)) }
 }
 
-/// The unit of the option `EX`, `EXAT`, `PX` or `PXAT`.
+/// Returns the time unit of the option `EX`, `EXAT`, `PX` or `PXAT`.
 pub(crate) fn unit_of(option: &str) -> TtlUnit {
     if option.starts_with("EX") { TtlUnit::Seconds } else { TtlUnit::Milliseconds }
 }
 
-/// One of several options that exclude each other. As in Redis it may be repeated, and its last
-/// value is parsed only after all options are read.
+/// The option that a request chose from a mutually exclusive set. As in Redis, the option may be
+/// repeated, and its last value is only parsed after all options have been read.
 #[derive(Default)]
 pub(crate) struct Choice<'a> {
-    /// Empty if none is given.
+    /// The option's name, which is empty if no option was given.
     pub(crate) name: String,
     pub(crate) value: Option<&'a Bytes>,
 }

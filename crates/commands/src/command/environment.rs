@@ -1,4 +1,5 @@
-//! What a command needs beside its rows: its client, and the caches and messages of its node.
+//! Defines what a command needs in addition to its rows: access to its client, and to its node's
+//! caches and message delivery.
 
 use std::sync::Arc;
 
@@ -14,111 +15,118 @@ use futures::future::BoxFuture;
 use super::Command;
 use crate::redis::scripting::Scripting;
 
-/// The surroundings of one run of a request.
+/// The environment for one run of a request.
 pub trait Environment {
-    /// Who waits for this run.
+    /// Returns where this run is scheduled, which determines the other requests that it blocks.
     fn scheduling(&self) -> Scheduling;
 
-    /// Whether the request may become a transaction here. It is asked at most once.
+    /// Returns whether the request may start a transaction here. It is called at most once per run.
     fn may_begin(&self) -> bool;
 
-    /// Whether a script that uses very many keys, or a large pop, may begin again as
-    /// [`Scheduling::Bulk`].
+    /// Returns whether a script that uses a very large number of keys, or a large pop, may restart
+    /// as [`Scheduling::Bulk`].
     fn allows_bulk(&self) -> bool;
 
-    /// The kind of the client's port.
+    /// Returns the mode of the port that the client is connected to.
     fn mode(&self) -> Mode;
 
-    /// Whether the client is connected to another node.
+    /// Returns whether the request was forwarded, which means that the client is connected to
+    /// another node.
     fn is_forwarded(&self) -> bool;
 
-    /// Whether this node's cache may have scripts that a client of that node has flushed.
+    /// Returns whether this node's cache may still contain scripts that a client of the forwarding
+    /// node has flushed.
     fn has_flushed_scripts(&self) -> bool;
 
-    /// When the request arrived, by the clock of [`Scripting`].
+    /// Returns the time at which the request arrived, on the clock that [`Scripting`] uses.
     fn received_us(&self) -> u64;
 
-    /// The wall clock.
+    /// Returns the current wall-clock time.
     fn now(&self) -> Timestamp;
 
-    /// The scripts and functions of this node.
+    /// Returns this node's scripts and functions.
     fn scripting(&self) -> &Arc<Scripting>;
 
-    /// Where messages go.
+    /// Returns the sink for pub/sub messages, keyspace events and `MONITOR` output.
     fn messages(&self) -> &Arc<dyn Messages>;
 
-    /// Whether the client may send `request`.
+    /// Returns whether the client has permission to send `request`.
     fn allows(&self, request: &[Bytes]) -> bool;
 
-    /// Whether the client may know that a key of this `name` exists.
+    /// Returns whether the client is allowed to know that a key called `name` exists.
     fn sees_key(&self, name: &[u8]) -> bool;
 
-    /// Whether the client may read all keys and channels.
+    /// Returns whether the client may read all keys and channels.
     fn reads_everything(&self) -> bool;
 
-    /// Checks the client's right to a `request` that its script makes, and records a refusal.
-    /// `None` if that needs the client's node.
+    /// Authorizes a `request` made by the client's script, and logs the request if it is denied.
+    /// Returns `None` if only the client's node can do this.
     fn authorize(&self, command: &'static Command, request: &[Bytes]) -> Option<Result<(), Value>>;
 
-    /// Notes that a script's `command` uses `key`.
+    /// Records that a `command` called by a script uses `key`.
     fn touch(&self, command: &Command, key: &[u8]);
 
-    /// The reply of the client's node to the command `name`, such as `INFO`. It may block.
+    /// Returns the reply from the client's node to the command `name`, such as `INFO`. This method
+    /// may block.
     fn ask_node(&self, name: &'static str, rest: &[Bytes]) -> Option<Value>;
 }
 
-/// What a port does with keys that another node leads.
+/// The way in which a port handles keys whose leader is another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Port 6380: the command is forwarded to that node.
+    /// The command is forwarded to the leader. Port 6380 uses this mode.
     Proxy,
-    /// Port 6384: the client is redirected with MOVED, as in Redis Cluster. After READONLY a
-    /// replica on this node serves reads.
+    /// The client is redirected with `MOVED`, as in Redis Cluster. After `READONLY`, a replica on
+    /// this node serves reads. Port 6384 uses this mode.
     Redirect,
 }
 
-/// Why the body of a transaction ends without a result.
+/// The reason why the body of a transaction stopped without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::From)]
 pub enum Interrupt {
-    /// One of its operations has failed.
+    /// One of the transaction's operations failed.
     Aborted(Abort),
-    /// It takes long, and runs again where it holds up no others.
+    /// The transaction is slow, and has to run again where it does not block other requests.
     Slow,
 }
 
-/// Where a transaction runs, and so who waits for it.
+/// The place where a transaction runs, which determines the other requests that have to wait for
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheduling {
-    /// In the executor of a leader, where all requests of its partitions wait.
+    /// The transaction runs in a leader's executor, and blocks all requests for the executor's
+    /// partitions.
     Executor,
-    /// In a workspace with other transactions.
+    /// The transaction runs optimistically, in a batch with other transactions.
     Batched,
-    /// On a thread of its own.
+    /// The transaction runs optimistically, on a dedicated thread.
     Alone,
-    /// In the executor again, for as long as a script may take. That is for a script that writes,
-    /// and uses so many keys that its workspace would be too slow, and always lose to other
-    /// writers.
+    /// The transaction runs in the executor again, this time for up to the script time limit. This
+    /// is for a script that writes and uses a very large number of keys. As an optimistic
+    /// transaction, it would be too slow and would lose every conflict with other writers.
     Bulk,
 }
 
-/// Delivers what transactions send after their commit. No method may block.
+/// Delivers the messages that transactions send after they commit. The methods must not block.
 pub trait Messages: Send + Sync {
-    /// How many subscribers of all nodes would get `publication`.
+    /// Returns the number of subscribers across all nodes that would receive `publication`.
     fn subscribers(&self, publication: &Publication) -> u64;
 
-    /// Sends it to the subscribers of all nodes.
+    /// Sends `publication` to the subscribers on all nodes.
     fn publish(&self, publication: Publication);
 
-    /// Resolves once the nodes that respond have all that was published before the call.
+    /// Resolves once every responsive node has received all messages that were published before
+    /// this call.
     fn delivered(&self) -> BoxFuture<'_, ()>;
 
-    /// Whether keyspace events are wanted.
+    /// Returns whether keyspace events should be recorded.
     fn wants_events(&self) -> bool;
 
-    /// Publishes the keyspace events of the writes that `command` was made of.
+    /// Publishes the keyspace events for the writes that `command` performed.
     fn publish_events(&self, command: &'static str, events: Vec<KeyEvent>);
 
-    /// The line for a `request` that a script makes; `None` if no monitor is to see it.
+    /// Formats the `MONITOR` line for a `request` made by a script. Returns `None` if no monitor
+    /// should see the request.
     fn monitor_line(
         &self,
         database: Database,
@@ -126,6 +134,6 @@ pub trait Messages: Send + Sync {
         request: &[Bytes],
     ) -> Option<Bytes>;
 
-    /// Sends such a line to the monitors of all nodes.
+    /// Sends a `MONITOR` line to the monitors on all nodes.
     fn feed_monitors(&self, line: Bytes);
 }

@@ -1,8 +1,9 @@
-//! Pops that take a whole large collection.
+//! Schedules pops that remove an entire large collection.
 //!
-//! Their removal is constant work, but their reply is not. So they run on a thread of their own,
-//! where reading the elements holds up nobody. Other writers of the key can make that fail again
-//! and again, and the pop then returns to the executor like a [bulk script](Scheduling::Bulk).
+//! Removing the collection takes constant time, but building the reply does not. These pops
+//! therefore run on a dedicated thread, where reading the elements does not block other requests.
+//! Concurrent writes to the key can make such a pop fail repeatedly. In that case, the pop returns
+//! to the executor like a [bulk script](Scheduling::Bulk).
 
 use flin_data::operation::{
     ListRead, ListWrite, MembersRead, MembersWrite, Read, SortedRange, SortedSetRead,
@@ -12,21 +13,25 @@ use flin_data::operation::{
 use super::environment::Scheduling;
 use super::tx::{Result, SHARED_ELEMENTS_MAX, Stop, Tx};
 
-/// No attempt begins on a thread of its own after so long. The locks of a slower one would not
-/// last.
+/// The time after which a pop makes no further attempts on a dedicated thread. A slower attempt
+/// would outlast its locks.
 const ATTEMPTS_MS_MAX: u64 = 1_000;
 
 impl Tx<'_, '_> {
-    /// Stops the request if it has to run elsewhere, because `write` is such a pop.
+    /// Interrupts the request if `write` is a large pop that has to run elsewhere.
     pub(super) fn schedule_pop(&mut self, write: &Write) -> Result<()> {
         let Some((count, size)) = large_pop(write) else { return Ok(()) };
         let environment = self.environment()?;
-        // A transaction that has begun has its time slice.
+
+        // In the executor, only a standalone pop needs this check. A transaction that has already
+        // begun is bounded by its time slice.
         let is_single =
             environment.scheduling() == Scheduling::Executor && !self.outcome.is_transaction;
         if !is_single && !environment.allows_bulk() {
             return Ok(());
         }
+
+        // The pop only counts as large if the collection is large and the pop removes all of it.
         let size = self.transaction()?.read(size)?.to_integer().unwrap_or(0);
         if !(SHARED_ELEMENTS_MAX as i64..=count.into()).contains(&size) {
             return Ok(());
@@ -35,12 +40,14 @@ impl Tx<'_, '_> {
         self.outcome.is_large_pop = true;
         self.begin()?;
         self.require_own_thread()?;
+
         let deadline_ms = environment.received_us() / 1_000 + ATTEMPTS_MS_MAX;
         if environment.scripting().monotonic_ms() > deadline_ms { Err(Stop::Bulk) } else { Ok(()) }
     }
 }
 
-/// The count of a pop that asks for many elements, and the read of the size of its key.
+/// If `write` is a pop that asks for many elements, returns its count and a read that fetches the
+/// size of the collection.
 fn large_pop(write: &Write) -> Option<(u32, Read)> {
     let is_large = |count: &u32| *count as usize >= SHARED_ELEMENTS_MAX;
     match write {

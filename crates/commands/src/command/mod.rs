@@ -1,4 +1,4 @@
-//! What a command is: its row of the table, and what its function works with.
+//! Defines a command's table entry and the types that its handler works with.
 
 pub mod arguments;
 pub(crate) mod environment;
@@ -15,32 +15,34 @@ use self::arguments::{Args, from_text};
 use self::syntax::Argument;
 use self::tx::{Result, Tx};
 
-/// Parses the arguments of a command, acts, and returns the reply. It may run several times, so its
-/// other effects belong in [`Tx::after_commit`].
+/// A command handler, which parses the arguments, executes the command and returns the reply. A
+/// handler may run several times, so its side effects belong in [`Tx::after_commit`].
 pub(crate) type Function = fn(&mut Tx<'_, '_>, &mut Args<'_>) -> Result;
 
-/// One command.
+/// An entry in the command table.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// Its name in lower case.
+    /// The command's name in lowercase.
     pub name: &'static str,
-    /// The number of arguments with the name itself; negative: at least that many.
+    /// The number of arguments, including the command name. A negative arity means at least that
+    /// many.
     pub arity: i32,
-    /// What Redis calls flags, in its spelling.
+    /// The command's flags, named as in Redis.
     pub flags: &'static [Flag],
-    /// Which arguments are keys.
+    /// The positions of the keys among the arguments.
     pub keys: Keys,
-    /// What happens if its keys belong to several slots.
+    /// The command's behavior when its keys belong to several hash slots.
     pub scope: Scope,
-    /// Its chapter in the documentation.
+    /// The command's category, which determines its section in the documentation.
     pub group: Group,
-    /// The arguments, as in Redis's documentation. The module `syntax` has the notation.
+    /// The argument syntax, as in the Redis documentation. The `syntax` module describes the
+    /// notation.
     pub syntax: &'static str,
-    /// One sentence.
+    /// A one-sentence description of the command.
     pub summary: &'static str,
-    /// Its subcommands, such as `ID` of `CLIENT`.
+    /// The command's subcommands, such as `ID` for `CLIENT`.
     pub subcommands: &'static [Command],
-    /// What it does, unless the connection answers it.
+    /// The command's handler. It is not used for commands that the connection answers itself.
     pub(crate) function: Function,
 }
 
@@ -48,89 +50,92 @@ pub struct Command {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Flag {
-    /// May change data.
+    /// The command may change data.
     Write,
-    /// Reads data.
+    /// The command only reads data.
     ReadOnly,
-    /// May make data grow.
+    /// The command may increase the amount of stored data.
     DenyOom,
-    /// For an administrator.
+    /// The command is meant for administrators.
     Admin,
-    /// May wait until there is something to take.
+    /// The command may block until data is available.
     Blocking,
-    /// Which arguments are keys depends on others.
+    /// The positions of the keys depend on other arguments.
     MovableKeys,
-    /// Takes constant or logarithmic time.
+    /// The command takes constant or logarithmic time.
     Fast,
-    /// Served before the cluster is ready.
+    /// The command is served even before the cluster is ready.
     Loading,
-    /// Allowed before authentication.
+    /// The command is allowed before authentication.
     #[strum(serialize = "no_auth")]
     NoAuth,
-    /// Executed at once even after MULTI.
+    /// The command runs immediately instead of being queued by `MULTI`.
     #[strum(serialize = "no_multi")]
     NoMulti,
 }
 
 impl Flag {
-    /// Its name in the reply to `COMMAND`.
+    /// Returns the flag's name as it appears in the reply to `COMMAND`.
     pub fn name(self) -> &'static str {
         self.into()
     }
 }
 
-/// Which arguments are keys, counted from the command's name at 0.
+/// The positions of a command's keys among its arguments. The command name is at position 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// None of them.
+    /// The command has no keys.
     None,
-    /// Every `step`-th from `first` to `last`; a negative `last` counts from the end (-1 is the
-    /// last).
+    /// Every `step`-th argument from `first` to `last` is a key.
     Range {
-        /// The first key.
+        /// The position of the first key.
         first: usize,
-        /// The last key.
+        /// The position of the last key. A negative position counts from the end, so -1 is the last
+        /// argument.
         last: isize,
         /// The distance between keys.
         step: usize,
     },
-    /// The first half of what follows the word `STREAMS`.
+    /// The keys are the first half of the arguments after the word `STREAMS`.
     BehindStreams,
-    /// As many as the first argument says, each followed by its value.
+    /// The first argument gives the number of keys, and each key is followed by its value.
     CountedPairs,
-    /// As many as the argument before them says.
+    /// The keys are preceded by an argument that gives their number.
     Counted {
-        /// The argument with their number.
+        /// The position of the argument that gives the number of keys.
         at: usize,
-        /// Whether the first argument is a key too.
+        /// Whether the first argument is also a key, namely the destination.
         destination: bool,
     },
 }
 
-/// Which keys a command affects atomically, and what it returns for keys of several slots.
+/// The set of keys that a command affects atomically, and its behavior for keys in several hash
+/// slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Touches no data.
+    /// The command accesses no data.
     Connection,
-    /// One key, linearizable.
+    /// The command accesses one key and is linearizable.
     Key,
-    /// Several keys at one moment, fastest if they are of one partition. Port 6384 answers
-    /// CROSSSLOT unless all share a slot.
+    /// The command accesses several keys atomically, and is fastest if they are in one partition.
+    /// Port 6384 replies `CROSSSLOT` unless all keys share a slot.
     Partition,
-    /// Several keys: the part in each partition is atomic, the whole is not. Port 6384 answers
-    /// CROSSSLOT unless all keys share a slot.
+    /// The command accesses several keys, and is atomic within each partition but not as a whole.
+    /// Port 6384 replies `CROSSSLOT` unless all keys share a slot.
     PartitionEach,
-    /// Every partition in turn: on port 6380 of the cluster, on 6384 those that the node leads.
+    /// The command visits partitions one at a time: all of the cluster's partitions on port 6380,
+    /// and only the partitions that the node leads on port 6384.
     Partitions,
-    /// Every partition of the cluster on both ports, as one transaction.
+    /// The command covers all of the cluster's partitions, on both ports. A write runs as one
+    /// transaction.
     Cluster,
 }
 
-/// A chapter of the documentation.
+/// A command category. Each category is a section of the documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Group {
-    /// Values as such.
+    /// Strings.
     String,
     /// Hashes.
     Hash,
@@ -159,31 +164,31 @@ pub enum Group {
     Topic,
     /// Keys of any type.
     Generic,
-    /// Several requests at one moment.
+    /// Transactions, which run several requests atomically.
     Transactions,
-    /// About the connection itself.
+    /// Connection management.
     Connection,
-    /// About the node.
+    /// Node administration and status.
     Server,
-    /// About the cluster's topology.
+    /// Cluster topology.
     Cluster,
 }
 
 impl Group {
-    /// Its name in the reply to `COMMAND DOCS`.
+    /// Returns the category's name as it appears in the reply to `COMMAND DOCS`.
     pub fn name(self) -> &'static str {
         self.into()
     }
 }
 
 impl Command {
-    /// The command below this one that is called `name`, in any case of letters.
+    /// Returns the subcommand called `name`, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static Command> {
         self.subcommands.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// The subcommand that `request` names, or this command if it has none; `None` for an unknown
-    /// subcommand.
+    /// Returns the subcommand that `request` names, or this command if no subcommand applies.
+    /// Returns `None` if the subcommand is unknown.
     pub fn innermost(&self, request: &[Bytes]) -> Option<&Command> {
         match request.get(1) {
             Some(name) if !self.subcommands.is_empty() => self.subcommand(name),
@@ -191,28 +196,28 @@ impl Command {
         }
     }
 
-    /// Whether a request of `count` arguments, the name among them, has the right number.
+    /// Returns whether the command accepts `count` arguments, including the command name.
     pub fn accepts(&self, count: usize) -> bool {
-        let least = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
-        if self.arity < 0 { count >= least } else { count == least }
+        let required = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
+        if self.arity < 0 { count >= required } else { count == required }
     }
 
-    /// Its arguments; none if it has subcommands.
+    /// Returns the command's parsed argument syntax, which is empty if the command has subcommands.
     pub fn arguments(&self) -> Vec<Argument> {
         if self.subcommands.is_empty() { syntax::parse(self.syntax) } else { Vec::new() }
     }
 
-    /// Whether it has this flag.
+    /// Returns whether the command has `flag`.
     pub fn has(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
 
-    /// The keys among `arguments`, which begin with the command's name.
+    /// Returns the keys among `arguments`, which must start with the command name.
     pub fn keys<'a>(&self, arguments: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         self.key_positions(arguments).map(|position| &arguments[position])
     }
 
-    /// Where [`Command::keys`] are.
+    /// Returns the positions of the [`Command::keys`] in `arguments`.
     #[inline]
     pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
         let count_at = |at: usize| from_text::<usize>(arguments.get(at)?);
@@ -239,14 +244,15 @@ impl Command {
                 (first..first + (arguments.len() - first) / 2, 1)
             }
         };
+
         let has_destination =
             matches!(self.keys, Keys::Counted { destination: true, .. }) && arguments.len() > 1;
         has_destination.then_some(1).into_iter().chain(range.step_by(step))
     }
 }
 
-/// The place behind the word `STREAMS` in a request of XREAD or XREADGROUP; the end if there is
-/// none.
+/// Returns the position after the word `STREAMS` in an `XREAD` or `XREADGROUP` request, or the
+/// number of arguments if the word is missing.
 fn behind_streams(arguments: &[Bytes]) -> usize {
     let mut at = 1;
     while let Some(option) = arguments.get(at) {

@@ -1,4 +1,5 @@
-//! What a command asks of the client's node when one transaction cannot do it.
+//! Procedures: the work that a command delegates to the client's node when it cannot finish in one
+//! transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,75 +12,76 @@ use flin_data::operation::{
     StartPosition, WaitFor, Write,
 };
 
-/// Stands for the last entry that a stream has when the command begins. No entry has a greater id.
+/// A placeholder for the id of the stream's last entry at the time when the command starts. No
+/// entry has a greater id.
 pub const LAST_ENTRY: EntryId = EntryId::MAX;
 
-/// Work that has several steps, or that waits. The first three kinds end with replies, of which the
-/// function then [makes its own](crate::Call::reply_to).
+/// Work that takes several steps or that blocks. The first three variants produce replies, from
+/// which the handler then [builds the command's reply](crate::Call::reply_to).
 pub enum Procedure {
-    /// Operations of different partitions that do not depend on each other. Each has one reply.
+    /// Runs independent operations on different partitions. Produces one reply per operation.
     Operations(Vec<Operation>),
-    /// Has one reply for each source, which is nil if that had nothing.
+    /// Waits for data. Produces one reply per source, which is nil if the source had no data.
     Wait(Wait),
-    /// Concerns all shards of the queue at this key. It has one reply.
+    /// Runs an action that involves all shards of the queue at this key. Produces one reply.
     Queue(Bytes, QueueAction),
-    /// Concerns all shards of the topic at this key.
+    /// Runs an action that involves all shards of the topic at this key.
     Topic(Bytes, TopicAction),
     /// Visits all partitions.
     Database(DatabaseAction),
-    /// Remembers the versions of keys until `EXEC`.
+    /// Records the versions of the keys, so that `EXEC` can check them.
     Watch(Vec<Bytes>),
 }
 
-/// One operation on keys.
+/// A single read or write.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
-    /// It changes them.
+    /// An operation that changes keys.
     Write(Write),
-    /// It only reads them.
+    /// An operation that only reads keys.
     Read(Read),
 }
 
-/// Waiting until a key has something to take or to read.
+/// A request to wait until a key has something to pop or read.
 pub struct Wait {
     /// The keys, in the order in which they are tried.
     pub sources: Vec<Source>,
-    /// How long it waits; `None`: without a limit.
+    /// The maximum time to wait, or `None` to wait indefinitely.
     pub timeout: Option<Duration>,
-    /// Whether every source that has something is used, and not only the first.
+    /// Whether to use every source that has data, instead of only the first.
     pub uses_all: bool,
 }
 
-/// A key that may have something.
+/// A key that a blocking command waits on.
 pub struct Source {
-    /// As it is stored.
+    /// The key in its stored form.
     pub key: Bytes,
-    /// What has to be there.
+    /// The condition to wait for.
     pub awaited: WaitFor,
-    /// Takes or reads it.
+    /// The operation that pops or reads the data.
     pub operation: Operation,
-    /// Whether the operation has a reply although nothing new is there.
+    /// Whether the operation produces a reply even if there is no new data.
     pub replies_always: bool,
 }
 
-/// What is done with a queue.
+/// An action on a queue.
 pub enum QueueAction {
-    /// A write that needs no receipt.
+    /// Performs a write that does not need a receipt.
     Write(QueueWrite),
-    /// A read.
+    /// Performs a read.
     Read(QueueRead),
-    /// Leases messages, and waits so long if there are none.
+    /// Leases messages, waiting for up to the given time if there are none.
     Take(QueueWrite, Duration),
-    /// Acknowledges, extends or returns the leased messages of each shard.
+    /// Acknowledges, extends or releases leased messages, with one write per shard.
     Settle(BTreeMap<u32, QueueWrite>),
-    /// Removes it with all its shards.
+    /// Deletes the queue with all its shards.
     Delete,
 }
 
-/// New values for the limits of a stream; `None` leaves one as it is.
+/// New values for a stream's limits. `None` leaves a limit unchanged.
 pub type Limits = [Option<u64>; STREAM_LIMITS.len()];
 
-/// What is done with a topic.
+/// An action on a topic.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum TopicAction {
     Create { shards: u32, limits: Limits },
@@ -97,20 +99,20 @@ pub enum TopicAction {
     DescribeGroup(Bytes),
 }
 
-/// A member of a group, as it joins.
+/// A consumer's request to join a consumer group.
 pub struct GroupMember {
-    /// The name of the group.
+    /// The name of the consumer group.
     pub group: Bytes,
     /// The name of the member.
     pub member: Bytes,
-    /// How long it may send nothing before its shards go to others.
+    /// How long the member may stay silent before its shards are reassigned to other members.
     pub session_ms: u64,
-    /// Where a new group starts to read.
+    /// The position from which a newly created group starts to read.
     pub start: StartPosition,
 }
 
-/// What is done with whole databases. `Flush(None)` empties all of them. `Names` is `Keys` in
-/// order, without the shards of queues.
+/// An action on whole databases. `Flush(None)` empties all databases. `Names` is like `Keys`, but
+/// sorts the keys and omits queue shards.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum DatabaseAction {
     Count(Database),
@@ -122,21 +124,22 @@ pub enum DatabaseAction {
     Scan { filter: Filter, cursor: u64, count: u32 },
 }
 
-/// Which keys are wanted.
+/// A filter that selects keys.
 pub struct Filter {
-    /// Where they are.
+    /// The database to search.
     pub database: Database,
-    /// What their names match.
+    /// The glob pattern that the key names must match, if any.
     pub pattern: Option<Bytes>,
-    /// What they hold.
+    /// The data type that the keys must have, if any.
     pub kind: Option<Kind>,
 }
 
 impl Procedure {
-    /// The one operation that does it in a transaction, if there is one.
+    /// Returns the single operation that is equivalent to this procedure inside a transaction, if
+    /// there is one.
     pub fn into_operation(self) -> Option<Operation> {
         match self {
-            Procedure::Operations(mut all) if all.len() == 1 => all.pop(),
+            Procedure::Operations(mut operations) if operations.len() == 1 => operations.pop(),
             Procedure::Queue(key, action) if action.fits_one_shard() => match action {
                 QueueAction::Write(write) | QueueAction::Take(write, _) => {
                     Some(Operation::Write(Write::Queue { key, write }))
@@ -159,7 +162,8 @@ impl Operation {
 }
 
 impl Source {
-    /// Whether `reply`, that of its operation, has anything for the client.
+    /// Returns whether `reply`, the result of this source's operation, contains anything to return
+    /// to the client.
     pub fn is_something(&self, reply: &Reply) -> bool {
         let is_nothing = match reply {
             Reply::Nil => true,
@@ -171,7 +175,7 @@ impl Source {
 }
 
 impl QueueAction {
-    /// Whether one operation does it if the queue has a single shard.
+    /// Returns whether the action amounts to a single operation on a queue that has only one shard.
     pub fn fits_one_shard(&self) -> bool {
         match self {
             QueueAction::Take(_, wait) => wait.is_zero(),

@@ -1,4 +1,5 @@
-//! The notation of the rows of the table. A family imports all of it inside its `COMMANDS`.
+//! The builder notation for command table entries. Each command family glob-imports this module
+//! inside its `COMMANDS`.
 
 pub(crate) use super::Flag::*;
 pub(crate) use super::Group::*;
@@ -12,7 +13,8 @@ pub(crate) const ALL_KEYS: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 pub(crate) const KEY_OF_SUBCOMMAND: Keys = Keys::Range { first: 2, last: 2, step: 1 };
 pub(crate) const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
 
-/// A command that the connection answers, until it is given a function.
+/// Starts a table entry. Unless the entry is given a handler, the connection answers the command
+/// itself.
 pub(crate) const fn command(
     name: &'static str,
     arity: i32,
@@ -38,7 +40,7 @@ impl Command {
         Command { function, ..self }
     }
 
-    pub(crate) const fn keys(self, keys: Keys, scope: Scope) -> Command {
+    pub(crate) const fn key_spec(self, keys: Keys, scope: Scope) -> Command {
         Command { keys, scope, ..self }
     }
 

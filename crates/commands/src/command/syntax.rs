@@ -1,33 +1,33 @@
-//! Parses the syntax of a command into the tree of arguments that `COMMAND DOCS` returns.
+//! Parses a command's syntax string into the argument tree that `COMMAND DOCS` returns.
 //!
 //! | notation | meaning |
 //! |---|---|
-//! | `WORD`, `$` | a token, which is sent as it is written |
+//! | `WORD`, `$` | a token, which is sent literally |
 //! | `word`, `0-9` | a value |
 //! | `[a b]`, `<a b>` | an optional group, a required group |
 //! | `a\|b` | one of these words |
-//! | `a b \| c d` | one of these parts of the enclosing group |
-//! | `[a b ...]` | the group can be repeated |
+//! | `a b \| c d` | one of these alternatives within the enclosing group |
+//! | `[a b ...]` | a group that can be repeated |
 
 /// An argument of a command, or a group of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Argument {
-    /// Its name. A group has the name of its first argument.
+    /// The argument's name. A group is named after its first argument.
     pub name: &'static str,
-    /// The token that precedes it.
+    /// The token that precedes the argument, if any.
     pub token: Option<&'static str>,
-    /// What follows the token.
+    /// The content that follows the token.
     pub kind: ArgumentKind,
-    /// Whether it can be left out.
+    /// Whether the argument can be omitted.
     pub optional: bool,
-    /// Whether it can be repeated, without its token.
+    /// Whether the argument can be repeated. Its token is not repeated with it.
     pub multiple: bool,
 }
 
-/// What an argument consists of.
+/// The content of an argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArgumentKind {
-    /// Only its token.
+    /// Nothing but the token.
     Token,
     /// A key or another value.
     Value,
@@ -42,7 +42,7 @@ impl Argument {
         Argument { name, token: None, kind, optional: false, multiple: false }
     }
 
-    /// The arguments of a block; otherwise the argument itself.
+    /// Returns the arguments in a block, or this argument alone if it is not a block.
     fn parts(&self) -> &[Argument] {
         match &self.kind {
             ArgumentKind::Block(parts) => parts,
@@ -51,17 +51,17 @@ impl Argument {
     }
 }
 
-/// The arguments that `syntax` describes.
+/// Parses `syntax` into a list of arguments.
 pub(super) fn parse(mut syntax: &'static str) -> Vec<Argument> {
-    let all = group(&mut syntax);
-    if all.optional || all.multiple || all.token.is_some() {
-        vec![all]
+    let root = group(&mut syntax);
+    if root.optional || root.multiple || root.token.is_some() {
+        vec![root]
     } else {
-        all.parts().to_vec()
+        root.parts().to_vec()
     }
 }
 
-/// Takes the next bracket or word.
+/// Consumes the next bracket or word.
 fn next_symbol(rest: &mut &'static str) -> Option<&'static str> {
     let text: &'static str = rest.trim_start();
     let end = text.find([' ', '[', ']', '<', '>']).unwrap_or(text.len());
@@ -70,7 +70,7 @@ fn next_symbol(rest: &mut &'static str) -> Option<&'static str> {
     Some(symbol)
 }
 
-/// Takes everything up to the closing bracket or the end.
+/// Parses a group, consuming everything up to the closing bracket or the end of the input.
 fn group(rest: &mut &'static str) -> Argument {
     let mut alternatives = Vec::new();
     let mut sequence = Vec::new();
@@ -87,14 +87,15 @@ fn group(rest: &mut &'static str) -> Argument {
             }
         }
     }
+
     alternatives.push(block(sequence));
-    let mut all = combine(alternatives, ArgumentKind::OneOf);
-    if multiple && all.token.is_some() {
-        // In a block the token is repeated, too.
-        all = Argument::new(all.name, ArgumentKind::Block(vec![all]));
+    let mut argument = combine(alternatives, ArgumentKind::OneOf);
+    if multiple && argument.token.is_some() {
+        // Wrap the argument in a block, so that its token is repeated too.
+        argument = Argument::new(argument.name, ArgumentKind::Block(vec![argument]));
     }
-    all.multiple |= multiple;
-    all
+    argument.multiple |= multiple;
+    argument
 }
 
 fn word(name: &'static str) -> Argument {
@@ -106,7 +107,8 @@ fn word(name: &'static str) -> Argument {
     }
 }
 
-/// Appends an optional group. `a b [a b ...]` becomes one required group that can be repeated.
+/// Appends an optional group to `sequence`. The pattern `a b [a b ...]` collapses into one required
+/// group that can be repeated.
 fn push_optional(sequence: &mut Vec<Argument>, mut argument: Argument) {
     let once = Argument { multiple: false, ..argument.clone() };
     if argument.multiple && sequence.ends_with(once.parts()) {
@@ -117,7 +119,8 @@ fn push_optional(sequence: &mut Vec<Argument>, mut argument: Argument) {
     sequence.push(argument);
 }
 
-/// A sequence as one argument. A token and the value after it become one, as in `EX seconds`.
+/// Combines a sequence into one argument. A token is merged with the value that follows it, as in
+/// `EX seconds`.
 fn block(sequence: Vec<Argument>) -> Argument {
     let mut parts: Vec<Argument> = Vec::new();
     for mut argument in sequence {
@@ -130,7 +133,7 @@ fn block(sequence: Vec<Argument>) -> Argument {
     combine(parts, ArgumentKind::Block)
 }
 
-/// The only one of `parts`, or a group of them.
+/// Wraps `parts` in a group of the given `kind`. A single part is returned as it is.
 fn combine(mut parts: Vec<Argument>, kind: fn(Vec<Argument>) -> ArgumentKind) -> Argument {
     if parts.len() == 1 {
         return parts.remove(0);
@@ -143,7 +146,7 @@ fn combine(mut parts: Vec<Argument>, kind: fn(Vec<Argument>) -> ArgumentKind) ->
 mod tests {
     use super::*;
 
-    /// The fewest words that a request needs for an argument.
+    /// Returns the minimum number of words that `argument` takes up in a request.
     fn words_min(argument: &Argument) -> usize {
         let words = match &argument.kind {
             ArgumentKind::Token => 0,

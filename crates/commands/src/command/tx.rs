@@ -1,11 +1,12 @@
-//! What the function of a command acts on.
+//! Defines [`Tx`], the interface through which a command handler accesses data.
 //!
-//! A [`Tx`] has the rows of a transaction, wherever that runs: in a leader's open entry, on a
-//! snapshot, or on rows that were fetched. In a *dry run* it has none. The function then stops at
-//! its first action, which becomes a [`Procedure`]. Once the client's node has done that, a second
-//! dry run gives the function the replies.
+//! A `Tx` provides the rows of a transaction, regardless of where the transaction runs: in a
+//! leader's open log entry, on a snapshot, or on rows fetched from the leaders. In a *dry run* it
+//! has no rows. The handler then stops at its first action, which becomes a [`Procedure`]. After
+//! the client's node has run the procedure, a second dry run passes the replies to the handler.
 //!
-//! So a function either has a single action, or calls [`Tx::begin`] before its first one.
+//! A handler must therefore either perform a single action, or call [`Tx::begin`] before its first
+//! action.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -29,77 +30,83 @@ use crate::errors;
 use crate::lookups::Lookups;
 use crate::reply::key_name;
 
-/// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to
-/// so many times in all.
+/// The maximum number of attempts for one lease. Each attempt fires up to 1,000 timers, and the
+/// lease is retried if it finds no message while more timers are due.
 const LEASE_ATTEMPTS_MAX: usize = 16;
 
-/// More elements would outlast a time slice.
+/// The maximum number of elements that a request may process while other requests wait for it.
+/// Processing more would exceed a time slice.
 pub(super) const SHARED_ELEMENTS_MAX: usize = 8_000;
 
-/// The result of a function, or of one of its steps.
+/// The result of a handler or of one of its steps.
 pub type Result<T = Value, E = Stop> = std::result::Result<T, E>;
 
-/// What happens once a run is committed.
+/// A side effect that is applied after a run has committed.
 pub type Effect = Box<dyn FnOnce() + Send + Sync>;
 
 /// One run of a request.
 pub struct Tx<'a, 't> {
     rows: Rows<'a, 't>,
-    /// The selected database. The keys among a command's arguments are already those in it, except
-    /// for scripts.
+    /// The selected database. The keys in a handler's arguments already have this database's
+    /// prefix, except for the keys passed to scripts.
     pub(crate) database: Database,
     /// See [`Call::shard`](crate::Call::shard).
     pub(crate) shard: Option<u32>,
-    /// Whether the running commands are steps of another one, which renames their keyspace events.
+    /// Whether the running commands are steps of an outer command, which renames their keyspace
+    /// events.
     pub(crate) renames_events: bool,
-    /// The bytes of the lines for monitors that wait for the commit.
+    /// The total size of the `MONITOR` lines that are waiting for the commit.
     pub(crate) monitored_bytes: usize,
     /// What the run has done so far.
     pub outcome: Outcome,
 }
 
+/// The data that a run operates on.
 enum Rows<'a, 't> {
+    /// The rows of a transaction, with the request's environment.
     Of(&'a mut Transaction<'t>, &'a dyn Environment),
-    /// With the replies of the procedure, if that is done.
+    /// No rows, because this is a dry run. Contains the procedure's replies if the procedure has
+    /// already run.
     Dry(&'a Partitioner, Option<Vec<Reply>>),
 }
 
-/// What a run has done beside its operations.
+/// The results of a run other than its reads and writes.
 #[derive(Default)]
 pub struct Outcome {
-    /// They are called if it commits, before the client has its reply.
+    /// The side effects to apply if the run commits, before the client receives its reply.
     pub effects: Vec<Effect>,
-    /// Those of the commands of the client and its scripts.
+    /// The hits and misses of the client's commands, including the commands that its scripts call.
     pub lookups: Lookups,
-    /// Whether it has [begun](Tx::begin) a transaction.
+    /// Whether the run has [begun](Tx::begin) a transaction.
     pub is_transaction: bool,
     /// Whether one of the effects publishes a message.
     pub has_published: bool,
-    /// Whether it pops a whole large collection, which takes a few seconds at most.
+    /// Whether the run pops an entire large collection, which takes at most a few seconds.
     pub is_large_pop: bool,
     /// Whether a script was stopped at its time limit.
     pub has_timed_out: bool,
 }
 
-/// Why a function ends early.
+/// The reason why a handler returns early.
 #[derive(derive_more::From)]
 pub enum Stop {
-    /// With this reply. What it has written stays.
+    /// The command ends with this reply. Its writes so far are kept.
     #[from]
     Reply(Value),
-    /// The same, with the error for a refused operation.
+    /// The command ends with the error for a rejected operation. Its writes so far are kept.
     #[from]
     Refused(Refusal),
-    /// With this reply to the whole request, of which nothing takes effect.
+    /// The whole request is rolled back and ends with this reply.
     Rollback(Value),
-    /// It was forwarded, and has to run on the node of its client.
+    /// The request was forwarded, but has to run on the client's node.
     HandBack,
-    /// It has to run again as [`Scheduling::Bulk`].
+    /// The request has to run again as [`Scheduling::Bulk`].
     Bulk,
-    /// It has to run again, or elsewhere.
+    /// The request has to run again, possibly somewhere else.
     #[from(Abort)]
     Interrupted(Interrupt),
-    /// It is a dry run, and needs this procedure, or else rows.
+    /// The dry run cannot continue. Contains the procedure that the command needs, or `None` if it
+    /// needs the rows of a transaction.
     Dry(Option<Box<Procedure>>),
 }
 
@@ -113,7 +120,8 @@ impl From<UnexpectedReply> for Stop {
 }
 
 impl Stop {
-    /// The reply of the command `name`, unless more than that command ends.
+    /// Converts the stop to the reply of the command `name`. If the stop affects the whole request,
+    /// it is passed on as an error.
     pub(crate) fn into_reply(self, name: &str) -> Result {
         match self {
             Stop::Reply(reply) => Ok(reply),
@@ -122,7 +130,8 @@ impl Stop {
         }
     }
 
-    /// If an earlier step `has_changed` something, a refusal undoes the whole request.
+    /// Turns a rejection into a rollback of the whole request if an earlier step `has_changed`
+    /// data.
     pub(crate) fn after_steps(self, has_changed: bool) -> Stop {
         match self {
             Stop::Refused(refusal) if has_changed => Stop::Rollback(errors::refused(refusal)),
@@ -132,12 +141,12 @@ impl Stop {
 }
 
 impl<'a, 't> Tx<'a, 't> {
-    /// A run on the rows of `transaction`.
+    /// Creates a run that operates on the rows of `transaction`.
     pub fn new(transaction: &'a mut Transaction<'t>, environment: &'a dyn Environment) -> Self {
         Tx::on(Rows::Of(transaction, environment))
     }
 
-    /// A dry run.
+    /// Creates a dry run.
     pub(crate) fn dry(partitioner: &'a Partitioner, replies: Option<Vec<Reply>>) -> Self {
         Tx::on(Rows::Dry(partitioner, replies))
     }
@@ -148,10 +157,11 @@ impl<'a, 't> Tx<'a, 't> {
         Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, outcome }
     }
 
-    /// Executes a `request` as the client has sent it, with the right number of arguments. The
-    /// error of a command is its reply.
+    /// Executes a `request` in the form in which the client sent it. The number of arguments must
+    /// already have been checked. If the command fails, the error is returned as an ordinary reply.
     pub(crate) fn call(&mut self, command: &'static Command, request: &[Bytes]) -> Result {
-        // Scripts get the names of keys, and pass them on to their own commands.
+        // Convert the keys to their stored form. Scripts receive the plain key names instead,
+        // because they pass them on to the commands that they call.
         let mut stored = Cow::Borrowed(request);
         if !matches!(command.group, Group::Scripting | Group::PubSub) {
             for position in command.key_positions(request) {
@@ -169,12 +179,13 @@ impl<'a, 't> Tx<'a, 't> {
             .or_else(|stop| stop.into_reply(command.name))
     }
 
-    /// The same for a `request` that another command has made, with a name that is in the table.
+    /// Executes a `request` that another command has built. Panics if the command name is not in
+    /// the table.
     pub(crate) fn call_by_name(&mut self, request: &[Bytes]) -> Result {
         self.call(Command::find(&request[0]).expect("the command is in the table"), request)
     }
 
-    /// How the cluster assigns keys to partitions.
+    /// Returns the partitioner, which assigns keys to partitions.
     pub(crate) fn partitioner(&self) -> &Partitioner {
         match &self.rows {
             Rows::Of(transaction, _) => transaction.partitioner(),
@@ -182,13 +193,13 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Whether this is a dry run.
+    /// Returns whether this is a dry run.
     pub(crate) fn is_dry(&self) -> bool {
         matches!(self.rows, Rows::Dry(..))
     }
 
-    /// Says that operations follow which depend on each other. From now on the request has a time
-    /// slice, and is undone and run elsewhere if it takes long.
+    /// Declares that the following operations depend on each other. From this point on, the request
+    /// has a time slice. If it exceeds the slice, it is rolled back and runs elsewhere.
     pub fn begin(&mut self) -> Result<()> {
         if !self.outcome.is_transaction {
             if !self.environment()?.may_begin() {
@@ -201,7 +212,8 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(())
     }
 
-    /// The rows, for what is no operation.
+    /// Returns the underlying transaction, for actions that cannot be expressed as an operation. A
+    /// dry run stops here.
     pub fn transaction(&mut self) -> Result<&mut Transaction<'t>> {
         match &mut self.rows {
             Rows::Of(transaction, _) => Ok(transaction),
@@ -216,17 +228,17 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Executes a read of keys of one partition.
+    /// Executes a read of keys in one partition.
     pub(crate) fn read(&mut self, read: Read) -> Result<Reply> {
         self.execute(Operation::Read(read))
     }
 
-    /// Executes a write of keys of one partition.
+    /// Executes a write to keys in one partition.
     pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
         self.execute(Operation::Write(write))
     }
 
-    /// Executes an operation. If it is refused, the function ends with that error.
+    /// Executes an operation. If the operation is rejected, the handler stops with that error.
     pub(crate) fn execute(&mut self, operation: Operation) -> Result<Reply> {
         let reply = match (&mut self.rows, operation) {
             (Rows::Of(transaction, _), Operation::Read(read)) => transaction.read(read)?,
@@ -236,13 +248,14 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(reply.accepted()?)
     }
 
-    /// Executes a later write of a command. If it is refused, the earlier ones do not stay.
+    /// Executes a write that follows other writes of the same command. If it is rejected, the
+    /// earlier writes are rolled back.
     pub(crate) fn write_or_roll_back(&mut self, write: Write) -> Result<Reply> {
         self.write(write).map_err(|stop| stop.after_steps(true))
     }
 
-    /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict
-    /// with later changes.
+    /// Executes a `read` of one key. The read does not conflict with later changes to the key,
+    /// unless the transaction has already used the key.
     pub(crate) fn read_committed(&mut self, read: Read) -> Result<Reply> {
         let key = &read.keys()[0];
         let transaction = self.transaction()?;
@@ -254,8 +267,8 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(reply.accepted()?)
     }
 
-    /// Executes operations that do not depend on each other. Any partition may refuse its write,
-    /// as for a queue with shards. A run with rows then keeps none of them.
+    /// Executes independent operations. Any partition may reject its write, as can happen for a
+    /// sharded queue. Outside of a dry run, such a rejection rolls back all of the operations.
     pub(crate) fn execute_each(&mut self, operations: Vec<Operation>) -> Result<Vec<Reply>> {
         operations.iter().try_for_each(Operation::check)?;
         if self.is_dry() {
@@ -270,7 +283,8 @@ impl<'a, 't> Tx<'a, 't> {
         operations.into_iter().enumerate().map(execute).collect()
     }
 
-    /// Divides `items` by the partitions of their keys, and keeps their order within each.
+    /// Groups `items` by the partitions of their keys, preserving their order within each
+    /// partition.
     pub(crate) fn by_partition<T>(
         &self,
         items: impl Iterator<Item = T>,
@@ -283,7 +297,7 @@ impl<'a, 't> Tx<'a, 't> {
         parts.into_values().collect()
     }
 
-    /// Executes a write, whose reply may be a refusal.
+    /// Executes a write. Unlike `write`, this returns a rejection as an ordinary reply.
     pub fn apply(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::List { key, write: ListWrite::Move { from, to, into } }
@@ -299,11 +313,13 @@ impl<'a, 't> Tx<'a, 't> {
                 let nothing = Reply::Array(Vec::new());
                 let transaction = self.transaction()?;
                 for _ in 0..LEASE_ATTEMPTS_MAX {
-                    // An idle worker logs nothing.
+                    // Check with a read first, so that polling an empty queue writes nothing to the
+                    // log.
                     let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
                     if let Reply::Nil | Reply::Int(1..) = transaction.read(peek)? {
                         break;
                     }
+
                     let leased = transaction.write(write.clone())?;
                     if leased != nothing {
                         return Ok(leased);
@@ -318,8 +334,8 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Waits until a source has something, unless this is a part of a transaction. Returns the name
-    /// and the reply of each source that was used.
+    /// Waits until a source has data. Inside a transaction, the sources are only tried once.
+    /// Returns the key name and the reply for each source that was used.
     pub(crate) fn wait(&mut self, wait: Wait) -> Result<Vec<(Value, Reply)>> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
         let Rows::Dry(..) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
@@ -329,7 +345,8 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(found.filter(|(_, reply)| *reply != Reply::Nil).collect())
     }
 
-    /// The same without waiting.
+    /// Tries each source once without waiting. Returns the key name and the reply for each source
+    /// that was used.
     pub(crate) fn take_now(
         &mut self,
         sources: Vec<Source>,
@@ -348,7 +365,8 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(found)
     }
 
-    /// Leaves the command `name` to the client's node, with its reply. No transaction can do it.
+    /// Delegates the command `name` to the client's node, which runs `procedure` and builds the
+    /// reply. Inside a transaction, the command returns an error instead.
     pub(crate) fn on_clients_node(&mut self, name: &str, procedure: Procedure) -> Result {
         match self.rows {
             Rows::Of(..) => Ok(errors::not_in_transaction(name)),
@@ -356,7 +374,8 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// In a dry run: the replies of `procedure` if it is done, and else the end of the function.
+    /// Returns the replies to `procedure` if this is the second dry run. Otherwise stops the
+    /// handler, so that the procedure can run.
     pub(crate) fn defer(&mut self, procedure: Procedure) -> Result<Vec<Reply>> {
         match &mut self.rows {
             Rows::Dry(_, replies @ Some(_)) => Ok(replies.take().unwrap_or_default()),
@@ -364,12 +383,14 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Stops a request that another node has forwarded: what follows needs the node of the client.
+    /// Stops the request if another node forwarded it. Call this before work that needs the
+    /// client's node.
     pub(crate) fn require_clients_node(&self) -> Result<()> {
         if self.environment()?.is_forwarded() { Err(Stop::HandBack) } else { Ok(()) }
     }
 
-    /// Stops a request for which others wait: what follows may take long.
+    /// Stops the request unless it runs on a dedicated thread. Call this before work that may be
+    /// slow and would block other requests.
     pub(crate) fn require_own_thread(&self) -> Result<()> {
         match self.environment()?.scheduling() {
             Scheduling::Alone => Ok(()),
@@ -377,15 +398,16 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Says that about so many elements will be read or written. Many would hold up the other
-    /// requests of an executor or a batch, and finding that out afterwards would mean doing it all
-    /// twice.
+    /// Declares that about `count` elements will be read or written. If that many would block the
+    /// other requests in an executor or a batch, the request is stopped so that it can move to a
+    /// dedicated thread. Discovering this afterwards would mean doing all the work twice.
     pub(crate) fn expect_elements(&self, count: usize) -> Result<()> {
         let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
         if count <= SHARED_ELEMENTS_MAX || is_bulk { Ok(()) } else { self.require_own_thread() }
     }
 
-    /// The reply of the client's node to the command `name`. That may wait for other nodes.
+    /// Returns the reply from the client's node to the command `name`. That node may have to wait
+    /// for other nodes.
     pub(crate) fn ask_node(&self, name: &'static str, rest: &[Bytes]) -> Result {
         self.require_clients_node()?;
         self.require_own_thread()?;
@@ -393,7 +415,7 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(reply.unwrap_or_else(|| errors::not_in_transaction(name)))
     }
 
-    /// Runs the `steps` of the command `name`, whose keyspace events are published after the
+    /// Runs the `steps` of the command `name`, and publishes their keyspace events after the
     /// commit.
     pub fn with_events<T>(
         &mut self,
@@ -404,6 +426,7 @@ impl<'a, 't> Tx<'a, 't> {
         else {
             return steps(self);
         };
+
         let environment: &'a dyn Environment = *environment;
         let messages = environment.messages();
         transaction.event_log.is_enabled = messages.wants_events();
@@ -417,13 +440,14 @@ impl<'a, 't> Tx<'a, 't> {
         result
     }
 
-    /// Calls `effect` if this run commits, before the client has its reply.
+    /// Registers `effect` to be called if this run commits, before the client receives its reply.
     pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + Sync + 'static) {
         self.outcome.effects.push(Box::new(effect));
     }
 }
 
-/// Has the effect and the reply of [`ListWrite::Move`], for lists of two partitions.
+/// Moves a value between lists in different partitions, with the same effect and reply as
+/// [`ListWrite::Move`].
 fn move_value(
     transaction: &mut Transaction<'_>,
     (source, from): (Bytes, End),
@@ -433,7 +457,7 @@ fn move_value(
     let found = transaction.read(Read::List { key: source.clone(), read })?;
     let Reply::Bytes(value) = &found else { return Ok(found) };
 
-    // The push comes first: if it is refused, the value stays where it is.
+    // Push first, so that the value stays in the source list if the push is rejected.
     let push = ListWrite::Push { values: vec![value.clone()], end: into, if_present: false };
     let pop = ListWrite::Pop { count: 1, end: from };
     for (key, write) in [(destination, push), (source, pop)] {

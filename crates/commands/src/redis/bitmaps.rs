@@ -1,4 +1,4 @@
-//! Commands on the bits of strings.
+//! Bitmap commands, which operate on the individual bits of strings.
 
 use std::ops::Range;
 
@@ -19,11 +19,11 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("bitcount", -2, &[ReadOnly], Bitmap)
             .handler(bitcount)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key [start end [BYTE|BIT]]", "Counts the bits that are 1."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key [start end [BYTE|BIT]]", "Counts the bits that are set to 1."),
         command("bitfield", -2, &[Write, DenyOom], Bitmap)
             .handler(|tx, args| bitfield(tx, args, true))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [GET type offset | SET type offset value | INCRBY type offset increment | \
                  OVERFLOW WRAP|SAT|FAIL ...]",
@@ -31,29 +31,32 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("bitfield_ro", -2, &[ReadOnly, Fast], Bitmap)
             .handler(|tx, args| bitfield(tx, args, false))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key [GET type offset ...]", "The same as `BITFIELD`, but only reads."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key [GET type offset ...]", "The read-only variant of `BITFIELD`."),
         command("bitop", -4, &[Write, DenyOom], Bitmap)
             .handler(bitop)
-            .keys(Keys::Range { first: 2, last: -1, step: 1 }, Scope::Partition)
+            .key_spec(Keys::Range { first: 2, last: -1, step: 1 }, Scope::Partition)
             .docs(
                 "AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]",
-                "Combines values bit by bit, stores the result and returns its length.",
+                "Performs a bitwise operation on strings, stores the result and returns its size.",
             ),
         command("bitpos", -3, &[ReadOnly], Bitmap)
             .handler(bitpos)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key bit [start [end [BYTE|BIT]]]", "Returns the position of the first 0 or 1."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key bit [start [end [BYTE|BIT]]]",
+                "Returns the position of the first bit that is 0 or 1.",
+            ),
         command("getbit", 3, &[ReadOnly, Fast], Bitmap)
             .handler(getbit)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key offset", "Returns a bit."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key offset", "Returns the bit at an offset."),
         command("setbit", 4, &[Write, DenyOom], Bitmap)
             .handler(setbit)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key offset value",
-                "Sets a bit, at an offset below 2^32, and returns the old one.",
+                "Sets the bit at an offset below 2^32 and returns its previous value.",
             ),
     ]
 };
@@ -111,6 +114,7 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     let name = args.option().unwrap_or_default();
     let destination = args.parse::<Bytes>()?;
     let keys = args.rest();
+
     let operator: fn(u8, OtherBits) -> u8 = match name.as_str() {
         "NOT" if keys.len() != 1 => {
             return Ok(constant("ERR BITOP NOT must be called with a single source key."));
@@ -131,9 +135,11 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     };
 
     tx.begin()?;
-    let length =
-        keys.iter().try_fold(0, |most, key| tx.string_length(key).map(|it| it.max(most)))?;
+    let length = keys
+        .iter()
+        .try_fold(0, |longest, key| tx.string_length(key).map(|size| size.max(longest)))?;
     let result = tx.build_string(length, |tx, range| combine(tx, keys, &range, operator))?;
+
     if length == 0 {
         tx.write(Write::Delete { keys: vec![destination] })?;
     } else {
@@ -142,7 +148,8 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(Value::Integer(length as i64))
 }
 
-/// The bits of one byte that are set in so many of the values after the first.
+/// For one byte position, the bits that are set in all, any, more than one, or an odd number of the
+/// values after the first.
 #[derive(Clone, Copy)]
 struct OtherBits {
     all: u8,
@@ -151,7 +158,8 @@ struct OtherBits {
     odd: u8,
 }
 
-/// Combines a `range` of the values of `keys`. Behind its end a value has zeros.
+/// Applies `operator` to a `range` of the values at `keys`. Values that are too short are padded
+/// with zeros.
 fn combine(
     tx: &mut Tx,
     keys: &[Bytes],
@@ -163,6 +171,7 @@ fn combine(
         part.resize(range.len(), 0);
         Ok::<_, Stop>(part)
     };
+
     let mut result = padded(&keys[0])?;
     let mut others = vec![OtherBits { all: u8::MAX, any: 0, several: 0, odd: 0 }; range.len()];
     for key in &keys[1..] {
@@ -176,13 +185,13 @@ fn combine(
     Ok(result)
 }
 
-/// An offset that is given in units of so many `bits`.
+/// Parses an offset that is given in units of `bits` bits, and returns it in bits.
 fn offset(argument: &Bytes, bits: u8) -> Result<u32, Value> {
     let units = integer(argument).ok().and_then(|units| u32::try_from(units).ok());
     units.and_then(|units| units.checked_mul(bits.into())).ok_or(INVALID_OFFSET)
 }
 
-/// `[start [end [BYTE|BIT]]]`
+/// Parses `[start [end [BYTE|BIT]]]`.
 fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
     let position = |index: usize| arguments.get(index).map(integer).transpose();
     let start = position(0)?.unwrap_or(0);
@@ -196,8 +205,8 @@ fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
     Ok(BitRange { start, end, in_bits })
 }
 
-/// `[GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW
-/// WRAP|SAT|FAIL ...]`
+/// Parses the actions of `BITFIELD`: `GET type offset`, `SET type offset value`,
+/// `INCRBY type offset increment` and `OVERFLOW WRAP|SAT|FAIL`, in any number and order.
 fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
     let mut actions = Vec::new();
     let mut overflow = Overflow::Wrap;
@@ -226,11 +235,13 @@ fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
     Ok(actions)
 }
 
-/// A type such as `i8`, and an offset in bits, or after `#` in fields of that type.
+/// Parses a field type such as `i8`, and its offset. The offset is in bits, or in multiples of the
+/// field's width if it starts with `#`.
 fn field(kind: &Bytes, at: &Bytes) -> Result<BitField, Value> {
     let Some(sign @ (b'i' | b'u')) = kind.first() else { return Err(INVALID_TYPE) };
     let bits = integer(&kind.slice(1..)).ok().and_then(|bits| u8::try_from(bits).ok());
     let field = bits.and_then(|bits| BitField::new(bits, *sign == b'i')).ok_or(INVALID_TYPE)?;
+
     let at =
         if at.starts_with(b"#") { offset(&at.slice(1..), field.bits()) } else { offset(at, 1) };
     Ok(field.at(at?))

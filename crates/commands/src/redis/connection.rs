@@ -1,4 +1,4 @@
-//! Commands about the connection.
+//! Connection management commands.
 
 use crate::Command;
 use crate::command::row::*;
@@ -6,10 +6,10 @@ use crate::command::row::*;
 pub(super) const COMMANDS: &[Command] = &[
     command("auth", -2, &[Fast, Loading, NoAuth], Connection).docs(
         "[username] password",
-        "Authenticates the connection; without a name as the user `default`.",
+        "Authenticates the connection. The username defaults to `default`.",
     ),
     command("client", -2, &[Loading], Connection)
-        .docs("subcommand", "Describes and closes connections.")
+        .docs("subcommand", "Inspects, configures and closes connections.")
         .subcommands(CLIENT),
     command("echo", 2, &[Fast, Loading], Connection).docs("message", "Returns its argument."),
     command("hello", -1, &[Fast, Loading, NoAuth], Connection).docs(
@@ -17,64 +17,68 @@ pub(super) const COMMANDS: &[Command] = &[
         "Selects RESP2 or RESP3 and describes the server.",
     ),
     command("ping", -1, &[Fast, Loading], Connection)
-        .docs("[message]", "Returns PONG, or its argument."),
+        .docs("[message]", "Returns PONG, or the message if one is given."),
     command("quit", -1, &[Fast, Loading, NoAuth, NoMulti], Connection)
-        .docs("", "Closes the connection after its replies are sent."),
+        .docs("", "Closes the connection after all pending replies have been sent."),
     command("reset", 1, &[Fast, Loading, NoAuth, NoMulti], Connection)
-        .docs("", "Resets the connection: RESP2, no name, not authenticated."),
+        .docs("", "Resets the connection to RESP2, and clears its name and authentication."),
     command("select", 2, &[Fast, Loading], Connection)
-        .docs("index", "Selects a database from 0 to 15; port 6384 has only database 0."),
+        .docs("index", "Selects a database from 0 to 15. Port 6384 only supports database 0."),
 ];
 
 const CLIENT: &[Command] = &[
     command("caching", 3, &[Loading], Connection)
-        .docs("YES|NO", "Says whether the keys of the next command are tracked."),
+        .docs("YES|NO", "Controls whether the keys of the next command are tracked."),
     command("getname", 2, &[Loading], Connection).docs("", "Returns the name of this connection."),
     command("getredir", 2, &[Loading], Connection).docs(
         "",
-        "Returns the id of the connection that \
-    gets the invalidations.",
+        "Returns the id of the connection that receives this connection's invalidation messages, \
+    if they are redirected.",
     ),
-    command("help", 2, &[Loading], Connection).docs("", "Returns the subcommands."),
-    command("id", 2, &[Loading], Connection)
-        .docs("", "Returns the id of this connection; ids are never reused while the node runs."),
+    command("help", 2, &[Loading], Connection).docs("", "Lists the subcommands."),
+    command("id", 2, &[Loading], Connection).docs(
+        "",
+        "Returns the id of this connection. A node never reuses an id while it is running.",
+    ),
     command("info", 2, &[Loading], Connection).docs("", "Describes this connection."),
     command("kill", -3, &[Admin, Loading], Connection).docs(
         "ID client-id | ADDR ip:port | LADDR ip:port | TYPE NORMAL|PUBSUB|MASTER|REPLICA|SLAVE | \
          USER username | MAXAGE seconds | SKIPME YES|NO ...",
-        "Closes connections [on all nodes](#commands-on-all-nodes); an address alone is accepted \
-         too.",
+        "Closes the matching connections [on all nodes](#commands-on-all-nodes). Also accepts an \
+         address as the only argument.",
     ),
     command("list", -2, &[Admin, Loading], Connection).docs(
         "[TYPE NORMAL|PUBSUB|MASTER|REPLICA] [ID client-id [client-id ...]]",
-        "Describes the connections on all nodes, one line each.",
+        "Describes the connections on all nodes, one connection per line.",
     ),
     command("no-evict", 3, &[Admin, Loading], Connection)
-        .docs("ON|OFF", "Accepted without effect: connections are never evicted."),
+        .docs("ON|OFF", "Has no effect, because connections are never evicted."),
     command("no-touch", 3, &[Loading], Connection)
-        .docs("ON|OFF", "Accepted without effect: reads still count as a use of their keys."),
+        .docs("ON|OFF", "Has no effect. Reads still count as a use of their keys."),
     command("pause", -3, &[Admin, Loading], Connection).docs(
         "timeout-ms [WRITE|ALL]",
-        "Holds back new commands, or only writes, on the RESP \
-            ports of all nodes. Running commands, gRPC and expiry go on.",
+        "Suspends new commands, or only writes, on the RESP ports of all nodes. Running commands, \
+            gRPC requests and key expiry are not affected.",
     ),
     command("reply", 3, &[Loading], Connection)
-        .docs("ON|OFF|SKIP", "Turns the replies of this connection on or off."),
-    command("setinfo", 4, &[Loading], Connection)
-        .docs("LIB-NAME name | LIB-VER version", "Names the client library, for `CLIENT LIST`."),
+        .docs("ON|OFF|SKIP", "Turns replies to this connection on or off."),
+    command("setinfo", 4, &[Loading], Connection).docs(
+        "LIB-NAME name | LIB-VER version",
+        "Sets the library name or version that `CLIENT LIST` shows.",
+    ),
     command("setname", 3, &[Loading], Connection)
-        .docs("name", "Names this connection, for `CLIENT LIST`."),
+        .docs("name", "Sets the connection name that `CLIENT LIST` shows."),
     command("tracking", -3, &[Loading], Connection).docs(
         "ON|OFF [REDIRECT client-id] [PREFIX prefix \
     ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-        "Turns invalidations for client-side caching on or off.",
+        "Turns invalidation messages for client-side caching on or off.",
     ),
     command("trackinginfo", 2, &[Loading], Connection)
-        .docs("", "Describes the tracking of this connection."),
+        .docs("", "Describes this connection's tracking settings."),
     command("unblock", -3, &[Admin, Loading], Connection).docs(
         "client-id [TIMEOUT|ERROR]",
-        "Ends the blocking command of a connection on any node.",
+        "Unblocks a connection, on any node, that is waiting in a blocking command.",
     ),
     command("unpause", 2, &[Admin, Loading], Connection)
-        .docs("", "Ends `CLIENT PAUSE`; it is never held back itself."),
+        .docs("", "Cancels `CLIENT PAUSE`. This command itself is never paused."),
 ];

@@ -1,4 +1,5 @@
-//! Commands on hashes, and what they share with those on sets: both are members under one key.
+//! Hash commands, and the handlers that they share with set commands. Both types store members
+//! under one key.
 
 use std::collections::BTreeSet;
 
@@ -21,160 +22,181 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("hdel", -3, &[Write, Fast], Hash)
             .handler(|tx, args| remove(tx, args, Kind::Hash))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key field [field ...]",
-                "Removes fields and returns how many existed; removes the hash with its last \
-                 field.",
+                "Removes fields and returns how many of them existed. Removing the last field \
+                 deletes the hash.",
             ),
         command("hexists", 3, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| has(tx, args, Kind::Hash).map(first))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key field", "Returns 1 if a hash has this field, else 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key field", "Returns 1 if the field exists, and 0 otherwise."),
         command("hexpire", -6, &[Write, DenyOom, Fast], Hash)
             .handler(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::In))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
-                "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 \
-                 if the condition does not hold, -2 if it is absent.",
+                "Sets the time to live of fields. For each field, returns 1 if set, 2 if deleted \
+                 immediately, 0 if the condition is not met, or -2 if the field does not exist.",
             ),
         command("hexpireat", -6, &[Write, DenyOom, Fast], Hash)
             .handler(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::At))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
-                "As `HEXPIRE`, with a point in time.",
+                "Like `HEXPIRE`, but takes a Unix timestamp.",
             ),
         command("hexpiretime", -5, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| httl(tx, args, TtlUnit::Seconds, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key FIELDS numfields field [field ...]",
+                "Like `HTTL`, but returns Unix timestamps.",
+            ),
         command("hget", 3, &[ReadOnly, Fast], Hash)
             .handler(hget)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key field", "Returns the value of a field."),
         command("hgetall", 2, &[ReadOnly], Hash)
             .handler(|tx, args| all(tx, args, MemberPart::Both))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns every field with its value."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns all fields and their values."),
         command("hgetdel", -5, &[Write, Fast], Hash)
             .handler(hgetdel)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key FIELDS numfields field [field ...]",
-                "Returns the values of fields and removes them.",
+                "Returns the values of fields and removes the fields.",
             ),
-        command("hgetex", -5, &[Write, Fast], Hash).handler(hgetex).keys(ONE_KEY, Scope::Key).docs(
-            "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] FIELDS \
+        command("hgetex", -5, &[Write, Fast], Hash)
+            .handler(hgetex)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] FIELDS \
                  numfields field [field ...]",
-            "Returns the values of fields and changes their time to live.",
-        ),
+                "Returns the values of fields and changes their time to live.",
+            ),
         command("hincrby", 4, &[Write, DenyOom, Fast], Hash)
             .handler(hincrby)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key field increment",
-                "Adds to a counter in a hash; an absent field counts from zero.",
+                "Increments the integer in a field. A missing field counts as 0.",
             ),
         command("hincrbyfloat", 4, &[Write, DenyOom, Fast], Hash)
             .handler(hincrbyfloat)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key field increment", "Adds a decimal number to a counter in a hash."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key field increment",
+                "Increments the number in a field by a floating-point amount.",
+            ),
         command("hkeys", 2, &[ReadOnly], Hash)
             .handler(|tx, args| all(tx, args, MemberPart::Member))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns every field."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns all field names."),
         command("hlen", 2, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| count(tx, args, Kind::Hash))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Counts the fields."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the number of fields."),
         command("hmget", -3, &[ReadOnly, Fast], Hash)
             .handler(hmget)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key field [field ...]", "Returns the values of several fields."),
         command("hmset", -4, &[Write, DenyOom, Fast], Hash)
             .handler(hmset)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key field value [field value ...]", "The same as `HSET`, but returns OK."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key field value [field value ...]", "Like `HSET`, but returns OK."),
         command("hpersist", -5, &[Write, Fast], Hash)
             .handler(hpersist)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key FIELDS numfields field [field ...]",
+                "Removes the time to live from fields.",
+            ),
         command("hpexpire", -6, &[Write, DenyOom, Fast], Hash)
             .handler(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::In))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
-                "As `HEXPIRE`, in milliseconds.",
+                "Like `HEXPIRE`, but in milliseconds.",
             ),
         command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash)
             .handler(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::At))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
-                "As `HEXPIREAT`, in milliseconds.",
+                "Like `HEXPIREAT`, but in milliseconds.",
             ),
         command("hpexpiretime", -5, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| httl(tx, args, TtlUnit::Milliseconds, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key FIELDS numfields field [field ...]",
+                "Like `HEXPIRETIME`, but in milliseconds.",
+            ),
         command("hpttl", -5, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| httl(tx, args, TtlUnit::Milliseconds, false))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key FIELDS numfields field [field ...]", "Like `HTTL`, but in milliseconds."),
         command("hrandfield", -2, &[ReadOnly], Hash)
             .handler(|tx, args| random(tx, args, Kind::Hash))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [count [WITHVALUES]]",
-                "Returns random fields; with a negative count a field may be repeated.",
+                "Returns random fields. With a negative count, a field may be repeated.",
             ),
         command("hscan", -3, &[ReadOnly], Hash)
             .handler(|tx, args| scan(tx, args, Kind::Hash))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-                "Iterates over the fields; a field that exists throughout is returned at least \
-                 once.",
+                "Iterates over the fields. A field that exists for the whole iteration is returned \
+                 at least once.",
             ),
         command("hset", -4, &[Write, DenyOom, Fast], Hash)
             .handler(hset)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key field value [field value ...]", "Sets fields and returns how many are new."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key field value [field value ...]",
+                "Sets fields and returns the number of new fields.",
+            ),
         command("hsetex", -6, &[Write, DenyOom, Fast], Hash)
             .handler(hsetex)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | \
                  KEEPTTL] FIELDS numfields field value [field value ...]",
-                "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern \
-                 the key, `FNX` and `FXX` every field.",
+                "Sets all of the fields with a common expiry, or none. Returns 1 if they were set, \
+                 otherwise 0. `NX` and `XX` test the key, and `FNX` and `FXX` test every field.",
             ),
         command("hsetnx", 4, &[Write, DenyOom, Fast], Hash)
             .handler(hsetnx)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key field value", "Sets a field if it is absent; returns 1 or 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key field value",
+                "Sets a field if it does not exist. Returns 1 if it was set, and 0 otherwise.",
+            ),
         command("hstrlen", 3, &[ReadOnly, Fast], Hash)
             .handler(hstrlen)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key field", "Returns the length of a field's value."),
         command("httl", -5, &[ReadOnly, Fast], Hash)
             .handler(|tx, args| httl(tx, args, TtlUnit::Seconds, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key FIELDS numfields field [field ...]",
-                "Returns the seconds until each field expires, -1 if it does not, -2 if it is \
-                 absent.",
+                "Returns each field's remaining time to live in seconds, -1 if the field has no \
+                 expiry, or -2 if it does not exist.",
             ),
         command("hvals", 2, &[ReadOnly], Hash)
             .handler(|tx, args| all(tx, args, MemberPart::Value))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns every value."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns all values."),
     ]
 };
 
-/// The latest expiry that HGETEX and HSETEX accept, as in Redis.
+/// The latest expiry time that `HGETEX` and `HSETEX` accept, as in Redis.
 const EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
 
 fn hset(tx: &mut Tx, args: &mut Args) -> Result {
@@ -337,10 +359,14 @@ fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
     let fields: Vec<_> = update.items.iter().step_by(2).cloned().collect();
 
     tx.begin()?;
+
+    // Reject an invalid expiry before anything is written.
     has_passed(tx, update.at)?;
     if !update.conditions_hold(tx, key, &fields)? {
         return Ok(Value::Integer(0));
     }
+
+    // Setting a field clears its expiry, so `KEEPTTL` has to restore the expiries afterwards.
     let kept = if update.has_ttl_flag { current_expiries(tx, key, &fields)? } else { Vec::new() };
 
     let members = update.items.as_chunks::<2>().0.iter().cloned().map(Into::into).collect();
@@ -364,20 +390,21 @@ impl Tx<'_, '_> {
     }
 }
 
-/// The arguments of HGETEX and HSETEX.
+/// The parsed arguments of `HGETEX` or `HSETEX`.
 #[derive(Default)]
 struct Update<'a> {
-    /// The fields, or for HSETEX fields and values in turn.
+    /// The fields for `HGETEX`, or alternating fields and values for `HSETEX`.
     items: &'a [Bytes],
     at: Option<ExpireTime>,
-    /// PERSIST of HGETEX, or KEEPTTL of HSETEX.
+    /// Whether `PERSIST` (for `HGETEX`) or `KEEPTTL` (for `HSETEX`) was given.
     has_ttl_flag: bool,
     key_exists: Option<bool>,
     fields_exist: Option<bool>,
 }
 
 impl<'a> Update<'a> {
-    /// Takes those of HSETEX if the command `sets` values, and else those of HGETEX.
+    /// Parses the arguments of `HSETEX` if the command `sets` values, and the arguments of `HGETEX`
+    /// otherwise.
     fn parse(args: &mut Args<'a>, sets: bool) -> Result<Self, Value> {
         let (ttl_flag, width) = if sets { ("KEEPTTL", 2) } else { ("PERSIST", 1) };
         let only_one = |names: &str| {
@@ -392,6 +419,7 @@ impl<'a> Update<'a> {
             if (is_time || name == ttl_flag) && (update.at.is_some() || update.has_ttl_flag) {
                 return only_one(&format!("EX, PX, EXAT, PXAT or {ttl_flag}"));
             }
+
             match name.as_str() {
                 "FIELDS" if update.items.is_empty() => {
                     let count = args.value().ok().and_then(item_count);
@@ -435,7 +463,8 @@ impl<'a> Update<'a> {
     }
 }
 
-/// Whether the time has passed. One that is too late is refused, before anything is written.
+/// Returns whether the expiry time `at` has passed. Rejects a time that is too far in the future,
+/// so call this before writing anything.
 fn has_passed(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
     let now_ms = tx.transaction()?.now().0.cast_signed();
     let at_ms = match at {
@@ -446,8 +475,8 @@ fn has_passed(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
     if at_ms > EXPIRY_MS_MAX { Err(Refusal::InvalidExpire.into()) } else { Ok(at_ms <= now_ms) }
 }
 
-/// The values of `fields`. If the command `removes` them, a field that it names twice is absent the
-/// second time.
+/// Returns the values of `fields`. If the command `removes` the fields, a field that is listed
+/// twice is reported as missing the second time.
 fn get(tx: &mut Tx, key: &Bytes, fields: &[Bytes], removes: bool) -> Result<Vec<Reply>> {
     let values = tx.read_hash(key, MembersRead::GetMany { members: fields.to_vec() })?;
     let mut seen = BTreeSet::new();
@@ -455,7 +484,7 @@ fn get(tx: &mut Tx, key: &Bytes, fields: &[Bytes], removes: bool) -> Result<Vec<
     Ok(fields.iter().zip(values.into_array().unwrap_or_default()).map(once).collect())
 }
 
-/// The writes that give `fields` the expiries that they have now.
+/// Returns the writes that restore the current expiries of `fields`.
 fn current_expiries(tx: &mut Tx, key: &Bytes, fields: &[Bytes]) -> Result<Vec<Write>> {
     let times = tx.read_hash(key, MembersRead::Ttl { members: fields.to_vec(), absolute: true })?;
     let restore = |(field, time): (&Bytes, Reply)| match time {
@@ -470,7 +499,7 @@ fn expire(key: &Bytes, members: Vec<Bytes>, at: ExpireTime) -> Write {
     Write::Members { key: key.clone(), kind: Kind::Hash, write }
 }
 
-/// Takes the time of an expiry, which may be zero.
+/// Parses an expiry time into milliseconds. The time may be zero, but not negative.
 fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
     match milliseconds(args.value()?, unit, args.name)? {
         ..0 => Err(constant("ERR invalid expire time, must be >= 0")),
@@ -478,7 +507,7 @@ fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
     }
 }
 
-/// `FIELDS numfields field [field ...]`
+/// Parses `FIELDS numfields field [field ...]`.
 fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Value> {
     if !args.flag("fields") {
         return Err(constant(
@@ -495,7 +524,7 @@ fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Value> {
     }
 }
 
-/// Milliseconds as seconds. Unlike TTL, Redis rounds these up.
+/// Converts milliseconds to seconds. Redis rounds these times up, which it does not do for `TTL`.
 fn seconds(reply: Reply) -> Value {
     match reply {
         Reply::Array(times) => Value::Array(times.into_iter().map(seconds).collect()),

@@ -1,4 +1,4 @@
-//! Commands on HyperLogLogs.
+//! HyperLogLog commands.
 
 use bytes::Bytes;
 use flin_data::operation::{Expiry, HyperLogLog, StringWrite};
@@ -13,22 +13,22 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("pfadd", -2, &[Write, DenyOom, Fast], HyperLogLog)
             .handler(pfadd)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [element ...]",
-                "Adds elements; returns 1 if the estimate may have changed, else 0.",
+                "Adds elements. Returns 1 if the estimate may have changed, and 0 otherwise.",
             ),
         command("pfcount", -2, &[ReadOnly], HyperLogLog)
             .handler(pfcount)
-            .keys(ALL_KEYS, Scope::Partition)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs(
                 "key [key ...]",
-                "Estimates the number of distinct elements, with a standard error of 0.81 %.",
+                "Estimates the number of distinct elements, with a standard error of 0.81%.",
             ),
         command("pfmerge", -2, &[Write, DenyOom], HyperLogLog)
             .handler(pfmerge)
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("destination [key ...]", "Adds the elements of other HyperLogLogs to one."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs("destination [key ...]", "Merges other HyperLogLogs into the destination."),
     ]
 };
 

@@ -1,4 +1,4 @@
-//! Commands on lists, blocking ones included.
+//! List commands, including the blocking variants.
 
 use bytes::Bytes;
 use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, WaitFor, Write};
@@ -15,118 +15,118 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("blmove", 6, &[Write, DenyOom, Blocking], List)
             .handler(blmove)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination LEFT|RIGHT LEFT|RIGHT timeout",
-                "The same as `LMOVE`, but waits for a value up to this many seconds; 0 waits \
-                 without limit.",
+                "Like `LMOVE`, but waits up to `timeout` seconds for a value. A timeout of 0 waits \
+                 indefinitely.",
             ),
         command("blmpop", -5, &[Write, Blocking], List)
             .handler(pops::blocking_multi_pop::<End>)
-            .keys(Keys::Counted { at: 2, destination: false }, Scope::Key)
+            .key_spec(Keys::Counted { at: 2, destination: false }, Scope::Key)
             .docs(
                 "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-                "The same as `LMPOP`, but waits for a value up to this many seconds; 0 waits \
-                 without limit.",
+                "Like `LMPOP`, but waits up to `timeout` seconds for a value. A timeout of 0 waits \
+                 indefinitely.",
             ),
         command("blpop", -3, &[Write, Blocking], List)
             .handler(|tx, args| blocking_pop(tx, args, End::Front))
-            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .key_spec(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
             .docs(
                 "key [key ...] timeout",
-                "Removes and returns the first value of the first list that is not empty, or waits \
-                 for one up to this many seconds; 0 waits without limit.",
+                "Removes and returns the first value of the first non-empty list, waiting up to \
+                 `timeout` seconds if all lists are empty. A timeout of 0 waits indefinitely.",
             ),
         command("brpop", -3, &[Write, Blocking], List)
             .handler(|tx, args| blocking_pop(tx, args, End::Back))
-            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
-            .docs("key [key ...] timeout", "The same as `BLPOP` for the last value."),
+            .key_spec(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .docs("key [key ...] timeout", "Like `BLPOP`, but pops the last value."),
         command("brpoplpush", 4, &[Write, DenyOom, Blocking], List)
             .handler(blmove)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination timeout",
-                "The same as `BLMOVE source destination RIGHT LEFT timeout`.",
+                "Equivalent to `BLMOVE source destination RIGHT LEFT timeout`.",
             ),
-        command("lindex", 3, &[ReadOnly], List).handler(lindex).keys(ONE_KEY, Scope::Key).docs(
+        command("lindex", 3, &[ReadOnly], List).handler(lindex).key_spec(ONE_KEY, Scope::Key).docs(
             "key index",
-            "Returns the value at an index; a negative one counts from the end.",
+            "Returns the value at an index. A negative index counts from the end.",
         ),
         command("linsert", 5, &[Write, DenyOom], List)
             .handler(linsert)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key BEFORE|AFTER pivot value",
-                "Inserts a value next to another one and returns the length; -1 if the other is \
-                 absent.",
+                "Inserts a value before or after the pivot. Returns the new length, or -1 if the \
+                 pivot is not found.",
             ),
         command("llen", 2, &[ReadOnly, Fast], List)
             .handler(llen)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns the number of values."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the length of a list."),
         command("lmove", 5, &[Write, DenyOom], List)
             .handler(lmove)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination LEFT|RIGHT LEFT|RIGHT",
-                "Moves a value from one end of a list to one end of another, atomically.",
+                "Atomically moves a value from one end of a list to one end of another list.",
             ),
         command("lmpop", -4, &[Write], List)
             .handler(pops::multi_pop::<End>)
-            .keys(Keys::Counted { at: 1, destination: false }, Scope::Partition)
+            .key_spec(Keys::Counted { at: 1, destination: false }, Scope::Partition)
             .docs(
                 "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-                "Removes and returns values of the first list that is not empty.",
+                "Removes and returns values from the first non-empty list.",
             ),
         command("lpop", -2, &[Write, Fast], List)
             .handler(|tx, args| pop(tx, args, End::Front))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key [count]", "Removes and returns the first value, or several."),
-        command("lpos", -3, &[ReadOnly], List).handler(lpos).keys(ONE_KEY, Scope::Key).docs(
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key [count]", "Removes and returns one or more values from the head of a list."),
+        command("lpos", -3, &[ReadOnly], List).handler(lpos).key_spec(ONE_KEY, Scope::Key).docs(
             "key value [RANK rank] [COUNT count] [MAXLEN length]",
-            "Returns the index of a value, or several; a negative rank searches from the end.",
+            "Returns the indexes of matching values. A negative rank searches from the end.",
         ),
         command("lpush", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Front, false))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key value [value ...]", "Adds values at the front and returns the length."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key value [value ...]", "Prepends values to a list and returns its new length."),
         command("lpushx", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Front, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key value [value ...]", "The same, but only if the list exists."),
-        command("lrange", 4, &[ReadOnly], List).handler(lrange).keys(ONE_KEY, Scope::Key).docs(
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key value [value ...]", "Like `LPUSH`, but only if the list exists."),
+        command("lrange", 4, &[ReadOnly], List).handler(lrange).key_spec(ONE_KEY, Scope::Key).docs(
             "key start stop",
-            "Returns a part of a list; negative positions count from its end.",
+            "Returns a range of values. Negative indexes count from the end.",
         ),
-        command("lrem", 4, &[Write], List).handler(lrem).keys(ONE_KEY, Scope::Key).docs(
+        command("lrem", 4, &[Write], List).handler(lrem).key_spec(ONE_KEY, Scope::Key).docs(
             "key count value",
-            "Removes this many equal values, from the end if the count is negative; 0 removes \
-                 all.",
+            "Removes up to `count` occurrences of a value, starting from the end if `count` is \
+                 negative. A count of 0 removes all occurrences.",
         ),
         command("lset", 4, &[Write, DenyOom], List)
             .handler(lset)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key index value", "Replaces the value at an index."),
         command("ltrim", 4, &[Write], List)
             .handler(ltrim)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key start stop", "Keeps only a part of a list."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key start stop", "Trims a list to the given range."),
         command("rpop", -2, &[Write, Fast], List)
             .handler(|tx, args| pop(tx, args, End::Back))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key [count]", "Removes and returns the last value, or several."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key [count]", "Removes and returns one or more values from the tail of a list."),
         command("rpoplpush", 3, &[Write, DenyOom], List)
             .handler(lmove)
-            .keys(TWO_KEYS, Scope::Partition)
-            .docs("source destination", "The same as `LMOVE source destination RIGHT LEFT`."),
+            .key_spec(TWO_KEYS, Scope::Partition)
+            .docs("source destination", "Equivalent to `LMOVE source destination RIGHT LEFT`."),
         command("rpush", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Back, false))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key value [value ...]", "Adds values at the end and returns the length."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key value [value ...]", "Appends values to a list and returns its new length."),
         command("rpushx", -3, &[Write, DenyOom, Fast], List)
             .handler(|tx, args| push(tx, args, End::Back, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key value [value ...]", "The same, but only if the list exists."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key value [value ...]", "Like `RPUSH`, but only if the list exists."),
     ]
 };
 
@@ -241,7 +241,7 @@ impl PopEnd for End {
     }
 }
 
-/// `destination [LEFT|RIGHT LEFT|RIGHT]`
+/// Parses `destination [LEFT|RIGHT LEFT|RIGHT]`.
 fn move_to(args: &mut Args) -> Result<ListWrite, Value> {
     let to = args.parse()?;
     if args.rest().is_empty() {
@@ -260,7 +260,7 @@ fn nonzero_rank(rank: i64) -> Result<i64, Value> {
     }
 }
 
-/// The value of the option `name`, where 0 means no limit.
+/// Parses the value of the option `name`, for which 0 means no limit.
 fn limit(name: &str, argument: &Bytes) -> Result<u64, Value> {
     match integer(argument) {
         Ok(0) => Ok(u64::MAX),

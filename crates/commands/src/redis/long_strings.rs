@@ -1,5 +1,5 @@
-//! Reads and writes whole strings of any length, for `BITOP`, `DUMP` and `RESTORE`. One operation
-//! takes only a part of a long one.
+//! Reads and writes whole strings of any length, for `BITOP`, `DUMP` and `RESTORE`. A single
+//! operation can only transfer part of a long string.
 
 use std::ops::Range;
 
@@ -13,18 +13,19 @@ use flin_rdb::SparseString;
 
 use crate::{Result, Tx};
 
-/// So many bytes are read at a time.
+/// The number of bytes that are read at a time.
 const WINDOW_BYTES: usize = 1 << 20;
-/// They are about as much work as one element of a collection.
+/// The number of string bytes that take about as much work as one element of a collection.
 const ELEMENT_BYTES: usize = 256;
 
 impl Tx<'_, '_> {
-    /// 0 for an absent key.
+    /// Returns the length of the string at `key`, or 0 if the key does not exist.
     pub(super) fn string_length(&mut self, key: &Bytes) -> Result<usize> {
         Ok(self.read(Read::Length { key: key.clone() })?.to_integer().unwrap_or(0) as usize)
     }
 
-    /// A `range` of a string, which is not empty. The result is shorter where the string ends.
+    /// Returns a `range` of the string at `key`. The range must not be empty. The result is shorter
+    /// than the range if the string ends first.
     pub(super) fn string_part(&mut self, key: &Bytes, range: &Range<usize>) -> Result<Bytes> {
         let start = range.start as i64;
         let end = range.end as i64 - 1;
@@ -32,13 +33,14 @@ impl Tx<'_, '_> {
         Ok(if let Reply::Bytes(part) = reply { part } else { Bytes::new() })
     }
 
-    /// Builds a string of this `length`. `part` returns each of its ranges.
+    /// Builds a string of the given `length`, calling `part` to produce each range of it.
     pub(super) fn build_string<P: AsRef<[u8]>>(
         &mut self,
         length: usize,
         mut part: impl FnMut(&mut Self, Range<usize>) -> Result<P>,
     ) -> Result<SparseString> {
         self.expect_elements(length / ELEMENT_BYTES)?;
+
         let mut string = SparseString::default();
         for start in (0..length).step_by(WINDOW_BYTES) {
             string.push(part(self, start..length.min(start + WINDOW_BYTES))?.as_ref());
@@ -49,23 +51,25 @@ impl Tx<'_, '_> {
         Ok(string)
     }
 
-    /// Replaces whatever `key` holds.
+    /// Stores `string` at `key`, replacing any existing value.
     pub(super) fn store_string(&mut self, key: &Bytes, string: SparseString) -> Result<()> {
         if string.length() <= VALUE_BYTES_MAX {
             return self.write(Write::set(key.clone(), string.into_bytes())).map(drop);
         }
 
-        // `BITFIELD` can make a string a few bytes longer, as in Redis.
+        // As in Redis, `BITFIELD` can grow a string a few bytes beyond this limit.
         if string.length() > STRING_BYTES_MAX {
             return Err(Refusal::StringTooLong.into());
         }
 
-        // Its last bit gives it its length. Unlike a part, that also works below feature level 4.
+        // Write the last bit first to give the string its full length. Unlike writing a range, this
+        // also works below feature level 4.
         let last_bit = BitField::bit((string.length() * 8 - 1) as u32);
         let write =
             StringWrite::BitFields(vec![(last_bit, BitFieldAction::Set(0, Overflow::Wrap))]);
         self.write(Write::Delete { keys: vec![key.clone()] })?;
         self.write_or_roll_back(Write::String { key: key.clone(), write })?;
+
         for (offset, value) in string.into_parts() {
             let offset = offset as i64;
             self.write_or_roll_back(Write::SetRange { key: key.clone(), offset, value })?;

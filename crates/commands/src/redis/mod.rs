@@ -1,4 +1,4 @@
-//! The table of commands. Each family has its rows and its functions in one module.
+//! The command table. Each command family has one module with its table entries and handlers.
 
 mod acl;
 mod bitmaps;
@@ -59,31 +59,36 @@ static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     commands
 });
 
-/// A name in lower case, filled up with zeros, as two numbers, and its length. It is hashed and
-/// compared without a loop.
+/// A command name in a form that can be hashed and compared without a loop: the lowercase name,
+/// padded with zeros and packed into two integers, followed by its length.
 type Name = (u128, u64, usize);
 
 impl Command {
-    /// Every command, ordered by name.
+    /// Returns all commands, sorted by name.
     pub fn all() -> &'static [Command] {
         &COMMANDS
     }
 
-    /// The command called `name`, in any case of letters.
+    /// Returns the command called `name`, ignoring case.
     pub fn find(name: &[u8]) -> Option<&'static Command> {
         Command::position(name).map(|at| &COMMANDS[at])
     }
 
-    /// Where [`Command::all`] has the command called `name`, for counters kept in an array.
+    /// Returns the index in [`Command::all`] of the command called `name`. This allows per-command
+    /// counters to be stored in an array.
     pub fn position(name: &[u8]) -> Option<usize> {
         static POSITIONS: LazyLock<AHashMap<Name, usize>> = LazyLock::new(|| {
-            COMMANDS.iter().filter_map(|it| comparable(it.name.as_bytes())).zip(0..).collect()
+            COMMANDS
+                .iter()
+                .filter_map(|command| comparable(command.name.as_bytes()))
+                .zip(0..)
+                .collect()
         });
         POSITIONS.get(&comparable(name)?).copied()
     }
 }
 
-/// `None` if it is longer than the name of any command.
+/// Packs `name` for lookup. Returns `None` if it is too long to be a command name.
 fn comparable(name: &[u8]) -> Option<Name> {
     let mut lower = [0_u8; 24];
     lower.get_mut(..name.len())?.copy_from_slice(name);

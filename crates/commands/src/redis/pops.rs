@@ -1,4 +1,4 @@
-//! Popping from the first of several keys that is not empty, for lists and sorted sets.
+//! Pops from the first non-empty key out of several. List and sorted set commands share this code.
 
 use std::time::Duration;
 
@@ -11,24 +11,24 @@ use crate::errors::{self, SYNTAX};
 use crate::procedure::{Source, Wait};
 use crate::{Args, Operation, Result, Tx};
 
-/// The name of a key, and what was popped from it; `None` if all keys were empty.
+/// The name of a key and the elements popped from it, or `None` if all keys were empty.
 pub(super) type Popped = Option<(Value, Reply)>;
 
-/// An end of a list or a sorted set.
+/// One end of a list or sorted set.
 pub(super) trait PopEnd: Copy {
-    /// How commands name both ends.
+    /// The names that commands use for the two ends.
     const NAMES: [(&str, Self); 2];
-    /// What a client waits for while there is nothing to pop.
+    /// The condition that a client waits for while there is nothing to pop.
     const AWAITED: WaitFor;
 
-    /// The write that pops `count` elements of `key` from this end.
+    /// Returns the write that pops `count` elements from this end of `key`.
     fn pop(self, key: Bytes, count: u32) -> Write;
 
-    /// Those elements in the reply of LMPOP or ZMPOP.
+    /// Formats the popped elements for the reply to `LMPOP` or `ZMPOP`.
     fn elements(popped: Reply) -> Value;
 }
 
-/// LMPOP and ZMPOP
+/// Implements `LMPOP` and `ZMPOP`.
 pub(super) fn multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
     let sources = counted_sources::<E>(args)?;
     if sources.len() > 1 {
@@ -37,20 +37,21 @@ pub(super) fn multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(with_name(tx.take_now(sources, false)?.pop(), E::elements))
 }
 
-/// BLMPOP and BZMPOP
+/// Implements `BLMPOP` and `BZMPOP`.
 pub(super) fn blocking_multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
     let seconds = args.value()?;
     let sources = counted_sources::<E>(args)?;
     Ok(with_name(first_within(tx, sources, seconds)?, E::elements))
 }
 
-/// `key [key ...] timeout`
+/// Parses `key [key ...] timeout`, and pops one element from the first non-empty key, blocking if
+/// necessary.
 pub(super) fn blocking_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args, end: E) -> Result<Popped> {
     let seconds = args.last()?;
     first_within(tx, sources(args.rest(), E::AWAITED, |key| end.pop(key, 1)), seconds)
 }
 
-/// `numkeys key [key ...] end [COUNT count]`
+/// Parses `numkeys key [key ...] end [COUNT count]`.
 fn counted_sources<E: PopEnd>(args: &mut Args) -> Result<Vec<Source>, Value> {
     let key_count = positive("numkeys", args.value()?)? as usize;
     let keys = args.values(key_count).ok_or(SYNTAX)?;
@@ -66,18 +67,20 @@ fn positive(name: &str, argument: &Bytes) -> Result<u32, Value> {
     number.ok_or_else(|| Value::error(format!("ERR {name} should be greater than 0")))
 }
 
-/// Seconds with a fraction; 0 means no timeout.
+/// Parses a timeout in seconds, which may be fractional. Returns `None` for 0, which means no
+/// timeout.
 fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
     const NO_NUMBER: Value = errors::constant("ERR timeout is not a float or out of range");
-    let seconds = from_text::<f64>(seconds).filter(|it| it.is_finite()).ok_or(NO_NUMBER)?;
+    let seconds = from_text::<f64>(seconds).filter(|number| number.is_finite()).ok_or(NO_NUMBER)?;
     if seconds < 0.0 {
         return Err(errors::constant("ERR timeout is negative"));
     }
+
     let limit = Duration::try_from_secs_f64(seconds).map_err(|_too_long| NO_NUMBER)?;
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
 }
 
-/// Each of `keys` with what is `awaited` there, and the write that pops it.
+/// Builds one source per key, with the `awaited` condition and the write that pops from the key.
 pub(super) fn sources(
     keys: &[Bytes],
     awaited: WaitFor,
@@ -92,12 +95,13 @@ pub(super) fn sources(
     keys.iter().map(source).collect()
 }
 
-/// Pops from the first source that is not empty, and waits up to so many `seconds` for one.
+/// Pops from the first non-empty source, waiting for up to `seconds` if all sources are empty.
 pub(super) fn first_within(tx: &mut Tx, sources: Vec<Source>, seconds: &Bytes) -> Result<Popped> {
     Ok(tx.wait(Wait { sources, timeout: timeout(seconds)?, uses_all: false })?.pop())
 }
 
-/// The name of the key, and what `value` makes of the rest.
+/// Builds the reply to a pop: the key's name, followed by the popped elements as formatted by
+/// `value`.
 pub(super) fn with_name(popped: Popped, value: impl FnOnce(Reply) -> Value) -> Value {
     popped.map_or(Value::NullArray, |(name, reply)| Value::Array(vec![name, value(reply)]))
 }

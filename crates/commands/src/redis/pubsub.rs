@@ -1,4 +1,5 @@
-//! Publish and subscribe. Outside of transactions, the connection executes these commands.
+//! Pub/sub commands. The handlers here only run inside transactions. Otherwise the connection
+//! executes these commands itself.
 
 use bytes::Bytes;
 use flin_data::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
@@ -12,55 +13,65 @@ pub(super) const COMMANDS: &[Command] = {
     const PUBSUB: &[Command] = &[
         command("channels", -2, &[], PubSub)
             .docs("[pattern]", "Returns the channels that have subscribers."),
-        command("help", 2, &[], PubSub).docs("", "Returns the subcommands."),
+        command("help", 2, &[], PubSub).docs("", "Lists the subcommands."),
         command("numpat", 2, &[], PubSub)
             .docs("", "Returns the number of patterns that have subscribers."),
         command("numsub", -2, &[], PubSub)
-            .docs("[channel ...]", "Returns the numbers of subscribers of channels."),
+            .docs("[channel ...]", "Returns the number of subscribers to each channel."),
         command("shardchannels", -2, &[], PubSub)
             .docs("[pattern]", "Returns the shard channels that have subscribers."),
         command("shardnumsub", -2, &[], PubSub)
-            .docs("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
+            .docs("[shardchannel ...]", "Returns the number of subscribers to each shard channel."),
     ];
     &[
         command("psubscribe", -2, &[Loading], PubSub)
             .handler(refuse)
-            .docs("pattern [pattern ...]", "Subscribes to the channels that match patterns."),
+            .docs("pattern [pattern ...]", "Subscribes to all channels that match the patterns."),
         command("publish", 3, &[Fast], PubSub).handler(|tx, args| publish(tx, args, false)).docs(
             "channel message",
-            "Sends a message to the subscribers on all nodes, and returns their number.",
+            "Sends a message to the subscribers on all nodes and returns how many there are.",
         ),
         command("pubsub", -2, &[], PubSub)
             .docs(
                 "subcommand",
-                "Describes subscriptions: of all nodes on port 6380, of this node on 6384.",
+                "Describes the subscriptions of all nodes on port 6380, or of this node on 6384.",
             )
             .subcommands(PUBSUB),
         command("punsubscribe", -1, &[Loading], PubSub)
             .handler(refuse)
-            .docs("[pattern ...]", "Unsubscribes from patterns, or from all."),
+            .docs("[pattern ...]", "Unsubscribes from the given patterns, or from all patterns."),
         command("spublish", 3, &[Fast], PubSub)
             .handler(|tx, args| publish(tx, args, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("shardchannel message", "Sends a message to a shard channel, through any node."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "shardchannel message",
+                "Sends a message to a shard channel. Any node accepts the message.",
+            ),
         command("ssubscribe", -2, &[], PubSub)
             .handler(refuse)
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("shardchannel [shardchannel ...]", "Subscribes to shard channels, on any node."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs(
+                "shardchannel [shardchannel ...]",
+                "Subscribes to shard channels. Any node accepts the subscription.",
+            ),
         command("subscribe", -2, &[Loading], PubSub)
             .handler(refuse)
             .docs("channel [channel ...]", "Subscribes to channels."),
         command("sunsubscribe", -1, &[], PubSub)
             .handler(refuse)
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("[shardchannel ...]", "Unsubscribes from shard channels, or from all."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs(
+                "[shardchannel ...]",
+                "Unsubscribes from the given shard channels, or from all shard channels.",
+            ),
         command("unsubscribe", -1, &[Loading], PubSub)
             .handler(refuse)
-            .docs("[channel ...]", "Unsubscribes from channels, or from all."),
+            .docs("[channel ...]", "Unsubscribes from the given channels, or from all channels."),
     ]
 };
 
-/// The message leaves after the commit, so those of a Raft group leave in the order of its log.
+/// Publishes a message after the transaction has committed. The messages of one Raft group are
+/// therefore sent in log order.
 fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
     let publication = publication(args.rest(), is_sharded)?;
 
@@ -72,19 +83,20 @@ fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
     Ok(Value::Integer(count.cast_signed()))
 }
 
-/// A transaction cannot change subscriptions.
+/// Rejects the command, because a transaction cannot change subscriptions.
 fn refuse(tx: &mut Tx, _: &mut Args) -> Result {
     tx.begin()?;
     Ok(errors::constant("ERR Command not allowed inside a transaction"))
 }
 
-/// The message of PUBLISH or SPUBLISH with the arguments `rest`.
+/// Parses the arguments `rest` of `PUBLISH` or `SPUBLISH` into a publication.
 pub fn publication(rest: &[Bytes], is_sharded: bool) -> Result<Publication, Value> {
     check_name(SubscriptionKind::Channel, &rest[0])?;
     Ok(Publication { channel: rest[0].clone(), payload: rest[1].clone(), is_sharded })
 }
 
-/// Limits names, because matching may take the product of the lengths of pattern and channel.
+/// Checks the length of a channel name or pattern. The lengths are limited because the cost of
+/// matching can be proportional to their product.
 pub fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
     let (what, bytes_max) = match kind {
         SubscriptionKind::Pattern => ("pattern", PATTERN_BYTES_MAX),

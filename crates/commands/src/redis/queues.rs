@@ -1,4 +1,4 @@
-//! Commands on queues. Their names begin with `Q.`, as those of Redis modules do.
+//! Queue commands. Their names have the prefix `Q.`, in the style of Redis module commands.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,106 +21,121 @@ use crate::{Args, Command, Result, Tx};
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("q.ack", -3, &[Write, Fast], Queue).handler(q_ack).keys(ONE_KEY, Scope::Key).docs(
-            "key receipt [receipt ...]",
-            "Removes processed messages; returns how many of the receipts were valid.",
-        ),
+        command("q.ack", -3, &[Write, Fast], Queue)
+            .handler(q_ack)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key receipt [receipt ...]",
+                "Removes messages that have been processed. Returns the number of valid receipts.",
+            ),
         command("q.config", -2, &[Write, Fast], Queue)
             .handler(q_config)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key [name value ...]", "Returns the settings of a queue, or changes some."),
-        command("q.dead", -2, &[ReadOnly], Queue).handler(q_dead).keys(ONE_KEY, Scope::Key).docs(
-            "key [COUNT count]",
-            "Returns dead messages, which were delivered too often, with their reasons.",
-        ),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key [name value ...]",
+                "Returns a queue's settings, or changes the given settings.",
+            ),
+        command("q.dead", -2, &[ReadOnly], Queue)
+            .handler(q_dead)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key [COUNT count]",
+                "Returns the dead letters (messages delivered too many times) and their reasons.",
+            ),
         command("q.delete", 2, &[Write], Queue)
             .handler(|tx, args| on_shards(tx, args, QueueAction::Delete))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key",
-                "Deletes a queue with its messages and settings; returns 1 if it existed, else 0.",
+                "Deletes a queue with its messages and settings. Returns 1 if it existed, or 0.",
             ),
         command("q.extend", -4, &[Write, Fast], Queue)
             .handler(q_extend)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key ms receipt [receipt ...]",
-                "Makes leases end this many milliseconds from now; returns how many of the \
-                 receipts were valid.",
+                "Sets leases to expire the given number of milliseconds from now. Returns the \
+                 number of valid receipts.",
             ),
         command("q.len", 2, &[ReadOnly, Fast], Queue)
             .handler(q_len)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key",
-                "Counts the messages that are ready, leased, delayed and dead; all are 0 if the \
-                 key does not exist.",
+                "Returns the number of ready, leased and delayed messages and of dead letters. All \
+                 counts are 0 if the key does not exist.",
             ),
         command("q.list", -1, &[ReadOnly], Queue)
             .handler(|tx, args| list_names(tx, args, Kind::Queue))
-            .keys(Keys::None, Scope::Cluster)
+            .key_spec(Keys::None, Scope::Cluster)
             .docs(
                 "[pattern]",
-                "Returns the names of all queues, or of the matching ones, in order and without \
-                 their shards. Like `KEYS`, it visits every key.",
+                "Returns the sorted names of all queues, or of the queues that match a pattern, \
+                 without their shards. Like `KEYS`, this command visits every key.",
             ),
         command("q.nack", -3, &[Write, Fast], Queue)
             .handler(q_nack)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>",
-                "Returns messages to the queue, to be taken again, and returns how many of the \
-                 receipts were valid.",
+                "Releases leased messages back to the queue so that they can be taken again. \
+                 Returns the number of valid receipts.",
             ),
         command("q.peek", -2, &[ReadOnly, Fast], Queue)
             .handler(q_peek)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [COUNT count]",
-                "Returns the messages that would be taken next, without a lease.",
+                "Returns the messages that would be taken next, without leasing them.",
             ),
         command("q.pop", -2, &[Write, Fast, Blocking], Queue)
             .handler(|tx, args| take(tx, args, Some(0)))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [COUNT count] [WAIT ms]",
-                "Removes messages and returns them; they are lost if the reply is.",
+                "Removes and returns messages. If the reply is lost, the messages are lost too.",
             ),
         command("q.purge", 2, &[Write], Queue)
             .handler(|tx, args| on_shards(tx, args, QueueAction::Write(QueueWrite::Purge)))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Removes all messages and returns their number; the settings stay."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Removes all messages and returns how many there were. Keeps the settings.",
+            ),
         command("q.push", -3, &[Write, DenyOom, Fast], Queue)
             .handler(q_push)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value \
                  ...] <VALUES payload [payload ...] | ID words VALUES payload>>",
-                "Adds messages and returns their ids; a message with a known `ID` is not added \
-                 again. The messages of a `GROUP` are leased one at a time, in order. Fails with \
-                 `QUEUEFULL` if no message fits. If only some fit, the array has that error in \
-                 place of the id of each of the others: check every element.",
+                "Adds messages and returns their ids. A message with a known `ID` is not added \
+                 again. Messages in the same `GROUP` are leased one at a time, in order. Fails \
+                 with `QUEUEFULL` if no message fits. If only some fit, the reply contains that \
+                 error in place of each rejected message's id, so check every element.",
             ),
         command("q.redrive", -2, &[Write], Queue)
             .handler(q_redrive)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [COUNT count] [REASON words]",
-                "Makes dead messages ready again and returns how many: at most 1,000 at a time. \
-                 With `REASON`, only those of the 10,000 oldest whose reason contains this text.",
+                "Makes up to 1,000 dead letters ready again and returns the count. With `REASON`, \
+                 searches the oldest 10,000 and only selects those whose reason contains the text.",
             ),
-        command("q.remove", -3, &[Write], Queue).handler(q_remove).keys(ONE_KEY, Scope::Key).docs(
-            "key id [id ...]",
-            "Removes up to 1,000 messages that are ready, delayed or dead, and returns how \
-                 many there were. Leased ones stay.",
-        ),
+        command("q.remove", -3, &[Write], Queue)
+            .handler(q_remove)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key id [id ...]",
+                "Removes up to 1,000 ready messages, delayed messages or dead letters by id, and \
+                 returns the number removed. Leased messages are not removed.",
+            ),
         command("q.take", -2, &[Write, Fast, Blocking], Queue)
             .handler(|tx, args| take(tx, args, None))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [COUNT count] [VISIBLE ms] [WAIT ms]",
-                "Leases messages; returns id, receipt, payload, number of deliveries and headers \
-                 of each.",
+                "Leases messages. Returns the id, receipt, payload, delivery count and headers of \
+                 each message.",
             ),
     ]
 };
@@ -148,6 +163,7 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
             _ => return Ok(SYNTAX),
         }
     }
+
     if args.rest().is_empty() {
         return Ok(SYNTAX);
     }
@@ -168,7 +184,8 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
     on_queue(tx, key, QueueAction::Write(push)).map(if has_options { plain } else { first })
 }
 
-/// `Q.POP` has a `visible_ms` of 0, which acknowledges the messages at once.
+/// Implements `Q.TAKE` and `Q.POP`. `Q.POP` passes a `visible_ms` of 0, which acknowledges the
+/// messages immediately.
 fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
     let key = args.parse()?;
     let acknowledges = visible_ms.is_some();
@@ -216,7 +233,7 @@ fn q_nack(tx: &mut Tx, args: &mut Args) -> Result {
     settle(tx, key, args, write)
 }
 
-/// Acknowledges, extends or returns leased messages, at the shards that their receipts name.
+/// Acknowledges, extends or releases leased messages on the shards that their receipts name.
 fn settle(
     tx: &mut Tx,
     key: Bytes,
@@ -226,7 +243,8 @@ fn settle(
     let texts = args.rest().iter().map(|receipt| str::from_utf8(receipt).unwrap_or_default());
     let mut writes = receipts_by_shard(texts, write)?;
 
-    // Most receipts come from the first shard, however many there are.
+    // Most receipts come from the first shard, which can be written directly regardless of the
+    // queue's shard count.
     if writes.len() == 1
         && let Some(write) = writes.remove(&0)
     {
@@ -271,7 +289,7 @@ fn q_len(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(fields(lengths, &["ready", "leased", "delayed", "dead"]))
 }
 
-/// The commands that have no argument but the queue.
+/// Implements the commands whose only argument is the queue's name.
 fn on_shards(tx: &mut Tx, args: &mut Args, action: QueueAction) -> Result {
     on_queue(tx, args.parse()?, action).map(plain)
 }
@@ -299,17 +317,17 @@ fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
     on_queue(tx, key, QueueAction::Write(redrive)).map(first)
 }
 
-/// The value of the option `name`: a time in milliseconds.
+/// Parses the value of the option `name` as a time in milliseconds.
 fn milliseconds(name: &str, argument: &Bytes) -> Result<u64, Value> {
     number_in(name, "milliseconds", argument, 0..=QUEUE_MS_MAX)
 }
 
-/// The value of the option `COUNT`.
+/// Parses the value of the `COUNT` option.
 fn message_count(args: &mut Args) -> Result<u32, Value> {
     named_natural("COUNT", "messages", args.value()?)
 }
 
-/// `[COUNT count]`
+/// Parses `[COUNT count]`, and returns `otherwise` if the option is missing.
 fn count_or(args: &mut Args, otherwise: u32) -> Result<u32, Value> {
     match args.rest().len() {
         0 => Ok(otherwise),
@@ -318,11 +336,12 @@ fn count_or(args: &mut Args, otherwise: u32) -> Result<u32, Value> {
     }
 }
 
-/// What is done with leased messages, for each of the shards that gave the `receipts`. Those of the
-/// first shard are as the state machine writes them, and all others end with the shard's number.
+/// Groups `receipts` by the shard that issued them, and builds one `write` per shard. Receipts from
+/// the first shard have the form that the state machine produces. Receipts from all other shards
+/// have the shard number appended.
 ///
 /// # Errors
-/// [`Refusal::MalformedReceipt`]
+/// Returns [`Refusal::MalformedReceipt`] if a receipt cannot be parsed.
 pub fn receipts_by_shard<'r>(
     receipts: impl IntoIterator<Item = &'r str>,
     write: impl Fn(Vec<Receipt>) -> QueueWrite,

@@ -1,127 +1,135 @@
-//! Commands about the node.
+//! Commands that inspect and administer the node.
 
 use crate::Command;
 use crate::command::row::*;
 
 pub(super) const COMMANDS: &[Command] = &[
     command("command", -1, &[Loading], Server)
-        .docs("[subcommand]", "Describes the commands of this table.")
+        .docs("[subcommand]", "Describes the supported commands.")
         .subcommands(COMMAND),
     command("config", -2, &[Admin, Loading], Server)
         .docs(
             "subcommand",
-            "Returns settings. To change them, use flags, environment or file, and restart.",
+            "Reads settings. To change one, use a flag, variable or file, and restart.",
         )
         .subcommands(CONFIG),
     command("info", -1, &[Loading], Server).docs(
         "[section ...]",
-        "Returns [statistics](metrics.md#info) as text. `Keyspace` estimates `expires`, leaves \
-             out partitions that do not reply, and is missing inside `MULTI` and scripts.",
+        "Returns [statistics](metrics.md#info) as text. The `Keyspace` section estimates \
+             `expires`, skips unresponsive partitions, and is omitted inside `MULTI` and scripts.",
     ),
     command("latency", -2, &[Admin, Loading], Server)
-        .docs("subcommand", "How long the commands to this node took.")
+        .docs("subcommand", "Reports the latency of commands sent to this node.")
         .subcommands(LATENCY),
     command("monitor", 1, &[Admin, Loading], Server).docs(
         "",
-        "Streams the requests that all nodes receive on their RESP ports, without \
-             administrative ones and passwords. Needs the right to read all keys.",
+        "Streams the requests that all nodes receive on their RESP ports, excluding administrative \
+             commands and passwords. Requires permission to read all keys.",
     ),
     command("slowlog", -2, &[Admin, Loading], Server)
         .docs(
             "subcommand",
-            "The last 128 requests to this node that took `slowlog_threshold_ms` or longer.",
+            "Logs the last 128 requests to this node that took at least `slowlog_threshold_ms`.",
         )
         .subcommands(SLOWLOG),
     command("flin.hotkeys", -1, &[Admin, Loading], Server).docs(
         "[count]",
-        "Returns the keys with the most requests to this node in the last minute, estimated \
-             from a sample.",
+        "Returns the keys that received the most requests on this node in the last minute. The \
+             counts are estimated from a sample.",
     ),
     command("time", 1, &[Fast, Loading], Server)
-        .docs("", "Returns the node's clock: Unix seconds and microseconds."),
+        .docs("", "Returns the node's current Unix time in seconds and microseconds."),
     command("lastsave", 1, &[Fast, Loading], Server)
-        .docs("", "Returns the current time: every acknowledged write is on disk."),
+        .docs("", "Returns the current time, because every acknowledged write is already on disk."),
     command("role", 1, &[Fast, Loading], Server)
-        .docs("", "Returns `master`: every node accepts writes."),
-    command("save", 1, &[Admin], Server)
-        .docs("", "Returns OK and writes no file: every acknowledged write is on disk."),
+        .docs("", "Returns `master`, because every node accepts writes."),
+    command("save", 1, &[Admin], Server).docs(
+        "",
+        "Returns OK without writing a file. Every acknowledged write is already on disk.",
+    ),
     command("bgsave", -1, &[Admin], Server).docs(
         "[SCHEDULE]",
-        "The same as `SAVE`. For a copy of the data, make a [backup](../operate/backups.md).",
+        "Equivalent to `SAVE`. To copy the data, take a [backup](../operate/backups.md).",
     ),
     command("module", -2, &[Loading], Server)
         .docs("subcommand", "Describes modules.")
         .subcommands(MODULE),
     command("wait", 3, &[], Server).docs(
         "replicas timeout",
-        "Returns at once how many followers surely have every acknowledged write: 1 with three \
-             replicas.",
+        "Immediately returns the number of followers that are guaranteed to have every \
+             acknowledged write. With three replicas, this is 1.",
     ),
     command("waitaof", 4, &[], Server).docs(
         "local replicas timeout",
-        "Returns 1 and the reply of `WAIT`: writes are synced before they are acknowledged.",
+        "Returns 1 and the reply to `WAIT`, because writes are synced before being acknowledged.",
     ),
 ];
 
 const COMMAND: &[Command] = &[
     command("count", 2, &[Loading], Server).docs("", "Returns the number of commands."),
     command("docs", -2, &[Loading], Server)
-        .docs("[name ...]", "Returns the documentation of commands."),
+        .docs("[name ...]", "Returns the documentation for commands."),
     command("getkeys", -3, &[Loading], Server)
-        .docs("command [argument ...]", "Returns which arguments of a command are keys."),
-    command("getkeysandflags", -3, &[Loading], Server)
-        .docs("command [argument ...]", "Returns the keys of a command, and how it uses each."),
-    command("help", 2, &[Loading], Server).docs("", "Returns the subcommands."),
+        .docs("command [argument ...]", "Returns the keys among a command's arguments."),
+    command("getkeysandflags", -3, &[Loading], Server).docs(
+        "command [argument ...]",
+        "Returns a command's keys and how the command accesses each key.",
+    ),
+    command("help", 2, &[Loading], Server).docs("", "Lists the subcommands."),
     command("info", -2, &[Loading], Server)
-        .docs("[name ...]", "Returns arity, flags and keys of commands."),
+        .docs("[name ...]", "Returns the arity, flags and key positions of commands."),
     command("list", -2, &[Loading], Server)
         .docs("[FILTERBY PATTERN|ACLCAT|MODULE value]", "Returns the names of the commands."),
 ];
 
 const CONFIG: &[Command] = &[
     command("get", -3, &[Admin, Loading], Server)
-        .docs("pattern [pattern ...]", "Returns the settings whose names match."),
-    command("help", 2, &[Admin, Loading], Server).docs("", "Returns the subcommands."),
+        .docs("pattern [pattern ...]", "Returns the settings whose names match the patterns."),
+    command("help", 2, &[Admin, Loading], Server).docs("", "Lists the subcommands."),
     command("resetstat", 2, &[Admin, Loading], Server)
-        .docs("", "Refused: counters never go backwards."),
+        .docs("", "Always fails, because counters never decrease."),
     command("rewrite", 2, &[Admin, Loading], Server)
-        .docs("", "Refused: nodes do not write their configuration."),
+        .docs("", "Always fails, because nodes do not write their configuration."),
     command("set", -4, &[Admin, Loading], Server).docs(
         "name value [name value ...]",
-        "Sets `notify-keyspace-events` for the whole cluster. Other settings are accepted with the \
-         value that they have; the error for another value says what to change instead.",
+        "Sets `notify-keyspace-events` for the whole cluster. Other settings only accept their \
+         current value. For any other value, the error explains what to change instead.",
     ),
 ];
 
 const MODULE: &[Command] = &[
-    command("help", 2, &[Loading], Server).docs("", "Returns the subcommands."),
+    command("help", 2, &[Loading], Server).docs("", "Lists the subcommands."),
     command("list", 2, &[Admin, Loading], Server)
-        .docs("", "Returns an empty list: Flin has no modules."),
+        .docs("", "Returns an empty list, because Flin has no modules."),
 ];
 
 const LATENCY: &[Command] = &[
     command("doctor", 2, &[Admin, Loading], Server)
-        .docs("", "Describes the slow requests in a sentence."),
-    command("help", 2, &[Admin, Loading], Server).docs("", "Returns the subcommands."),
-    command("histogram", -2, &[Admin, Loading], Server)
-        .docs("[command ...]", "Returns how many calls took at most so many microseconds."),
+        .docs("", "Summarizes the slow requests in one sentence."),
+    command("help", 2, &[Admin, Loading], Server).docs("", "Lists the subcommands."),
+    command("histogram", -2, &[Admin, Loading], Server).docs(
+        "[command ...]",
+        "Returns a cumulative histogram of each command's latency in microseconds.",
+    ),
     command("history", 3, &[Admin, Loading], Server).docs(
         "event",
-        "Returns the last 160 seconds with slow requests, each with the longest time.",
+        "Returns the highest latency in each of the last 160 seconds that had slow requests.",
     ),
     command("latest", 2, &[Admin, Loading], Server).docs(
         "",
-        "Returns the last and the longest time of the only event, `command`: an entry of \
-             `SLOWLOG`.",
+        "Returns the latest and the highest latency of the only event, `command`, which occurs for \
+             each `SLOWLOG` entry.",
     ),
     command("reset", -2, &[Admin, Loading], Server)
-        .docs("[event ...]", "Forgets the history of events."),
+        .docs("[event ...]", "Clears the event history."),
 ];
 
 const SLOWLOG: &[Command] = &[
-    command("get", -2, &[Admin, Loading], Server)
-        .docs("[count]", "Returns the newest entries, with no arguments except the first key."),
-    command("help", 2, &[Admin, Loading], Server).docs("", "Returns the subcommands."),
+    command("get", -2, &[Admin, Loading], Server).docs(
+        "[count]",
+        "Returns the most recent entries. All arguments except the first key are omitted.",
+    ),
+    command("help", 2, &[Admin, Loading], Server).docs("", "Lists the subcommands."),
     command("len", 2, &[Admin, Loading], Server).docs("", "Returns the number of entries."),
     command("reset", 2, &[Admin, Loading], Server).docs("", "Removes all entries."),
 ];

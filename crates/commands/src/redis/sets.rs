@@ -1,4 +1,4 @@
-//! Commands on sets.
+//! Set commands.
 
 use std::collections::BTreeSet;
 
@@ -19,88 +19,97 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("sadd", -3, &[Write, DenyOom, Fast], Set)
             .handler(sadd)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key member [member ...]", "Adds members and returns how many are new."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "Adds members and returns the number of new members."),
         command("scard", 2, &[ReadOnly, Fast], Set)
             .handler(|tx, args| count(tx, args, Kind::Set))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Counts the members."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the number of members."),
         command("sdiff", -2, &[ReadOnly], Set)
             .handler(|tx, args| combine(tx, args, difference))
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("key [key ...]", "Returns the members of the first set that no other has."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs(
+                "key [key ...]",
+                "Returns the members of the first set that are in none of the other sets.",
+            ),
         command("sdiffstore", -3, &[Write, DenyOom], Set)
             .handler(|tx, args| store(tx, args, difference))
-            .keys(ALL_KEYS, Scope::Partition)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs(
                 "destination key [key ...]",
                 "Stores the result of `SDIFF` and returns its size.",
             ),
         command("sinter", -2, &[ReadOnly], Set)
             .handler(|tx, args| combine(tx, args, intersection))
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("key [key ...]", "Returns the members that all sets have."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the intersection of the sets."),
         command("sintercard", -3, &[ReadOnly, MovableKeys], Set)
             .handler(sintercard)
-            .keys(Keys::Counted { at: 1, destination: false }, Scope::Partition)
-            .docs("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."),
+            .key_spec(Keys::Counted { at: 1, destination: false }, Scope::Partition)
+            .docs(
+                "numkeys key [key ...] [LIMIT limit]",
+                "Returns the size of the intersection of the sets.",
+            ),
         command("sinterstore", -3, &[Write, DenyOom], Set)
             .handler(|tx, args| store(tx, args, intersection))
-            .keys(ALL_KEYS, Scope::Partition)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs(
                 "destination key [key ...]",
                 "Stores the result of `SINTER` and returns its size.",
             ),
         command("sismember", 3, &[ReadOnly, Fast], Set)
             .handler(|tx, args| has(tx, args, Kind::Set).map(first))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key member", "Returns 1 if a set has this member, else 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key member", "Returns 1 if the member is in the set, and 0 otherwise."),
         command("smembers", 2, &[ReadOnly], Set)
             .handler(smembers)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns every member."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns all members."),
         command("smismember", -3, &[ReadOnly, Fast], Set)
             .handler(|tx, args| has(tx, args, Kind::Set).map(plain))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key member [member ...]", "The same as `SISMEMBER` for several members."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "Like `SISMEMBER`, but for several members."),
         command("smove", 4, &[Write, Fast], Set)
             .handler(smove)
-            .keys(TWO_KEYS, Scope::Partition)
-            .docs("source destination member", "Moves a member to another set; returns 1 or 0."),
+            .key_spec(TWO_KEYS, Scope::Partition)
+            .docs(
+                "source destination member",
+                "Moves a member to another set. Returns 1 if it was moved, and 0 otherwise.",
+            ),
         command("spop", -2, &[Write, Fast], Set)
             .handler(spop)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key [count]", "Removes and returns random members."),
         command("srandmember", -2, &[ReadOnly], Set)
             .handler(|tx, args| random(tx, args, Kind::Set))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [count]",
-                "Returns random members; with a negative count a member may be repeated.",
+                "Returns random members. With a negative count, a member may be repeated.",
             ),
         command("srem", -3, &[Write, Fast], Set)
             .handler(|tx, args| remove(tx, args, Kind::Set))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key member [member ...]",
-                "Removes members and returns how many existed; removes the set with its last \
-                 member.",
+                "Removes members and returns how many of them existed. Removing the last member \
+                 deletes the set.",
             ),
         command("sscan", -3, &[ReadOnly], Set)
             .handler(|tx, args| scan(tx, args, Kind::Set))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key cursor [MATCH pattern] [COUNT count]",
-                "Iterates over the members; a member that exists throughout is returned at least \
-                 once.",
+                "Iterates over the members. A member that exists for the whole iteration is \
+                 returned at least once.",
             ),
         command("sunion", -2, &[ReadOnly], Set)
             .handler(|tx, args| combine(tx, args, union))
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("key [key ...]", "Returns the members that any of the sets has."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the union of the sets."),
         command("sunionstore", -3, &[Write, DenyOom], Set)
             .handler(|tx, args| store(tx, args, union))
-            .keys(ALL_KEYS, Scope::Partition)
+            .key_spec(ALL_KEYS, Scope::Partition)
             .docs(
                 "destination key [key ...]",
                 "Stores the result of `SUNION` and returns its size.",
@@ -108,12 +117,12 @@ pub(super) const COMMANDS: &[Command] = {
     ]
 };
 
-/// About how many members can be read in a row for the cost of looking up one.
+/// The approximate number of members that can be read sequentially for the cost of one lookup.
 const MEMBERS_PER_LOOKUP: usize = 16;
 
 type Members = BTreeSet<Bytes>;
 
-/// The difference, the intersection or the union of the sets at some keys.
+/// A function that computes the difference, intersection or union of the sets at the given keys.
 type Operator = fn(&mut Tx, &[Bytes]) -> Result<Members>;
 
 fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
@@ -145,7 +154,7 @@ fn smove(tx: &mut Tx, args: &mut Args) -> Result {
     if tx.set_size(source)? == 0 {
         return Ok(Value::Integer(0));
     }
-    // This refuses another data type before anything is removed.
+    // Reject a destination of the wrong type before anything is removed.
     tx.set_size(destination)?;
 
     let moved = common(tx, source, &Members::from([member.clone()]))?;
@@ -205,14 +214,14 @@ impl Tx<'_, '_> {
         Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member))
     }
 
-    /// For each of `members`, whether the set has it.
+    /// Returns, for each of `members`, whether the set contains it.
     pub(super) fn set_has(&mut self, key: &Bytes, members: Vec<Bytes>) -> Result<Vec<bool>> {
         let replies = self.read_set(key, MembersRead::Has { members })?.into_array();
         Ok(replies.unwrap_or_default().into_iter().map(|has| has == Reply::Int(1)).collect())
     }
 }
 
-/// `[LIMIT limit]` of SINTERCARD and ZINTERCARD, where 0 means no limit.
+/// Parses the `[LIMIT limit]` option of `SINTERCARD` and `ZINTERCARD`, for which 0 means no limit.
 pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
     let mut limit = i64::MAX;
     while let Some(name) = args.option() {
@@ -227,6 +236,7 @@ pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
 }
 
 fn intersection(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
+    // Start with the smallest set, because the cost depends on the number of candidates.
     let sizes = keys.iter().map(|key| Ok((tx.set_size(key)?, key)));
     let mut by_size = sizes.collect::<Result<BTreeSet<_>>>()?.into_iter();
     let Some((_, smallest)) = by_size.next() else { return Ok(Members::new()) };
@@ -257,9 +267,10 @@ fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
     Ok(members)
 }
 
-/// The `candidates` that the set at `key` has. The work depends on their number, however large the
-/// set is.
+/// Returns the `candidates` that are members of the set at `key`. The cost depends on the number of
+/// candidates, not on the size of the set.
 fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
+    // Reading a small set in full is cheaper than looking up each candidate.
     if tx.set_size(key)? < candidates.len() * MEMBERS_PER_LOOKUP {
         match all(tx, key) {
             Err(Stop::Refused(Refusal::ReplyTooLarge)) => {}

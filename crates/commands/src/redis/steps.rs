@@ -1,4 +1,4 @@
-//! The steps of commands that work on keys of any type.
+//! Shared building blocks for commands that operate on keys of any type.
 
 use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
@@ -20,7 +20,8 @@ pub(super) fn set_string(key: Bytes, value: Bytes, expiry: Expiry) -> Write {
     Write::Set { key, value, expiry, condition: Condition::Always, return_old: false }
 }
 
-/// Executes the command `name` on `key`, which has no prefix; its error ends the caller.
+/// Executes the command `name` on `key`, which must not have a database prefix. An error reply
+/// stops the calling handler.
 pub(super) fn call(
     tx: &mut Tx,
     name: &'static str,
@@ -32,7 +33,7 @@ pub(super) fn call(
     if reply.is_error() { Err(reply.into()) } else { Ok(reply) }
 }
 
-/// The strings of an array or a set, in their order.
+/// Returns the strings in an array or set reply, in order.
 pub(super) fn strings(reply: Value) -> Vec<Bytes> {
     match reply {
         Value::Bulk(string) => vec![string],
@@ -41,7 +42,7 @@ pub(super) fn strings(reply: Value) -> Vec<Bytes> {
     }
 }
 
-/// Runs `steps`. If they have keyspace events, `events` take their place.
+/// Runs `steps`. If they produce any keyspace events, these are replaced with `events`.
 pub(super) fn rename_events<T>(
     tx: &mut Tx,
     events: &[(&Bytes, &'static str)],

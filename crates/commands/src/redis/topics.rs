@@ -1,4 +1,4 @@
-//! Commands on topics. Their names begin with `T.`, as those of Redis modules do.
+//! Topic commands. Their names have the prefix `T.`, in the style of Redis module commands.
 
 use bytes::Bytes;
 use flin_batch::Batch;
@@ -24,116 +24,128 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("t.batch", -3, &[Write, DenyOom], Topic)
             .handler(t_batch)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs(
                 "stream batch [ONCE producer sequence]",
-                "Adds the entries of a compressed batch to a stream or shard; returns the first \
-                 and the last of their consecutive ids.",
+                "Appends the entries of a compressed batch to a stream or shard. The entries get \
+                 consecutive ids, and the first and last id are returned.",
             ),
         command("t.commit", -6, &[Write, Fast], Topic)
             .handler(|tx, args| commit(tx, args, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "topic group shard generation id [shard generation id ...]",
-                "Stores the positions up to which shards are processed; returns for each 1, or 0 \
-                 if another member owns it by now. A position beyond the end of the shard, or \
-                 before the last commit, is refused.",
+                "Records the position up to which each shard has been processed. Returns 1 for \
+                 each shard, or 0 if another member now owns it. A position beyond the end of the \
+                 shard or before the last commit is rejected.",
             ),
         command("t.config", -2, &[Write], Topic)
             .handler(t_config)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs(
                 "topic|stream [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT \
                  0|1]",
-                "Returns the limits of each shard, or changes them; 0 is no limit.",
+                "Returns or changes the limits that apply to each shard. 0 means no limit.",
             ),
         command("t.create", -3, &[Write, DenyOom], Topic)
             .handler(t_create)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs(
                 "topic shards [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT \
                  0|1]",
-                "Creates a topic; returns 1, or 0 if it exists with this number of shards. Shards \
-                 that exist keep their limits.",
+                "Creates a topic. Returns 1, or 0 if the topic already exists with this number of \
+                 shards. Existing shards keep their limits.",
             ),
         command("t.delete", 2, &[Write], Topic)
             .handler(|tx, args| on_shards(tx, args, TopicAction::Delete))
-            .keys(ONE_KEY, Scope::PartitionEach)
-            .docs("topic|stream", "Removes a topic with its groups and shards; returns 1 or 0."),
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs(
+                "topic|stream",
+                "Deletes a topic with its groups and shards. Returns 1 if it existed, or 0.",
+            ),
         command("t.forget", 3, &[Write, Fast], Topic)
             .handler(t_forget)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("topic group", "Removes a group; returns 1 if it existed, else 0."),
-        command("t.group", 3, &[ReadOnly], Topic)
-            .handler(t_group)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "topic group",
-                "Describes a group: its members, and the owner, position and lag of each shard.",
+                "Deletes a consumer group. Returns 1 if it existed, and 0 otherwise.",
+            ),
+        command("t.group", 3, &[ReadOnly], Topic)
+            .handler(t_group)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs(
+                "topic group",
+                "Describes a consumer group's members and each shard's owner, position and lag.",
             ),
         command("t.groups", 2, &[ReadOnly], Topic)
             .handler(|tx, args| on_shards(tx, args, TopicAction::ListGroups))
-            .keys(ONE_KEY, Scope::PartitionEach)
-            .docs("topic", "Describes all groups."),
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs("topic", "Describes all consumer groups."),
         command("t.info", 2, &[ReadOnly], Topic)
             .handler(|tx, args| on_shards(tx, args, TopicAction::Describe))
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs("topic|stream", "Describes the shards."),
         command("t.join", -4, &[Write, Fast], Topic)
             .handler(t_join)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs(
                 "topic group member [SESSION ms] [START id|$]",
-                "Joins a group, or renews the membership; returns the member's shards.",
+                "Joins a consumer group or renews the membership. Returns the member's shards.",
             ),
         command("t.leave", 4, &[Write, Fast], Topic)
             .handler(t_leave)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("topic group member", "Ends a membership; returns 1 if there was one, else 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "topic group member",
+                "Removes a member from a consumer group. Returns 1 if it was a member, or 0.",
+            ),
         command("t.list", -1, &[ReadOnly], Topic)
             .handler(|tx, args| list_names(tx, args, Kind::Topic))
-            .keys(Keys::None, Scope::Cluster)
+            .key_spec(Keys::None, Scope::Cluster)
             .docs(
                 "[pattern]",
-                "Returns the names of all topics, or of the matching ones, in order. Like `KEYS`, \
-                 it visits every key.",
+                "Returns the sorted names of all topics, or of the topics that match a pattern. \
+                 Like `KEYS`, this command visits every key.",
             ),
         command("t.publish", -5, &[Write, DenyOom], Topic)
             .handler(t_publish)
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs(
                 "topic|stream entry-key [ONCE producer sequence] field value [field value ...]",
-                "Adds an entry to the shard of this key, or to any shard if the key is empty; \
-                 returns the stream and the id. An unknown name creates a stream, as with `XADD`.",
+                "Appends an entry to the shard for `entry-key`, or to any shard if that is empty. \
+                 Returns the stream and the id. Like `XADD`, creates a stream for an unknown name.",
             ),
         command("t.read", -4, &[ReadOnly, Blocking, MovableKeys], Topic)
             .handler(t_read)
-            .keys(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::BehindStreams, Scope::Key)
             .docs(
                 "[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]",
-                "The same as `XREAD`, but batches stay compressed: each is an id, how many of its \
-                 entries to skip, and the batch; the id is that of the first entry after those. \
-                 There may be more entries than `COUNT`.",
+                "Like `XREAD`, but returns batches still compressed, each as an id, the number of \
+                 entries to skip, and the batch. The id belongs to the first entry that is not \
+                 skipped. The reply may contain more than `COUNT` entries.",
             ),
         command("t.release", -6, &[Write, Fast], Topic)
             .handler(|tx, args| commit(tx, args, true))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "topic group shard generation id [shard generation id ...]",
-                "The same as `T.COMMIT`, and releases the shards for other members.",
+                "Like `T.COMMIT`, but also releases the shards so that other members can own them.",
             ),
         command("t.seek", 4, &[Write, Fast], Topic)
             .handler(t_seek)
-            .keys(ONE_KEY, Scope::PartitionEach)
-            .docs("topic group id|$", "Sets the position of a group without members to this id."),
+            .key_spec(ONE_KEY, Scope::PartitionEach)
+            .docs(
+                "topic group id|$",
+                "Moves a consumer group's position to an id. The group must have no members.",
+            ),
         command("t.shards", 2, &[ReadOnly, Fast], Topic)
             .handler(|tx, args| on_shards(tx, args, TopicAction::ListShards))
-            .keys(ONE_KEY, Scope::PartitionEach)
+            .key_spec(ONE_KEY, Scope::PartitionEach)
             .docs("topic|stream", "Returns the names of the shards, in order."),
     ]
 };
 
-/// The commands that have no argument but the topic.
+/// Implements the commands whose only argument is the topic's name.
 fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
     on_topic(tx, args.parse()?, action)
 }
@@ -155,7 +167,8 @@ fn t_config(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
     let (topic, key) = args.parse()?;
-    // Fields come in pairs, so that a field may be called ONCE.
+    // Fields come in pairs, so only an odd number of arguments can start with the `ONCE` option.
+    // This allows a field to be called `ONCE`.
     let producer = if args.rest().len().is_multiple_of(2) { None } else { once(args)? };
     if args.rest().is_empty() || !args.rest().len().is_multiple_of(2) {
         return Ok(SYNTAX);
@@ -225,7 +238,7 @@ fn write_group(tx: &mut Tx, key: Bytes, name: Bytes, write: TopicGroupWrite) -> 
     tx.write(Write::Topic { key, write: TopicWrite::Group { name, write } }).map(plain)
 }
 
-/// `[ONCE producer sequence]`
+/// Parses `[ONCE producer sequence]`.
 fn once(args: &mut Args) -> Result<Option<Producer>, Value> {
     if !args.flag("once") {
         return Ok(None);
@@ -233,13 +246,14 @@ fn once(args: &mut Args) -> Result<Option<Producer>, Value> {
     Ok(Some(Producer { name: args.parse()?, sequence: number("the sequence", "", args.value()?)? }))
 }
 
-/// `[MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]`
+/// Parses `[MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]`.
 fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(SYNTAX) };
+
     let mut limits = Limits::default();
     for [name, value] in pairs {
-        let known = setting_position(name, &STREAM_LIMITS)?;
-        limits[known] = Some(match STREAM_LIMITS[known] {
+        let index = setting_position(name, &STREAM_LIMITS)?;
+        limits[index] = Some(match STREAM_LIMITS[index] {
             name @ "max-length" => number(name, "entries", value)?,
             name @ "retention-ms" => number(name, "milliseconds", value)?,
             name @ "max-bytes" => number(name, "bytes", value)?,
@@ -255,8 +269,8 @@ fn number(name: &str, unit: &str, argument: &Bytes) -> Result<u64, Value> {
     number_in(name, unit, argument, NOT_NEGATIVE)
 }
 
-/// A number whose range the operation checks. Anything else gets the same error, which names the
-/// range.
+/// Parses a number whose range is checked later by the operation. An argument that is not a
+/// non-negative integer gets the same `out_of_range` error, which states the valid range.
 fn natural_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
     natural(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
 }

@@ -1,27 +1,27 @@
-//! Transactions.
+//! Transaction commands.
 
 use crate::command::row::*;
 use crate::{Args, Command, Procedure, Result, Tx};
 
 pub(super) const COMMANDS: &[Command] = &[
     command("discard", 1, &[Fast, Loading, NoMulti], Transactions)
-        .docs("", "Drops the commands since `MULTI`, and all watches."),
+        .docs("", "Discards the commands queued since `MULTI` and unwatches all keys."),
     command("exec", 1, &[Loading, NoMulti], Transactions).docs(
         "",
-        "Executes the commands since `MULTI` atomically and returns their replies; does \
-             nothing and returns null if a watched key has changed.",
+        "Executes the commands queued since `MULTI` atomically and returns their replies. If a \
+             watched key has changed, executes nothing and returns null.",
     ),
     command("multi", 1, &[Fast, Loading, NoMulti], Transactions).docs(
         "",
-        "Queues the following commands until `EXEC`; reads among them see earlier writes.",
+        "Queues the following commands until `EXEC`. Queued reads see earlier queued writes.",
     ),
-    command("unwatch", 1, &[Fast, Loading], Transactions).docs("", "Removes all watches."),
+    command("unwatch", 1, &[Fast, Loading], Transactions).docs("", "Unwatches all keys."),
     command("watch", -2, &[Fast, NoMulti], Transactions)
         .handler(watch)
-        .keys(ALL_KEYS, Scope::Connection)
+        .key_spec(ALL_KEYS, Scope::Connection)
         .docs(
             "key [key ...]",
-            "Makes the next `EXEC` do nothing if one of these keys changes before it.",
+            "Aborts the next `EXEC` if any of these keys changes in the meantime.",
         ),
 ];
 

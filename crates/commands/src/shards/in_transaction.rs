@@ -1,4 +1,4 @@
-//! The rows of a transaction as a [`Store`]. Its futures are ready at once.
+//! Implements [`Store`] on top of a transaction's rows. Its futures are always ready immediately.
 
 use std::cell::RefCell;
 
@@ -17,7 +17,7 @@ struct InTransaction<'r, 'a, 't> {
     now: Timestamp,
 }
 
-/// Acts on the queue at `key`. A transaction does not wait for messages.
+/// Runs `action` on the queue at `key`. Inside a transaction, the action never waits for messages.
 pub(crate) fn on_queue(tx: &mut Tx, key: Bytes, action: QueueAction) -> Result<Reply> {
     if tx.is_dry() {
         return Ok(tx.defer(Procedure::Queue(key, action))?.remove(0).accepted()?);
@@ -26,7 +26,7 @@ pub(crate) fn on_queue(tx: &mut Tx, key: Bytes, action: QueueAction) -> Result<R
     pollster::block_on(queues.run(&key, action))
 }
 
-/// Acts on the topic at `key`.
+/// Runs `action` on the topic at `key`.
 pub(crate) fn on_topic(tx: &mut Tx, key: Bytes, action: TopicAction) -> Result {
     if tx.is_dry() {
         return Err(Stop::Dry(Some(Procedure::Topic(key, action).into())));
@@ -58,10 +58,11 @@ impl Store for InTransaction<'_, '_, '_> {
         for result in results {
             match result {
                 Ok(reply) => done.push(reply),
-                Err(Stop::Refused(why)) => refusal = refusal.or(Some(Stop::Refused(why))),
+                Err(Stop::Refused(reason)) => refusal = refusal.or(Some(Stop::Refused(reason))),
                 Err(stop) => return Err(stop),
             }
         }
+
         let has_changed = !done.is_empty();
         refusal.map_or(Ok(done), |stop| Err(stop.after_steps(has_changed)))
     }

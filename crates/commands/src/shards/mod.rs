@@ -1,7 +1,8 @@
-//! Queues and topics, whose shards are keys of several partitions (ADR 65).
+//! Operations on queues and topics, whose shards are keys in different partitions
+//! (docs/internals/transactions.md).
 //!
-//! Their steps are written once, for any [`Store`]: the client's node sends each as a request, and
-//! a transaction does them on its rows.
+//! The steps of each operation are written once, generically over a [`Store`]. The client's node
+//! sends each step as a separate request, whereas a transaction runs the steps on its own rows.
 
 pub(crate) mod in_transaction;
 pub mod queues;

@@ -1,10 +1,11 @@
-//! Queues. One that a single partition cannot carry is spread over several shards.
+//! Queue operations. A queue with more load than one partition can handle is spread over several
+//! shards.
 //!
-//! The first shard of the queue `jobs` is the key `jobs` itself, which also holds their number; the
-//! others are queues of their own, `jobs[1]`, `jobs[2]` and so on. A node that does not know of
-//! them yet works at the first one alone, which is slow but not wrong. So a node may cache the
-//! number of shards for a while. Only the messages of FIFO groups have to reach one certain shard,
-//! and any other refuses them.
+//! The first shard of the queue `jobs` is the key `jobs` itself, which also stores the number of
+//! shards. The other shards are queues in their own right: `jobs[1]`, `jobs[2]` and so on. A node
+//! that does not know about them yet uses only the first shard, which is slow but still correct, so
+//! nodes may cache the shard count for a while. Only messages in FIFO groups must go to a specific
+//! shard, and every other shard rejects them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -23,23 +24,23 @@ use crate::command::procedure::QueueAction;
 
 /// The queues of a cluster.
 pub struct Queues<S> {
-    /// Where their shards are keys.
+    /// The store that holds each shard as a key.
     pub store: S,
-    /// The shard that a pipeline has chosen for a push.
+    /// The shard that the pipeline has already chosen for a push, if any.
     pub chosen: Option<u32>,
 }
 
-/// Where a walk over dead messages continues.
+/// The position at which a scan of dead letters resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeadMessageCursor {
-    /// The shard that the walk is in.
+    /// The shard being scanned.
     pub shard: u32,
-    /// The last message that was looked at.
+    /// The id of the last message that was examined.
     pub after: u64,
 }
 
-/// A shard for the next request, in pseudo-random order: a client that pushes and takes in turn
-/// reaches every shard with both.
+/// Picks a shard for the next request. The order is pseudo-random so that a client that alternates
+/// between pushing and taking messages reaches every shard with both operations.
 pub fn pick_shard(shards: u32) -> u32 {
     static TURN: AtomicU64 = AtomicU64::new(0);
     let turn = if shards > 1 { TURN.fetch_add(1, Ordering::Relaxed) } else { 0 };
@@ -47,14 +48,16 @@ pub fn pick_shard(shards: u32) -> u32 {
 }
 
 impl<S: Store> Queues<S> {
-    /// Does `action` without waiting, and replies as a single shard would.
+    /// Runs `action` without waiting for messages, and replies as if the queue had a single shard.
     pub async fn run(&self, queue: &Bytes, action: QueueAction) -> Result<Reply, S::Error> {
         match action {
             QueueAction::Write(write) => self.write(queue, write).await,
             QueueAction::Read(read) => self.read(queue, read).await,
             QueueAction::Take(lease, _) => self.lease(queue, lease).await,
             QueueAction::Settle(writes) => self.settle(queue, writes).await,
-            QueueAction::Delete => self.delete(queue).await.map(|it| Reply::Int(it.into())),
+            QueueAction::Delete => {
+                self.delete(queue).await.map(|deleted| Reply::Int(deleted.into()))
+            }
         }
     }
 
@@ -86,7 +89,8 @@ impl<S: Store> Queues<S> {
         self.store.queue_shards(queue).await
     }
 
-    /// Executes a write on the shards that it concerns, and replies as a single shard would.
+    /// Executes a write on the shards that it affects, and replies as if the queue had a single
+    /// shard.
     pub async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, S::Error> {
         match write {
             QueueWrite::Configure { settings } => self.configure(queue, settings).await,
@@ -101,16 +105,16 @@ impl<S: Store> Queues<S> {
                 self.push(queue, messages, push).await
             }
             QueueWrite::Redrive { count, reason, .. } => {
-                let most = u64::from(count.min(MESSAGES_MAX));
+                let limit = u64::from(count.min(MESSAGES_MAX));
                 let mut done = 0_u64;
                 for shard in 0..self.store.queue_shards(queue).await? {
-                    let count = (most - done) as u32;
+                    let count = (limit - done) as u32;
                     let reason = reason.clone();
                     let redrive = QueueWrite::Redrive { count, after: 0, reason };
                     let reply = self.write_shard(queue, shard, redrive).await;
-                    let reply = reply.map_err(|why| S::step_failed(why, done > 0))?;
+                    let reply = reply.map_err(|error| S::step_failed(error, done > 0))?;
                     done += reply.parse::<Redriven>()?.count;
-                    if done >= most {
+                    if done >= limit {
                         break;
                     }
                 }
@@ -137,9 +141,9 @@ impl<S: Store> Queues<S> {
         Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
     }
 
-    /// Adds messages. If a shard refuses some because it is the wrong one, they are divided again:
-    /// by the current number of shards, and at last to the first one. That creates a queue again
-    /// which was deleted a moment ago.
+    /// Adds messages to the queue. Messages that a shard rejects because they belong elsewhere are
+    /// redistributed: first using the current shard count, and as a last resort to the first shard.
+    /// That last attempt recreates a queue that has just been deleted.
     async fn push(
         &self,
         queue: &Bytes,
@@ -154,7 +158,7 @@ impl<S: Store> Queues<S> {
             if unsent.is_empty() {
                 break;
             }
-            let failed = |why| S::step_failed(why, is_any(&pushed));
+            let failed = |error| S::step_failed(error, is_any(&pushed));
             let chosen = self.chosen.filter(|_| attempt == 0);
             let shards = match attempt {
                 0 if chosen.is_none() => self.store.queue_shards(queue).await?,
@@ -162,17 +166,19 @@ impl<S: Store> Queues<S> {
                 _ => 1,
             };
 
-            let any = pick_shard(shards);
+            let fallback_shard = pick_shard(shards);
             let mut parts = BTreeMap::<u32, Vec<usize>>::new();
             for place in mem::take(&mut unsent) {
-                let shard = chosen.or(messages[place].shard(shards)).unwrap_or(any);
+                let shard = chosen.or(messages[place].shard(shards)).unwrap_or(fallback_shard);
                 parts.entry(shard).or_default().push(place);
             }
+
             let mut adding = Vec::with_capacity(parts.len());
             for (shard, places) in &parts {
                 let messages = places.iter().map(|place| messages[*place].clone()).collect();
                 adding.push(self.push_to(queue, *shard, push(messages, *shard), places.len()));
             }
+
             let added = S::all_done(join_all(adding).await).map_err(failed)?;
             for (place, id) in parts.into_values().flatten().zip(added.into_iter().flatten()) {
                 unsent.extend((id == Refusal::NoShard.into()).then_some(place));
@@ -180,14 +186,16 @@ impl<S: Store> Queues<S> {
             }
             unsent.sort_unstable();
         }
+
+        // The push as a whole fails only if no message was added.
         match pushed.first() {
             Some(Reply::Refused(why)) if !is_any(&pushed) => Err((*why).into()),
             _ => Ok(Reply::Array(pushed)),
         }
     }
 
-    /// The ids of the `count` messages of `push`. As in one partition, one that did not fit has a
-    /// refusal in place of its id.
+    /// Executes `push` on one shard and returns the ids of its `count` messages. As in a single
+    /// partition, a message that did not fit gets a rejection in place of its id.
     async fn push_to(
         &self,
         queue: &Bytes,
@@ -201,18 +209,23 @@ impl<S: Store> Queues<S> {
         }
     }
 
-    /// Leases messages of the first shard that has some. Each call begins at another one, so that
-    /// none is starved.
+    /// Leases messages from the first shard that has any. The starting shard varies from call to
+    /// call so that no shard is starved.
     async fn lease(&self, queue: &Bytes, lease: QueueWrite) -> Result<Reply, S::Error> {
         let shards = self.store.queue_shards(queue).await?;
         let first = pick_shard(shards);
+
         for shard in (first..shards).chain(0..first) {
-            let look = Read::Queue { key: queue_shard_key(queue, shard), read: QueueRead::Lengths };
+            // Skip empty shards with a read, which is cheaper than a write.
+            let read_lengths =
+                Read::Queue { key: queue_shard_key(queue, shard), read: QueueRead::Lengths };
             if shards > 1
-                && self.store.read_committed(look).await?.parse::<QueueLengths>()?.ready == 0
+                && self.store.read_committed(read_lengths).await?.parse::<QueueLengths>()?.ready
+                    == 0
             {
                 continue;
             }
+
             let mut taken = self.write_shard(queue, shard, lease.clone()).await?.into_array()?;
             if !taken.is_empty() {
                 add_shard_to_receipts(&mut taken, shard);
@@ -222,14 +235,17 @@ impl<S: Store> Queues<S> {
         Ok(Reply::Array(Vec::new()))
     }
 
-    /// Removes messages from the shards that have them.
+    /// Removes messages from whichever shards contain them.
     async fn remove(&self, queue: &Bytes, ids: Vec<u64>) -> Result<Reply, S::Error> {
         if ids.len() > MESSAGES_MAX as usize {
             return Err(Refusal::TooManyIds.into());
         }
+
         let shards = self.count_shards(queue).await?;
         let ids: Vec<_> = ids.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
         let find = |shard| self.read_shard(queue, shard, QueueRead::Existing { ids: ids.clone() });
+
+        // Find the shard of each id first. An id that exists in several shards is ambiguous.
         let mut writes = Vec::new();
         let mut seen = BTreeSet::new();
         for (shard, found) in (0..).zip(try_join_all((0..shards).map(find)).await?) {
@@ -239,11 +255,12 @@ impl<S: Store> Queues<S> {
             }
             writes.extend((!ids.is_empty()).then_some((shard, QueueWrite::Remove { ids })));
         }
+
         self.settle(queue, writes).await
     }
 
-    /// Makes dead messages of one shard ready again. Returns how many, and where to continue if
-    /// there may be more.
+    /// Makes dead letters in one shard ready for delivery again. Returns the number of messages,
+    /// and a cursor to resume from if there may be more.
     pub async fn redrive(
         &self,
         queue: &Bytes,
@@ -264,8 +281,8 @@ impl<S: Store> Queues<S> {
         Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
     }
 
-    /// Changes the settings of all shards in one transaction. New shards get all settings of the
-    /// existing ones.
+    /// Changes the settings of all shards in one transaction. New shards inherit every setting of
+    /// the existing shards.
     async fn configure(
         &self,
         queue: &Bytes,
@@ -279,8 +296,11 @@ impl<S: Store> Queues<S> {
         write(0, settings.clone()).check()?;
 
         let mut before = self.settings(queue, 0).await?;
-        // A cluster below feature level 4 can do it without these.
-        settings.retain(|(it, value)| !it.is_of_level_4() || *value != before.get(*it));
+        // Drop level 4 settings that would not change, so that a cluster below feature level 4 can
+        // still execute the request.
+        settings
+            .retain(|(setting, value)| !setting.is_of_level_4() || *value != before.get(*setting));
+
         let replies = loop {
             let mut wanted = before;
             settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
@@ -292,40 +312,49 @@ impl<S: Store> Queues<S> {
             let whole = wanted.to_send();
             let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
             let writes = (0..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone()));
+
+            // Adding shards would reassign FIFO groups, so the existing shards must have none.
             let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
             let mut conditions = vec![(read(0, QueueRead::Settings), Reply::of(before))];
-            conditions.extend((0..divided).map(|it| (read(it, QueueRead::Grouped), Reply::Int(0))));
+            conditions
+                .extend((0..divided).map(|shard| (read(shard, QueueRead::Grouped), Reply::Int(0))));
             if let Some(replies) = self.store.write_if(conditions, writes.collect()).await? {
                 break replies;
             }
-            // Unless another client has changed the settings meanwhile, a shard has groups.
+
+            // A condition failed. If no other client changed the settings in the meantime, then a
+            // shard has FIFO groups.
             if mem::replace(&mut before, self.settings(queue, 0).await?) == before && divided > 0 {
                 return Err(Refusal::GroupsFixShards.into());
             }
         };
+
         self.store.forget_shards(queue);
-        S::all_done(replies.into_iter().map(|it| Ok(it.accepted()?)).collect()).map(|_| Reply::Ok)
+        S::all_done(replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect())
+            .map(|_| Reply::Ok)
     }
 
-    /// Refuses what would keep a queue from going from so many shards to so many.
+    /// Returns an error if the queue cannot grow from `from` shards to `to` shards.
     async fn check_growth(&self, queue: &Bytes, from: u32, to: u32) -> Result<(), S::Error> {
         if queue.contains(&b'{') {
             return Err(Refusal::TagWithShards.into());
         }
-        let life = Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
-        if from == 1 && matches!(self.store.read(life).await?, Reply::Int(0..)) {
+        let read_ttl =
+            Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
+        if from == 1 && matches!(self.store.read(read_ttl).await?, Reply::Int(0..)) {
             return Err(Refusal::SpreadQueue.into());
         }
-        // This read is refused if the key of a new shard holds something else.
+        // These reads are rejected if the key of a new shard already holds another type.
         try_join_all((from..to).map(|shard| self.settings(queue, shard))).await.map(drop)
     }
 
-    /// Executes a read of the whole queue, and replies as a single shard would.
+    /// Executes a read across the whole queue, and replies as if the queue had a single shard.
     pub async fn read(&self, queue: &Bytes, read: QueueRead) -> Result<Reply, S::Error> {
         let shards = self.store.queue_shards(queue).await?;
         let (count, is_dead) = match read {
             _ if shards == 1 => return self.read_shard(queue, 0, read).await,
-            // The first shard has the settings. The caller of the others reads each shard.
+            // The first shard stores the settings. For the other reads in this arm, the caller
+            // reads each shard itself.
             QueueRead::Settings
             | QueueRead::Inspect(_)
             | QueueRead::Grouped
@@ -342,14 +371,16 @@ impl<S: Store> Queues<S> {
             QueueRead::Peek { count } => (count, false),
             QueueRead::Dead { count } => (count, true),
         };
+
+        // Collect messages shard by shard until the count or the reply size limit is reached.
         let mut found = Vec::new();
         let mut bytes = 0;
-        let most = count.min(MESSAGES_MAX) as usize;
+        let limit = count.min(MESSAGES_MAX) as usize;
         for shard in 0..shards {
-            if found.len() >= most || bytes > RUN_REPLY_BYTES {
+            if found.len() >= limit || bytes > RUN_REPLY_BYTES {
                 break;
             }
-            let count = (most - found.len()) as u32;
+            let count = (limit - found.len()) as u32;
             let read = if is_dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
             let more = self.read_shard(queue, shard, read).await?;
             bytes += more.value_bytes();
@@ -358,20 +389,21 @@ impl<S: Store> Queues<S> {
         Ok(Reply::Array(found))
     }
 
-    /// Deletes the queue with all its shards; false if it was not there.
+    /// Deletes the queue and all its shards. Returns false if the queue did not exist.
     pub async fn delete(&self, queue: &Bytes) -> Result<bool, S::Error> {
-        // This read is refused if the key is not a queue.
+        // This read is rejected if the key is not a queue.
         let shards = self.count_shards(queue).await?;
         let delete = |shard| self.write_shard(queue, shard, QueueWrite::Delete);
         S::all_done(join_all((1..shards).map(delete)).await)?;
-        // The first shard is deleted last, so that a retry finds the remaining ones.
+        // Delete the first shard last, so that a retry can still find the remaining shards.
         let deleted = delete(0).await;
         self.store.forget_shards(queue);
-        Ok(deleted.map_err(|why| S::step_failed(why, shards > 1))? == Reply::Int(1))
+        Ok(deleted.map_err(|error| S::step_failed(error, shards > 1))? == Reply::Int(1))
     }
 }
 
-/// Appends the number of the shard to the receipts of its leased messages, unless it is the first.
+/// Appends the shard number to the receipts of leased messages. Receipts from the first shard are
+/// left unchanged.
 pub fn add_shard_to_receipts(messages: &mut [Reply], shard: u32) {
     if shard > 0 {
         for receipt in messages.iter_mut().filter_map(QueueMessage::note_in) {

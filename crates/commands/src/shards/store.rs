@@ -1,34 +1,35 @@
-//! What the steps over shards need of the keys.
+//! The interface through which multi-shard commands read and write keys.
 
 use bytes::Bytes;
 use flin_data::UnexpectedReply;
 use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
 use flin_storage::ids::Timestamp;
 
-/// Executes operations on keys. One that is refused ends in an error.
+/// Executes operations on keys. A rejected operation returns an error.
 #[expect(async_fn_in_trait, reason = "only some of its futures are sent to other threads")]
 pub trait Store {
-    /// Why an operation has no reply.
+    /// The error that a failed operation returns.
     type Error: From<Refusal> + From<UnexpectedReply>;
 
-    /// The refusal that `error` stands for, if it is one.
+    /// Returns the rejection that `error` represents, if any.
     fn refusal_in(error: &Self::Error) -> Option<Refusal>;
 
-    /// The error of a command whose step has failed with `error`. If an earlier step `has_changed`
-    /// something, it must not say that nothing was done.
+    /// Returns the error for a command in which one step failed with `error`. If an earlier step
+    /// `has_changed` data, the returned error must not claim that the command had no effect.
     fn step_failed(error: Self::Error, has_changed: bool) -> Self::Error;
 
-    /// The results of writes that are steps of one command, or the error of that command.
+    /// Combines the results of the writes that make up one command. Returns all their values, or
+    /// the error for the command as a whole.
     fn all_done<T>(results: Vec<Result<T, Self::Error>>) -> Result<Vec<T>, Self::Error>;
 
-    /// The wall clock.
+    /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;
 
     /// Executes a write.
     async fn write(&self, write: Write) -> Result<Reply, Self::Error>;
 
-    /// Executes `writes` as one transaction, if the reads of the `conditions` have the expected
-    /// replies; else `None`. The replies may be refusals.
+    /// Executes `writes` as one transaction if every read in `conditions` returns its expected
+    /// reply. Returns `None` otherwise. Individual replies may be rejections.
     async fn write_if(
         &self,
         conditions: Vec<(Read, Reply)>,
@@ -38,20 +39,21 @@ pub trait Store {
     /// Executes a read.
     async fn read(&self, read: Read) -> Result<Reply, Self::Error>;
 
-    /// Executes several reads of one key. The replies may be refusals.
+    /// Executes several reads of one key. Individual replies may be rejections.
     async fn read_all(&self, reads: Vec<Read>) -> Result<Vec<Reply>, Self::Error>;
 
-    /// As [`Store::read`], but a transaction does not conflict with later changes of the key.
+    /// Executes a read like [`Store::read`], but later changes to the key do not conflict with the
+    /// transaction.
     async fn read_committed(&self, read: Read) -> Result<Reply, Self::Error> {
         self.read(read).await
     }
 
-    /// The number of shards of a queue, which may be from a cache.
+    /// Returns the number of shards in a queue. The value may be cached.
     async fn queue_shards(&self, queue: &Bytes) -> Result<u32, Self::Error> {
         let read = Read::Queue { key: queue.clone(), read: QueueRead::Settings };
         Ok(self.read_committed(read).await?.parse::<QueueSettings>()?.shards())
     }
 
-    /// Removes that number from the cache.
+    /// Removes the queue's shard count from the cache.
     fn forget_shards(&self, _queue: &Bytes) {}
 }

@@ -1,4 +1,4 @@
-//! The replies of the commands on topics.
+//! Runs topic commands and builds their replies.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -11,7 +11,7 @@ use crate::command::procedure::TopicAction as Action;
 use crate::reply::{key_name, plain, table};
 
 impl<S: Store> Topics<S> {
-    /// Does `action`, and returns the reply of its command.
+    /// Runs `action` and returns the reply to its command.
     pub async fn run(&self, name: &Bytes, action: Action) -> Result<Value, S::Error> {
         Ok(match action {
             Action::Create { shards, limits } => flag(self.create(name, shards, limits).await?),
@@ -63,8 +63,8 @@ impl<S: Store> Topics<S> {
             Action::ListGroups => {
                 Value::Array(self.groups(name, None).await?.into_iter().map(group).collect())
             }
-            Action::DescribeGroup(one) => {
-                self.groups(name, Some(one)).await?.pop().map_or(Value::Null, group)
+            Action::DescribeGroup(group_name) => {
+                self.groups(name, Some(group_name)).await?.pop().map_or(Value::Null, group)
             }
         })
     }

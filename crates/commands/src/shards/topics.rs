@@ -1,4 +1,5 @@
-//! Topics and streams. The shards of a topic are streams in several partitions.
+//! Topic and stream operations. A topic's shards are streams that are spread over several
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,8 @@ use super::store::Store;
 pub use crate::command::procedure::GroupMember;
 use crate::command::procedure::Limits;
 
-/// How far ahead of the node's clock a group may be set, because that of its client may be.
+/// How far ahead of the node's clock a consumer group's position may be set. The tolerance exists
+/// because the client's clock may be ahead.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 /// The session timeout of a member that does not set one.
@@ -25,26 +27,26 @@ pub const SESSION_MS: u64 = 10_000;
 
 /// The topics of a cluster.
 pub struct Topics<S> {
-    /// Where their shards are streams.
+    /// The store that holds each shard as a stream.
     pub store: S,
-    /// The shard that a pipeline has chosen for a publication.
+    /// The shard that the pipeline has already chosen to publish to, if any.
     pub chosen: Option<u32>,
 }
 
-/// Where entries are published.
+/// The stream or topic to which entries are published.
 struct Destination {
     key: Bytes,
-    /// `None`: the key is a single stream.
+    /// The number of shards, or `None` if the key is a single stream.
     shards: Option<u32>,
-    /// Whether its streams must exist already.
+    /// Whether the destination's streams must already exist.
     if_present: bool,
 }
 
-/// The shard of entries without a key. A retry has to reach the one that remembers the sequence
-/// number of its `producer`.
+/// Returns the turn number that selects the shard for entries without a key. With a `producer`, the
+/// turn is its sequence number, so that a retry reaches the shard that remembers that number.
 pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
-    /// With one counter for all topics, a client that alternates between two would reach only every
-    /// other shard of each.
+    /// Round-robin counters, indexed by a hash of the topic. With a single counter, a client that
+    /// alternates between two topics would reach only every other shard of each.
     static TURNS: [AtomicU64; 1_024] = [const { AtomicU64::new(0) }; 1_024];
 
     let round_robin =
@@ -52,10 +54,10 @@ pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
     producer.map_or_else(round_robin, |producer| producer.sequence)
 }
 
-/// The shard of an entry with this `key`, or without one in this `turn`.
+/// Returns the shard for an entry with this `key`. If the key is empty, `turn` selects the shard.
 pub fn shard_of(key: &[u8], turn: u64, shards: u32) -> u32 {
-    // The CRC that assigns keys to hash slots would leave shards empty where keys are similar, such
-    // as numbers.
+    // The CRC that maps keys to hash slots would leave some shards empty when keys are similar, as
+    // numeric keys are.
     let number = if key.is_empty() { turn } else { xxh3_64(key) };
     (number % u64::from(shards)) as u32
 }
@@ -69,10 +71,10 @@ impl Destination {
 /// An entry to be added.
 #[derive(Clone)]
 pub struct Entry {
-    /// Entries with the same key go to the same shard, and a compacted topic keeps the last of
-    /// them. Empty: any shard.
+    /// The entry's key. Entries with the same key go to the same shard, and a compacted topic keeps
+    /// only the latest of them. If the key is empty, the entry may go to any shard.
     pub key: Bytes,
-    /// Fields and values in turn.
+    /// Alternating field names and values.
     pub fields: Vec<Bytes>,
 }
 
@@ -80,48 +82,48 @@ pub struct Entry {
 #[derive(Default)]
 struct ShardEntries {
     positions: Vec<usize>,
-    /// The key of each, and its fields.
+    /// The key and the fields of each entry.
     entries: Vec<(Bytes, Vec<Bytes>)>,
 }
 
-/// Where an entry was added.
+/// The location of a published entry.
 pub struct Published {
     /// The key of the shard.
     pub stream: Bytes,
-    /// `None`: the producer had published it before.
+    /// The entry's id, or `None` if the producer had already published the entry.
     pub id: Option<Bytes>,
 }
 
-/// Where the entries of a batch were added.
+/// The location of a published batch of entries.
 pub struct PublishedBatch {
     /// The key of the shard.
     pub stream: Bytes,
-    /// The ids of the first and the last entry; those between them are consecutive. `None`: the
-    /// producer had published the batch before.
+    /// The ids of the first and last entries, between which all ids are consecutive. `None` if the
+    /// producer had already published the batch.
     pub ids: Option<[Bytes; 2]>,
 }
 
-/// A topic, or a stream as if it were one.
+/// A description of a topic, or of a plain stream treated as a topic.
 pub struct Topic {
     /// The values of [`STREAM_LIMITS`].
     pub limits: [u64; STREAM_LIMITS.len()],
-    /// The key and the size of each shard, by number.
+    /// The key and size of each shard, ordered by shard number.
     pub shards: Vec<(Bytes, StreamSummary)>,
-    /// Whether it has consumer groups.
+    /// Whether it supports consumer groups, which is true for a topic and false for a plain stream.
     pub has_groups: bool,
 }
 
-/// A consumer group of a topic, with its lags.
+/// A topic's consumer group, with its lag in each shard.
 pub struct Group {
-    /// Its members and positions.
+    /// The group's members and positions.
     pub description: GroupDescription,
-    /// The number of entries after its position in each shard.
+    /// The number of entries after the group's position, for each shard.
     pub lags: Vec<u64>,
 }
 
 impl<S: Store> Topics<S> {
-    /// Creates a topic with its shards; false if it exists already with as many. Shards that exist
-    /// keep their limits.
+    /// Creates a topic and its shards. Returns false if the topic already exists with the same
+    /// number of shards. Existing shards keep their limits.
     pub async fn create(
         &self,
         name: &Bytes,
@@ -130,8 +132,9 @@ impl<S: Store> Topics<S> {
     ) -> Result<bool, S::Error> {
         let write = TopicWrite::Create { shards };
         let created = self.store.write(Write::Topic { key: name.clone(), write }).await?;
-        // The shards exist from now on, so that publishing never has to create one while the topic
-        // is being deleted.
+
+        // Create the shards up front, so that publishing never has to create a shard while the
+        // topic is being deleted.
         let complete = |shard| async move {
             let key = shard_key(name, shard);
             match self.summary(&key).await? {
@@ -139,12 +142,13 @@ impl<S: Store> Topics<S> {
                 None => self.write_stream(key, StreamWrite::Limit(limits)).await,
             }
         };
+
         let is_new = created == Reply::Int(1);
         let completed = S::all_done(join_all((0..shards).map(complete)).await);
-        completed.map(|_| is_new).map_err(|why| S::step_failed(why, is_new))
+        completed.map(|_| is_new).map_err(|error| S::step_failed(error, is_new))
     }
 
-    /// Sets the given limits of all shards, or of a stream.
+    /// Sets the given limits on every shard of a topic, or on a plain stream.
     pub async fn limit(&self, name: &Bytes, limits: Limits) -> Result<(), S::Error> {
         let (streams, is_topic) = self.streams(name).await?;
         if !is_topic && !self.exists(name).await? {
@@ -154,7 +158,7 @@ impl<S: Store> Topics<S> {
         S::all_done(join_all(streams.into_iter().map(limit)).await).map(drop)
     }
 
-    /// The topic or stream of this name, if there is one.
+    /// Describes the topic or stream with this name, if it exists.
     pub async fn describe(&self, name: &Bytes) -> Result<Option<Topic>, S::Error> {
         let (streams, has_groups) = self.streams(name).await?;
         let summaries = try_join_all(streams.iter().map(|key| self.summary(key))).await?;
@@ -167,7 +171,8 @@ impl<S: Store> Topics<S> {
         Ok(Some(Topic { limits: limits.unwrap_or_default(), shards: shards.collect(), has_groups }))
     }
 
-    /// Adds entries, those of one shard together. If it fails, some shards may have theirs.
+    /// Publishes entries, with one write per shard. If the call fails, some shards may still have
+    /// received their entries.
     pub async fn publish(
         &self,
         name: &Bytes,
@@ -187,10 +192,11 @@ impl<S: Store> Topics<S> {
         self.publish_with(name, |to| self.append_batch(to, batch.clone(), producer.clone())).await
     }
 
-    /// Calls `append` with what `name` stands for.
+    /// Resolves `name` to a destination and calls `append` with it.
     ///
-    /// A pipeline, or a client that knows the shards of a topic, names one of them. Then the topic
-    /// need not be read, and a shard that was deleted with its topic does not come back.
+    /// A pipeline, or a client that knows the topic's shards, names a shard directly. In that case
+    /// the topic does not have to be read, and a shard that was deleted along with its topic is not
+    /// recreated.
     async fn publish_with<T, F: Future<Output = Result<T, S::Error>>>(
         &self,
         name: &Bytes,
@@ -200,7 +206,7 @@ impl<S: Store> Topics<S> {
         if let Some(key) = chosen.or_else(|| split_shard(name).map(|_| name.clone())) {
             let result = append(Destination { key, shards: None, if_present: true }).await;
             match result.as_ref().err().and_then(S::refusal_in) {
-                // A topic may have a name of this form, too.
+                // The name only looks like a shard's name, and may belong to a topic.
                 Some(Refusal::WrongType) => {}
                 Some(Refusal::NoTopic) if self.chosen.is_some() => {}
                 _ => return result,
@@ -208,7 +214,7 @@ impl<S: Store> Topics<S> {
         }
 
         let shards = self.shards(name).await?;
-        // While a topic is being deleted its name must not become a new stream.
+        // While a topic is being deleted, publishing must not create a new stream under its name.
         if shards.is_none() && !self.exists(name).await? && self.exists(&shard_key(name, 0)).await?
         {
             return Err(Refusal::NoTopic.into());
@@ -241,9 +247,9 @@ impl<S: Store> Topics<S> {
     ) -> Result<Vec<Published>, S::Error> {
         let turn = to.shards.map_or(0, |_| next_turn(&to.key, producer.as_ref()));
         let mut parts: BTreeMap<u32, ShardEntries> = BTreeMap::new();
-        for (at, Entry { key, fields }) in entries.into_iter().enumerate() {
+        for (position, Entry { key, fields }) in entries.into_iter().enumerate() {
             let part = parts.entry(shard_of(&key, turn, to.shards.unwrap_or(1))).or_default();
-            part.positions.push(at);
+            part.positions.push(position);
             part.entries.push((key, fields));
         }
 
@@ -257,31 +263,35 @@ impl<S: Store> Topics<S> {
             let write = StreamWrite::Append { entries, producer, if_present };
             writes.push(self.write_stream(key, write));
         }
+
         let replies = S::all_done(join_all(writes).await)?;
+
+        // Return the results in the order of the request.
         let mut placed = Vec::new();
         for ((stream, places), reply) in places.into_iter().zip(replies) {
             let mut ids = reply.parse::<Option<Vec<Bytes>>>()?.unwrap_or_default().into_iter();
-            for at in places {
-                placed.push((at, Published { stream: stream.clone(), id: ids.next() }));
+            for position in places {
+                placed.push((position, Published { stream: stream.clone(), id: ids.next() }));
             }
         }
-        placed.sort_unstable_by_key(|(at, _)| *at);
+        placed.sort_unstable_by_key(|(position, _)| *position);
         Ok(placed.into_iter().map(|(_, place)| place).collect())
     }
 
-    /// Deletes a topic with its shards, or a stream; false if there is neither.
+    /// Deletes a topic and its shards, or a plain stream. Returns false if neither exists.
     pub async fn delete(&self, name: &Bytes) -> Result<bool, S::Error> {
         let Some(topic) = self.describe(name).await? else { return Ok(false) };
         let delete = |key: &Bytes| self.store.write(Write::Delete { keys: vec![key.clone()] });
-        // The topic goes last, so that a retry finds the remaining shards.
+        // Delete the topic's key last, so that a retry can still find the remaining shards.
         if topic.has_groups {
             S::all_done(join_all(topic.shards.iter().map(|(key, _)| delete(key))).await)?;
         }
-        Ok(delete(name).await.map_err(|why| S::step_failed(why, topic.has_groups))?
+        Ok(delete(name).await.map_err(|error| S::step_failed(error, topic.has_groups))?
             == Reply::Int(1))
     }
 
-    /// Adds a member to a group, or renews its session; returns its shards.
+    /// Adds a member to a consumer group, or renews its session. Returns the shards assigned to the
+    /// member.
     pub async fn join(
         &self,
         topic: &Bytes,
@@ -290,7 +300,7 @@ impl<S: Store> Topics<S> {
         let GroupMember { group, member, session_ms, start } = membership;
         let join = |start| TopicGroupWrite::Join { member: member.clone(), session_ms, start };
         if start == StartPosition::Now {
-            // Only a new group needs the ends of the shards.
+            // Only a new consumer group needs each shard's last id, so try without them first.
             match self.change(topic, &group, join(None)).await {
                 Err(error) if S::refusal_in(&error) == Some(Refusal::NoGroup) => {}
                 result => return Ok(result?.parse()?),
@@ -300,7 +310,7 @@ impl<S: Store> Topics<S> {
         Ok(self.change(topic, &group, join(Some(start))).await?.parse()?)
     }
 
-    /// Moves the position of a group without members.
+    /// Moves the position of a consumer group that has no members.
     pub async fn seek(
         &self,
         topic: &Bytes,
@@ -311,7 +321,7 @@ impl<S: Store> Topics<S> {
         self.change(topic, group, TopicGroupWrite::Seek { start }).await.map(drop)
     }
 
-    /// Changes a group. Its state is in the partition of the topic.
+    /// Applies a write to a consumer group. The group's state is stored in the topic's partition.
     pub async fn change(
         &self,
         topic: &Bytes,
@@ -322,41 +332,53 @@ impl<S: Store> Topics<S> {
         self.store.write(Write::Topic { key: topic.clone(), write }).await
     }
 
-    /// Stores how far shards have been read, unless that is beyond the end of one.
+    /// Commits a consumer group's read positions. Rejects a position beyond the end of its shard.
     pub async fn commit(
         &self,
         topic: &Bytes,
         group: &Bytes,
         positions: Vec<Position>,
     ) -> Result<Reply, S::Error> {
-        let is_checked = |it: &&Position| it.id != EntryId::default() && it.shard < SHARDS_MAX;
-        let shards: BTreeSet<_> = positions.iter().filter(is_checked).map(|it| it.shard).collect();
+        let is_checked =
+            |position: &&Position| position.id != EntryId::default() && position.shard < SHARDS_MAX;
+        let shards: BTreeSet<_> =
+            positions.iter().filter(is_checked).map(|position| position.shard).collect();
         let ends = self.ends(shards.iter().map(|shard| shard_key(topic, *shard)).collect()).await?;
         let ends: BTreeMap<_, _> = shards.into_iter().zip(ends).collect();
         let mut beyond = positions.clone();
-        beyond.retain(|it| ends.get(&it.shard).is_some_and(|end| it.id > *end));
+        beyond.retain(|position| ends.get(&position.shard).is_some_and(|end| position.id > *end));
 
-        // A member that has lost its shard is told that. And a seek may have put the group there.
+        // A position beyond the end is not an error in two cases: the member has lost the shard,
+        // which the reply tells it, or a seek has already put the group at that position.
         if !beyond.is_empty() {
-            let unmoved =
-                |it: &Position| Position { id: EntryId::default(), release: false, ..*it };
-            let ask = TopicGroupWrite::Commit { positions: beyond.iter().map(unmoved).collect() };
-            let is_owner: Vec<bool> = self.change(topic, group, ask).await?.parse()?;
+            let unmoved = |position: &Position| Position {
+                id: EntryId::default(),
+                release: false,
+                ..*position
+            };
+            let probe = TopicGroupWrite::Commit { positions: beyond.iter().map(unmoved).collect() };
+            let is_owner: Vec<bool> = self.change(topic, group, probe).await?.parse()?;
             if is_owner.contains(&true) {
                 let stored = self.positions(topic, Some(group.clone())).await?.remove(0).shards;
-                let moves = |it: &Position| {
-                    stored.get(it.shard as usize).map(|it| it.position) != Some(it.id)
+                let moves = |position: &Position| {
+                    stored.get(position.shard as usize).map(|shard| shard.position)
+                        != Some(position.id)
                 };
-                if beyond.iter().zip(is_owner).any(|(it, is_owner)| is_owner && moves(it)) {
+                if beyond
+                    .iter()
+                    .zip(is_owner)
+                    .any(|(position, is_owner)| is_owner && moves(position))
+                {
                     return Err(Refusal::PositionBeyondEnd.into());
                 }
             }
         }
+
         self.change(topic, group, TopicGroupWrite::Commit { positions }).await
     }
 
-    /// The positions in all shards that `since` stands for. Each shard returns its own last id,
-    /// because clocks differ.
+    /// Resolves `since` to a start position in every shard. Each shard reports its own last id,
+    /// because the shards' clocks differ.
     async fn start(&self, topic: &Bytes, since: StartPosition) -> Result<Start, S::Error> {
         if let StartPosition::After(id) = since
             && id.ms <= self.store.now().0 + CLOCK_TOLERANCE_MS
@@ -371,14 +393,15 @@ impl<S: Store> Topics<S> {
         }
     }
 
-    /// The last id of each stream.
+    /// Returns the last id of each stream.
     async fn ends(&self, streams: Vec<Bytes>) -> Result<Vec<EntryId>, S::Error> {
         let last = |key| self.store.read_committed(Read::Stream { key, read: StreamRead::Last });
         let ends = try_join_all(streams.into_iter().map(last)).await?;
         Ok(ends.into_iter().map(Reply::parse).collect::<Result<_, _>>()?)
     }
 
-    /// As [`Topics::groups`] without the lags, for which every shard has to be asked.
+    /// Returns the same as [`Topics::groups`] but without the lags, which require a read of every
+    /// shard.
     pub async fn positions(
         &self,
         topic: &Bytes,
@@ -391,7 +414,7 @@ impl<S: Store> Topics<S> {
         Ok(if is_one { vec![reply.parse()?] } else { reply.parse()? })
     }
 
-    /// All groups of a topic, or the one called `name`.
+    /// Returns all consumer groups of a topic, or only the group called `name`.
     pub async fn groups(&self, topic: &Bytes, name: Option<Bytes>) -> Result<Vec<Group>, S::Error> {
         let groups = self.positions(topic, name).await?;
         let shards = groups.first().map_or(0, |group| group.shards.len());
@@ -407,21 +430,21 @@ impl<S: Store> Topics<S> {
 
         let without_lags = |description| Group { description, lags: Vec::new() };
         let mut groups: Vec<_> = groups.into_iter().map(without_lags).collect();
-        for of_shard in lags {
-            for (group, lag) in groups.iter_mut().zip(of_shard?) {
+        for shard_lags in lags {
+            for (group, lag) in groups.iter_mut().zip(shard_lags?) {
                 group.lags.push(lag.parse()?);
             }
         }
         Ok(groups)
     }
 
-    /// The number of shards; `None` unless `name` is a topic.
+    /// Returns the number of shards, or `None` if `name` is not a topic.
     pub async fn shards(&self, name: &Bytes) -> Result<Option<u32>, S::Error> {
         let read = Read::Topic { key: name.clone(), read: TopicRead::Shards };
         Ok(self.store.read_committed(read).await?.parse()?)
     }
 
-    /// The streams that a name stands for, and whether they are the shards of a topic.
+    /// Returns the streams that `name` refers to, and whether they are the shards of a topic.
     pub async fn streams(&self, name: &Bytes) -> Result<(Vec<Bytes>, bool), S::Error> {
         Ok(match self.shards(name).await? {
             Some(count) => ((0..count).map(|shard| shard_key(name, shard)).collect(), true),

@@ -1,8 +1,9 @@
-//! Golden scripts, in `tests/scripts`: one for each family of commands.
+//! Runs the golden scripts in `tests/scripts`. There is one script per command family.
 //!
-//! A line such as `> SET key "a value"` is a request, as in `redis-cli`. Each runs twice, on two
-//! databases: in a transaction, and by the operations that its dry run asks for. The replies must
-//! be the same. `UPDATE_GOLDENFILES=1` writes them into the scripts.
+//! A line such as `> SET key "a value"` is a request in `redis-cli` syntax. Each request runs
+//! twice, on two separate databases: once in a transaction, and once as the operations that its dry
+//! run produces. Both runs must return the same reply. Set `UPDATE_GOLDENFILES=1` to write the
+//! replies to the scripts.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -41,7 +42,7 @@ impl Runner for ScriptRunner {
         let mut input = BytesMut::from(format!("{}\r\n", line.name).as_str());
         let arguments =
             RequestDecoder::new(Limits::default()).decode(&mut input)?.ok_or("no request")?;
-        let command = Command::find(&arguments[0]).filter(|it| it.accepts(arguments.len()));
+        let command = Command::find(&arguments[0]).filter(|found| found.accepts(arguments.len()));
         let command = command.ok_or("no command has this name and so many arguments")?;
         let call = Call::new(command, Database::DEFAULT, arguments);
 
@@ -51,7 +52,7 @@ impl Runner for ScriptRunner {
     }
 }
 
-/// Does what a node does for a command over several Raft groups.
+/// Runs `call` the way a node runs a command that spans several Raft groups.
 fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
     let Ok(Some(Procedure::Operations(operations))) = call.procedure(&Partitioner::new(PARTITIONS))
     else {
@@ -116,6 +117,7 @@ fn every_command_on_keys_is_in_a_script() {
     let sent: BTreeSet<String> = requests.map(str::to_lowercase).collect();
 
     let on_keys = Command::all().iter().filter(|command| command.scope != Scope::Connection);
-    let missing: Vec<_> = on_keys.map(|it| it.name).filter(|name| !sent.contains(*name)).collect();
+    let missing: Vec<_> =
+        on_keys.map(|command| command.name).filter(|name| !sent.contains(*name)).collect();
     assert_eq!(missing, [""; 0]);
 }

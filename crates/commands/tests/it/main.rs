@@ -1,4 +1,4 @@
-//! The commands without a server.
+//! Tests that run commands without a server.
 
 mod golden;
 #[path = "../../examples/commands/page.rs"]

@@ -1,4 +1,4 @@
-//! A database in memory, and the surroundings of a client that may do everything.
+//! An in-memory database, and an environment for a client that has every permission.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::BoxFuture;
 
 pub const PARTITIONS: u16 = 4;
-/// The time of every script: 1,700,000,000 seconds after the epoch.
+/// The fixed time at which every script runs: 1,700,000,000 seconds after the Unix epoch.
 pub const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-/// Partitions without keys. What a script writes stays in its transaction.
+/// A set of empty partitions. A script's writes stay in its transaction.
 pub struct Empty;
 
 impl Reader for Empty {
@@ -56,7 +56,7 @@ impl Source for Empty {
     }
 }
 
-/// A node without other clients.
+/// The environment of a node that has no other clients.
 pub struct Alone {
     scripting: Arc<Scripting>,
     messages: Arc<dyn Messages>,

@@ -1,11 +1,11 @@
-//! The table of commands.
+//! Tests for the command table.
 
 use bytes::Bytes;
 use flin_commands::Command;
 
 #[test]
 fn the_generated_page_is_committed() {
-    // At run time: a build may be shared by several checkouts.
+    // Read the path at run time, because several checkouts may share one build.
     let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
     let path = format!("{package}/../../docs/reference/commands.md");
     let committed = std::fs::read_to_string(path).expect("docs/reference/commands.md is committed");

@@ -1,4 +1,4 @@
-//! A key in the write buffer: what the engine holds, and what the run makes of it.
+//! A key in the write buffer, with both its stored state in the engine and the run's changes to it.
 
 use bytes::Bytes;
 
@@ -9,27 +9,27 @@ use crate::keys::{EngineKey, Kind, Record, RecordHeader, indexes};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 pub(super) struct BufferedKey {
-    /// The header of the engine's record; `None` if it has none.
+    /// The header of the record in the engine, or `None` if the engine has no record.
     pub stored: Option<RecordHeader>,
     /// The [first timer](Record::first_timer) of the engine's record.
     pub stored_timer: Option<Timestamp>,
-    /// The length that the engine's hash index has, see [`indexes`].
+    /// The length stored in the engine's hash index. See [`indexes`].
     pub stored_length: Option<u32>,
     /// The record as the run sees it. Its namespace is in `element_changes`.
     pub current: Option<Record>,
-    /// Whether `current` lacks its value, which was not read from the engine.
+    /// Whether `current` lacks its value because the value was not read from the engine.
     pub without_value: bool,
     /// Whether `current` differs from the engine's record.
     pub changed: bool,
-    /// The last log entry that has used the key.
+    /// The last log entry that used the key.
     pub used_by: LogIndex,
-    /// Whether that entry has changed the record.
+    /// Whether that entry changed the record.
     pub changed_by_entry: bool,
-    /// What the run has changed about the elements of a collection.
+    /// The run's changes to the elements, if the key is a collection.
     pub element_changes: ElementChanges,
 }
 
-/// A user key in the buffer, to read and to change.
+/// A handle for reading and modifying a user key in the buffer.
 pub(crate) struct KeyEntry<'o> {
     pub(super) key: &'o mut BufferedKey,
     pub(super) name: &'o [u8],
@@ -38,11 +38,12 @@ pub(crate) struct KeyEntry<'o> {
     pub(super) memory_bytes: &'o mut usize,
 }
 
-/// A user key for writes that do not depend on the old value, which then need not be read.
+/// A handle to a user key for writes that do not depend on the old value, so the value does not
+/// have to be read.
 pub(crate) struct KeyEntryWithoutValue<'o>(pub(super) KeyEntry<'o>);
 
 impl BufferedKey {
-    /// A key with the engine's record.
+    /// Creates a buffered key from the record in the engine.
     pub fn new(record: Option<Record>) -> Self {
         let element_changes = ElementChanges::new(record.as_ref());
         BufferedKey {
@@ -58,7 +59,7 @@ impl BufferedKey {
         }
     }
 
-    /// A plain string that is known only by its entry in an index.
+    /// Creates a buffered key for a plain string that is known only from its index entry.
     pub fn of_index(entry: &Record) -> Self {
         BufferedKey {
             stored_length: entry.value.first_chunk().copied().map(u32::from_be_bytes),
@@ -67,8 +68,8 @@ impl BufferedKey {
         }
     }
 
-    /// See [`Record::data_bytes`]. `None` for an absent key, and if neither its value nor its
-    /// length was read.
+    /// Returns the key's [`Record::data_bytes`], or `None` if the key is absent or if neither its
+    /// value nor its length was read.
     pub fn data_bytes(&self) -> Option<u64> {
         match self.without_value {
             true => self.stored_length.map(u64::from),
@@ -76,8 +77,8 @@ impl BufferedKey {
         }
     }
 
-    /// Notes that the log entry at `index` uses the key; returns whether it does so for the first
-    /// time.
+    /// Records that the log entry at `index` uses the key. Returns whether this is the entry's
+    /// first use of the key.
     pub fn begin_use(&mut self, index: LogIndex) -> bool {
         let is_first = self.used_by != index;
         if is_first {
@@ -94,16 +95,18 @@ impl BufferedKey {
         self.current.as_ref().map_or(0, |record| record.value.len())
     }
 
-    /// Adds the edits of the record, and of its row in the index of timers.
+    /// Adds the edits for the record and for its row in the timer index.
     pub fn write(&self, partition: PartitionId, key: &[u8], edits: &mut RecordEdits<'_>) {
         if self.stored.is_none() && self.current.is_none() {
             return;
         }
+
         let placed = self.current.as_ref().zip(self.element_changes.namespace.as_ref());
         let placed = placed
             .filter(|(record, _)| record.extent().count > 0)
-            .map(|(record, it)| Record { namespace: Some(it.clone()), ..record.clone() });
-        let replaced = self.stored.map(|it| indexes::entry_of_header(it, self.stored_length));
+            .map(|(record, name)| Record { namespace: Some(name.clone()), ..record.clone() });
+        let replaced =
+            self.stored.map(|header| indexes::entry_of_header(header, self.stored_length));
         let record = placed.as_ref().or(self.current.as_ref());
         edits.record(partition, key, record, replaced.unwrap_or_default());
 
@@ -115,11 +118,16 @@ impl BufferedKey {
         }
     }
 
-    /// At most what [`BufferedKey::write`] writes, unless it has timers.
+    /// Returns an upper bound on the bytes that [`BufferedKey::write`] writes, assuming that the
+    /// key has no timers.
     pub fn edit_bytes_max(&self, key: &[u8]) -> usize {
         EngineKey::Data(key).size_bytes()
             + self.current.as_ref().map_or(0, Record::size_bytes)
-            + self.element_changes.namespace.as_ref().map_or(0, |it| size_of::<u32>() + it.len())
+            + self
+                .element_changes
+                .namespace
+                .as_ref()
+                .map_or(0, |name| size_of::<u32>() + name.len())
     }
 }
 
@@ -128,7 +136,7 @@ impl KeyEntry<'_> {
         self.key.current.as_ref()
     }
 
-    /// Has to precede the first element of a collection that has none.
+    /// Prepares an empty collection for elements. Must be called before the first element is added.
     pub(super) fn begin_elements(&mut self) {
         let changes = &mut self.key.element_changes;
         let ledger = &mut *self.ledger;
@@ -139,18 +147,18 @@ impl KeyEntry<'_> {
         }
     }
 
-    /// Counts memory that the entry takes besides its record.
+    /// Accounts for memory that the entry uses in addition to its record.
     pub fn add_memory_bytes(&mut self, bytes: usize) {
         *self.memory_bytes += bytes;
     }
 
-    /// The version that a change gives the record; `None` below feature level 3.
+    /// Returns the version that a change would give the record, or `None` below feature level 3.
     pub fn next_version(&self) -> Option<u64> {
         self.ledger.version
     }
 
-    /// Replaces the record and returns the old one. Elements are kept only if the data type stays
-    /// the same, and can have some.
+    /// Replaces the record and returns the old one. The elements are kept only if the data type
+    /// stays the same and the new record can have elements.
     pub fn set(&mut self, record: Record) -> Option<Record> {
         self.set_with_version(Record { version: self.next_version(), ..record })
     }
@@ -165,10 +173,12 @@ impl KeyEntry<'_> {
         if self.ledger.is_kept() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), Some(record.data_bytes()));
         }
+
         *self.memory_bytes += record.value.len();
         let new = record.header();
         let old = self.key.current.replace(record.without_namespace());
         self.key.note_change();
+
         match &old {
             Some(old) => {
                 *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
@@ -186,50 +196,52 @@ impl KeyEntry<'_> {
         if self.ledger.is_kept() {
             self.ledger.size.replace(self.name, self.key.data_bytes(), None);
         }
+
         let old = self.key.current.take()?;
         self.ledger.note_removal(self.name, old.expires);
         self.key.note_change();
         *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
         *self.key_count = self.key_count.saturating_sub(1);
+
         if old.header().has_elements() {
             self.key.element_changes.clear();
         }
         Some(old)
     }
 
-    /// As [`KeyEntry::set`], but removes the key if `record` has already expired at `now`.
+    /// Works like [`KeyEntry::set`], but removes the key if `record` has already expired at `now`.
     pub fn set_unless_due(&mut self, record: Record, now: Timestamp) -> Option<Record> {
         if record.is_due(now) { self.remove() } else { self.set(record) }
     }
 }
 
 impl KeyEntryWithoutValue<'_> {
-    /// The data type of the record; `None` if there is no record.
+    /// Returns the record's data type, or `None` if there is no record.
     pub fn kind(&self) -> Option<Kind> {
         self.0.record().map(|record| record.kind)
     }
 
-    /// When the record expires; the outer `None`: there is no record.
+    /// Returns the record's expiry time. The outer `None` means that there is no record.
     pub fn expires(&self) -> Option<Option<Timestamp>> {
         self.0.record().map(Record::key_expiry)
     }
 
-    /// As [`KeyEntry::set`].
+    /// Works like [`KeyEntry::set`].
     pub fn set(&mut self, record: Record) {
         self.0.set(record);
     }
 
-    /// As [`KeyEntry::set`], but the record keeps its version.
+    /// Works like [`KeyEntry::set`], but `record` keeps its own version.
     pub fn restore(&mut self, record: Record) {
         self.0.set_with_version(record);
     }
 
-    /// As [`KeyEntry::set_unless_due`].
+    /// Works like [`KeyEntry::set_unless_due`].
     pub fn set_unless_due(&mut self, record: Record, now: Timestamp) {
         self.0.set_unless_due(record, now);
     }
 
-    /// Removes the record; returns whether there was one.
+    /// Removes the record. Returns whether there was one.
     pub fn remove(&mut self) -> bool {
         self.0.remove().is_some()
     }

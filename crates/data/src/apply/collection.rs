@@ -1,4 +1,4 @@
-//! A collection that is being changed.
+//! Modifies a collection in the write buffer.
 
 use std::ops::Range;
 
@@ -14,9 +14,10 @@ use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
-/// About the memory that a changed element takes besides its bytes.
+/// The approximate memory overhead of a changed element, on top of its own bytes.
 const CHANGE_BYTES: usize = 96;
-/// So many elements are worth a range tombstone, which slows down later reads a little.
+/// The minimum number of elements that justifies a range tombstone, which slightly slows down later
+/// reads.
 const RANGE_ELEMENTS_MIN: u64 = 2_048;
 
 /// The collection at a key. [`Collection::finish`] writes its record.
@@ -28,25 +29,27 @@ pub(crate) struct Collection<'o> {
     kind: Kind,
     pub layout: Layout,
     pub extent: Extent,
-    /// What the data type keeps in the record, behind the extent.
+    /// The type-specific data that follows the extent in the record.
     pub metadata: Bytes,
-    /// The expiry that clients have given to the key.
+    /// The expiry time that clients have set on the key.
     pub key_expiry: Option<Timestamp>,
-    /// Only of a hash with fields that expire.
+    /// The field expiry times. Only present for a hash with expiring fields.
     pub field_expiries: Option<FieldExpiries>,
-    /// The version that a change gives it, if it has one.
+    /// The version that a change gives the collection, if it is versioned.
     version: Option<LogIndex>,
     pub is_changed: bool,
 }
 
-/// Whether the metadata of such a collection begin with the index of the log entry that changed it
-/// last. Without it, WATCH would miss changes that leave the extent as it was.
+/// Returns whether the metadata of a collection of this kind starts with the index of the log entry
+/// that last changed it. Without that index, `WATCH` would miss changes that leave the extent
+/// unchanged.
 fn keeps_last_change(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Set | Kind::List)
 }
 
 impl PartitionBuffer<'_> {
-    /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
+    /// Returns the collection at `key`, which is empty if the key does not exist. Returns `None` if
+    /// the key holds another data type.
     pub fn collection(
         &mut self,
         key: &Bytes,
@@ -56,6 +59,7 @@ impl PartitionBuffer<'_> {
         let reader = self.reader;
         let partition = self.partition();
         let version = self.version_of(kind);
+
         let entry = self.entry(key, now)?;
         let (extent, metadata) = match entry.record() {
             None => Default::default(),
@@ -64,6 +68,7 @@ impl PartitionBuffer<'_> {
                 Extent::decode(record.value.clone()).map_err(|_| unreadable_record(partition))?
             }
         };
+
         Ok(Some(Collection {
             reader,
             partition,
@@ -82,22 +87,23 @@ impl PartitionBuffer<'_> {
 }
 
 impl Collection<'_> {
-    /// The record from before the change.
+    /// Returns the record as it was before the change.
     pub fn record(&self) -> Option<&Record> {
         self.entry.record()
     }
 
-    /// Whether the entry's feature level allows the layouts and algorithms of format 3.
+    /// Returns whether the log entry's feature level allows the layouts and algorithms of format 3.
     pub fn allows_format_3(&self) -> bool {
         self.entry.next_version().is_some()
     }
 
-    /// Whether it is stored in blocks, or is new and will be.
+    /// Returns whether the collection is stored in blocks, or is new and will be.
     pub fn uses_blocks(&self) -> bool {
         self.layout == Layout::Blocks || (self.record().is_none() && self.allows_format_3())
     }
 
-    /// Stores it in blocks, of which the record has `metadata`.
+    /// Switches the collection to the block layout, and stores the blocks' `metadata` in its
+    /// record.
     pub fn set_blocks(&mut self, metadata: impl Into<Bytes>) {
         (self.layout, self.metadata, self.is_changed) = (Layout::Blocks, metadata.into(), true);
     }
@@ -109,7 +115,7 @@ impl Collection<'_> {
         Ok(all)
     }
 
-    /// Puts an element; returns whether it is new.
+    /// Inserts or replaces an element. Returns whether the element is new.
     pub fn put(&mut self, element: Bytes, value: Bytes) -> Result<bool> {
         let old = self.get(&element)?;
         match &old {
@@ -126,7 +132,7 @@ impl Collection<'_> {
         Ok(Some(old))
     }
 
-    /// Puts an element that is known to be absent, without a read.
+    /// Inserts an element that is known to be absent, without reading it.
     pub fn insert_new(&mut self, element: Bytes, value: Bytes) {
         if self.extent.count == 0 {
             self.entry.begin_elements();
@@ -136,14 +142,14 @@ impl Collection<'_> {
         self.change(element, Some(value));
     }
 
-    /// Replaces an element that is known to have a value of `old_bytes`, without a read.
+    /// Replaces an element whose value is known to be `old_bytes` long, without reading it.
     pub fn replace(&mut self, element: Bytes, old_bytes: usize, value: Bytes) {
         self.extent.bytes += value.len() as u64;
         self.subtract_bytes(old_bytes);
         self.change(element, Some(value));
     }
 
-    /// Removes an element that is known to have a value of `value_bytes`, without a read.
+    /// Removes an element whose value is known to be `value_bytes` long, without reading it.
     pub fn remove_existing(&mut self, element: Bytes, value_bytes: usize) {
         self.extent.count = self.extent.count.saturating_sub(1);
         if self.kind.has_members() && self.allows_format_3() {
@@ -153,8 +159,9 @@ impl Collection<'_> {
         self.change(element, None);
     }
 
-    /// Removes the first elements from `start` on, which is the same in all calls. Each comes with
-    /// its bytes and those of its value.
+    /// Removes the first elements, beginning at `start`, which must be the same in every call. Each
+    /// item in `first` identifies an element and gives the combined size of the element and its
+    /// value.
     pub fn remove_first<T: Copy>(
         &mut self,
         start: Bytes,
@@ -162,7 +169,7 @@ impl Collection<'_> {
         element: impl Fn(T) -> Bytes,
     ) {
         if !self.removes_as_range(first.len() as u64) {
-            for (element, bytes) in first.iter().map(|(it, bytes)| (element(*it), bytes)) {
+            for (element, bytes) in first.iter().map(|(id, bytes)| (element(*id), bytes)) {
                 let value_bytes = bytes - element.len();
                 self.remove_existing(element, value_bytes);
             }
@@ -174,14 +181,14 @@ impl Collection<'_> {
         self.remove_range(start..end.into(), first.len() as u64, bytes);
     }
 
-    /// Whether so many elements may be [removed as a range](Collection::remove_range). A `Prepare`
-    /// names each element instead.
+    /// Returns whether `count` elements may be [removed as a range](Collection::remove_range). An
+    /// optimistic transaction never removes a range, because its `Prepare` lists each element.
     pub fn removes_as_range(&self, count: u64) -> bool {
         count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_workspace
     }
 
-    /// Removes the `count` elements in `range`, which have `bytes` with their values. All ranges of
-    /// one key must have the same start.
+    /// Removes the `count` elements in `range`, which total `bytes` including their values. All
+    /// ranges removed from one key must have the same start.
     pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
         self.entry.key.element_changes.remove_range(range);
         self.extent.count = self.extent.count.saturating_sub(count);
@@ -212,21 +219,23 @@ impl Collection<'_> {
         self.extent.bytes = self.extent.bytes.saturating_sub(bytes as u64);
     }
 
-    /// Gives it a new version.
+    /// Gives the collection a new version.
     pub fn touch(mut self) {
         self.is_changed = true;
         self.finish();
     }
 
-    /// Updates the record. A collection without elements is removed, unless its data type has
-    /// metadata to keep.
+    /// Updates the record. An empty collection is removed unless its data type has metadata to
+    /// keep.
     pub fn finish(mut self) {
         let version = self.version.filter(|_| self.is_changed);
-        let field_expiries =
-            self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
+        let field_expiries = self
+            .field_expiries
+            .map(|expiries| FieldExpiries { of_key: self.key_expiry, ..expiries });
+
         if self.layout == Layout::Blocks {
-            // Below level 3 the record has no version of its own, and must change with its blocks
-            // all the same.
+            // Below feature level 3, the record has no version of its own, but it must still change
+            // whenever its blocks do.
             if let Some(version) = version {
                 self.extent.first = if self.allows_format_3() { 0 } else { version.0 };
             }
@@ -242,20 +251,25 @@ impl Collection<'_> {
         } else if let Some(version) = version {
             self.extent.first = version.0;
         }
+
         if self.extent.count == 0 && self.metadata.is_empty() {
-            // The elements were removed one by one or all at once. Removing the record would clear
-            // them again, which costs a scan.
+            // The elements have already been removed, either individually or all together. Set the
+            // changes aside, because removing the record would clear the elements again, which
+            // costs a scan.
             let changes = std::mem::take(&mut self.entry.key.element_changes);
             self.entry.remove();
             self.entry.key.element_changes = changes;
             return;
         }
-        let expires = field_expiries.map_or(self.key_expiry, |it| it.of_record(self.extent));
+
+        let expires =
+            field_expiries.map_or(self.key_expiry, |expiries| expiries.of_record(self.extent));
         let value = self.extent.encode(&self.metadata);
         let version = match self.is_changed {
             true => self.entry.next_version(),
             false => self.record().and_then(|record| record.version),
         };
+
         let Collection { kind, layout, .. } = self;
         let record = Record { kind, expires, layout, version, namespace: None, value };
         if self.entry.record() != Some(&record) {

@@ -1,4 +1,4 @@
-//! What the operations of every data type get to apply a write.
+//! The context in which the operations of every data type apply a write.
 
 use std::collections::BTreeMap;
 
@@ -20,20 +20,20 @@ use crate::transaction::intents::Intents;
 use flin_storage::engine::{EngineError, Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
-/// Why a write was not done.
+/// The reason why a write was not applied.
 #[derive(derive_more::From)]
 pub(crate) enum WriteError {
-    /// Every replica refuses it, and the refusal is its reply.
+    /// Every replica rejects the write, and the rejection becomes its reply.
     Refused(Refusal),
-    /// There is no deterministic reply, and the node stops.
+    /// The engine failed. There is no deterministic reply, so the node stops.
     Engine(EngineError),
 }
 
 pub(crate) type WriteResult<T = Reply> = std::result::Result<T, WriteError>;
 
-/// The reply of a write, which may be a refusal. A collection needs this instead of `?`, because it
-/// has to be finished also after a refusal: expired elements or the first entries of the write may
-/// have changed it.
+/// Converts a write's result to its reply, which may be a rejection. Collections use this instead
+/// of `?` because they must be finished even after a rejection: expired elements or the first items
+/// of the write may already have changed them.
 pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
     match result {
         Ok(reply) => Ok(reply),
@@ -42,7 +42,7 @@ pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
     }
 }
 
-/// One partition of a run, while a write is applied to it.
+/// One partition of a run while a write is being applied to it.
 pub(crate) struct ApplyContext<'a> {
     pub partition: PartitionId,
     pub state: &'a mut PartitionState,
@@ -51,7 +51,8 @@ pub(crate) struct ApplyContext<'a> {
     pub command: &'a mut CommandState,
 }
 
-/// What a run keeps for each of its partitions, beside the write buffer that they share.
+/// The state that a run keeps for each partition, in addition to the write buffer that all
+/// partitions share.
 pub(crate) struct PartitionRun {
     pub partition: PartitionId,
     pub state: PartitionState,
@@ -61,38 +62,40 @@ pub(crate) struct PartitionRun {
     intents: Intents,
 }
 
-/// What a partition counts anew in each command.
+/// The per-partition state that is reset for each command.
 #[derive(Default)]
 pub(crate) struct CommandState {
     /// The command's timestamp, which may be behind the partition's time.
     stamp: Timestamp,
-    /// Bytes of values that it keeps in memory beyond its own size.
+    /// The number of value bytes that the command keeps in memory beyond its own size.
     pub value_bytes: usize,
-    /// The values among them that are counted once for each key.
+    /// The sizes of the values in `value_bytes` that are counted only once per key.
     replaced_bytes: BTreeMap<Bytes, usize>,
-    /// The counter of its [ids](UniqueIds).
+    /// The counter for the command's [ids](UniqueIds).
     pub ids_given: u64,
-    /// Whether one of its writes has met a lock.
+    /// Whether one of the command's writes has hit a lock.
     pub has_met_lock: bool,
-    /// Whether it has fired timers of queues or streams, and has left others that are due.
+    /// Whether the command fired queue or stream timers but left some due timers unfired.
     pub has_more_timers: bool,
-    /// The digest of its replies.
+    /// The digest of the command's replies.
     pub replies: Digest,
     pub effects: CommandEffects,
 }
 
-/// What a command does in its partition that blocked clients and client caches have to learn.
+/// The effects of a command on its partition that blocked clients and client-side caches need to
+/// know about.
 #[derive(Default)]
 pub struct CommandEffects {
-    /// The keys at which blocked clients may find something, with how many can be served.
+    /// The keys that may have data for blocked clients, each with the number of clients that can be
+    /// served.
     pub filled: Vec<(Bytes, usize)>,
     /// The keys that transactions or timers have changed.
     pub installed: Vec<Bytes>,
-    /// Whether a transaction has removed keys that `installed` does not name.
+    /// Whether a transaction has removed keys that are not listed in `installed`.
     pub has_flushed: bool,
-    /// What has expired, if events were recorded.
+    /// The expiration events, if events are being recorded.
     pub expirations: Vec<KeyEvent>,
-    /// How many keys have expired.
+    /// The number of keys that expired.
     pub expired_keys: u64,
 }
 
@@ -108,7 +111,8 @@ impl PartitionRun {
         }
     }
 
-    /// The partition with its keys in `shared`, on top of what `reader` holds.
+    /// Returns the context for this partition, whose keys are buffered in `shared` on top of the
+    /// data in `reader`.
     pub fn context<'a>(
         &'a mut self,
         reader: &'a dyn Reader,
@@ -120,7 +124,8 @@ impl PartitionRun {
         ApplyContext { partition: *partition, state, buffer, intents, command }
     }
 
-    /// Adds the edits that belong to no key of the write buffer, without the partition's record.
+    /// Adds the edits that do not belong to any key in the write buffer, except for the partition's
+    /// own record.
     pub fn finish(&mut self, out: &mut WriteBatch) {
         self.keys.finish(out);
         self.ledger.finish(self.partition, out);
@@ -129,14 +134,15 @@ impl PartitionRun {
 }
 
 impl ApplyContext<'_> {
-    /// Drops all changes of the partition, and begins again from `state`.
+    /// Discards all changes to the partition and starts again from `state`.
     pub fn reset(&mut self, state: &PartitionState) {
         self.state.clone_from(state);
         self.buffer.reset(state);
         *self.intents = Intents::new(self.partition);
     }
 
-    /// Begins a command: the entry of `level` at `index`, proposed at `stamp`.
+    /// Begins the command for the log entry at `index`, which has feature level `level` and was
+    /// proposed at `stamp`.
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, stamp: Timestamp) {
         *self.command = CommandState { stamp, ..CommandState::default() };
         self.state.last_time = self.state.last_time.max(stamp);
@@ -148,20 +154,20 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Whether the command is of feature level 4 or later.
+    /// Returns whether the command's feature level is 4 or later.
     pub fn allows_format_4(&self) -> bool {
         self.buffer.ledger.level >= FeatureLevel::FOURTH
     }
 
-    /// The digest of the last command.
+    /// Returns the digest of the last command.
     pub fn digest(&self) -> Digest {
         let changed = self.buffer.changed_by_entry();
         let records = changed.map(|(key, record)| Digest::of_record(key, record));
         self.command.replies.with_rows(records, self.buffer.key_count())
     }
 
-    /// Sets the time back to that of the current command, if it is more than `tolerance_ms` ahead.
-    /// Returns by how much.
+    /// Resets the partition's time to the current command's timestamp if it is more than
+    /// `tolerance_ms` ahead. Returns the number of milliseconds by which the time moved back.
     pub fn reset_time(&mut self, tolerance_ms: u64) -> u64 {
         let ahead_ms = self.state.last_time.0.saturating_sub(self.command.stamp.0);
         if ahead_ms <= tolerance_ms {
@@ -173,7 +179,7 @@ impl ApplyContext<'_> {
         ahead_ms
     }
 
-    /// The [mark](crate::operation::Read::Mark) of `key`.
+    /// Returns the [version](crate::operation::Read::Mark) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
         let mark = self.entry(key)?.record().map(Record::mark);
         let reader = self.buffer.reader;
@@ -181,47 +187,49 @@ impl ApplyContext<'_> {
         mark.map_or_else(|| absent_mark(reader, buffered, self.partition, key, None), Ok)
     }
 
-    /// The partition's time: the latest timestamp of a command.
+    /// Returns the partition's time, which is the latest timestamp of any command.
     pub fn now(&self) -> Timestamp {
         self.state.last_time
     }
 
-    /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its
+    /// Accounts for a value of size `bytes` that stays in memory until the run is finished or its
     /// replies are sent.
     pub fn count_value_bytes(&mut self, bytes: usize) {
         self.command.value_bytes = self.command.value_bytes.saturating_add(bytes);
     }
 
-    /// Counts the new value of `key` in place of the one before, so that a command may change one
-    /// large value many times.
+    /// Accounts for the new value of `key` in place of its previous value, so that a command can
+    /// change one large value many times.
     pub fn count_replaced_value(&mut self, key: &Bytes, bytes: usize) {
         let before = self.command.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
         self.count_value_bytes(bytes.saturating_sub(before));
     }
 
-    /// Counts `bytes` that were rewritten in the value of `key`, but no more than its `total_bytes`
-    /// in all.
+    /// Accounts for `bytes` that were rewritten in the value of `key`. The sum for that key is
+    /// capped at the value's `total_bytes`.
     pub fn count_replaced_part(&mut self, key: &Bytes, bytes: usize, total_bytes: usize) {
         let before = self.command.replaced_bytes.get(key).copied().unwrap_or(0);
         self.count_replaced_value(key, total_bytes.min(before + bytes));
     }
 
-    /// The entry of `key`. A record that has expired is removed first.
+    /// Returns the entry for `key`, first removing its record if it has expired.
     pub fn entry(&mut self, key: &Bytes) -> Result<KeyEntry<'_>> {
         self.buffer.entry(key, self.state.last_time)
     }
 
-    /// As [`ApplyContext::entry`], but does not read the value.
+    /// Works like [`ApplyContext::entry`], but does not read the value.
     pub fn entry_without_value(&mut self, key: &Bytes) -> Result<KeyEntryWithoutValue<'_>> {
         self.buffer.entry_without_value(key, self.state.last_time)
     }
 
-    /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
+    /// Returns the collection at `key`, which is empty if the key does not exist. Returns `None` if
+    /// the key holds another data type.
     pub fn collection(&mut self, key: &Bytes, kind: Kind) -> Result<Option<Collection<'_>>> {
         self.buffer.collection(key, kind, self.state.last_time)
     }
 
-    /// As [`ApplyContext::collection`], with a source of ids for its elements.
+    /// Works like [`ApplyContext::collection`], but also returns an id generator for the
+    /// collection's elements.
     pub fn collection_with_ids(
         &mut self,
         key: &Bytes,
@@ -233,7 +241,7 @@ impl ApplyContext<'_> {
         Ok(collection.map(|collection| (collection, ids)))
     }
 
-    /// Lets `ExpireDue` and `IndexTimers` find a record that was computed elsewhere.
+    /// Ensures that `ExpireDue` and `IndexTimers` find a record that was computed elsewhere.
     pub fn note_record(&mut self, record: &Record) {
         self.note_timer(record.first_timer());
         if record.has_unindexed_timers() {
@@ -241,13 +249,14 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Lets `ExpireDue` find an expiry or a [timer](Record::first_timer), which may be due already.
+    /// Ensures that `ExpireDue` finds an expiry or a [timer](Record::first_timer), which may
+    /// already be due.
     pub fn note_timer(&mut self, timer: Option<Timestamp>) {
         self.state.due_from = timer.map_or(self.state.due_from, |at| at.min(self.state.due_from));
     }
 
-    /// Refuses a `key` that is a queue with several shards. Only `QueueWrite::Delete` may remove
-    /// one: the other shards would stay.
+    /// Rejects `key` if it is a queue with several shards. Only `QueueWrite::Delete` may remove
+    /// such a queue, because any other write would leave the other shards behind.
     pub fn check_removable(&mut self, key: &Bytes) -> WriteResult<()> {
         let is_sharded = self.entry_without_value(key)?.kind() == Some(Kind::Queue)
             && self.entry(key)?.record().map_or(Ok(false), has_several_shards)?;

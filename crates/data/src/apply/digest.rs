@@ -1,35 +1,34 @@
-//! A hash of what a command has computed. The leader logs it, and each follower compares it with
-//! its own.
+//! A hash of a command's results. The leader logs it, and each follower compares it with its own.
 //!
-//! Replicas that agree must get the same digest, however they cut the log into runs and whatever
-//! they have in memory. So it covers:
+//! Replicas that agree must compute the same digest, regardless of how they split the log into runs
+//! and what they have in memory. The digest therefore covers:
 //!
-//! - the reply of each write, in order. Reads in a batch change nothing and are left out;
-//! - each record that the command has changed, as it is at the end of the command, in any order.
-//!   The record of a collection has the number and the size of its elements;
+//! - the reply to each write, in order. Reads in a batch change nothing and are excluded;
+//! - the final state of each record that the command changed, in any order. A collection's record
+//!   includes the number and total size of its elements;
 //! - the number of keys in the partition.
 //!
-//! It leaves out engine edits, which depend on the runs, and old values, which a replica reads only
-//! if they are cached.
+//! It excludes engine edits, which depend on run boundaries, and old values, which a replica reads
+//! only if they are cached.
 //!
-//! The digest is persisted: to change what it covers, or the reply of a write, takes a new feature
-//! level.
+//! The digest is persisted, so changing what it covers, or changing the reply to a write, requires
+//! a new feature level.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keys::Record;
 use crate::reply::Reply;
 
-/// Of a longer byte string only the length and so many bytes count. Up to here XXH3 takes a few
-/// nanoseconds.
+/// For a longer byte string, only its length and this many leading bytes are hashed. Up to this
+/// size, XXH3 takes only a few nanoseconds.
 const HASHED_BYTES_MAX: usize = 240;
 
-/// A hash of what a command has computed.
+/// A hash of a command's results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest(pub u64);
 
 impl Digest {
-    /// That of a key with its record, or of a key that was removed.
+    /// Returns the digest of a key and its record, or of a key that was removed.
     pub(crate) fn of_record(key: &[u8], record: Option<&Record>) -> Digest {
         let digest = Digest::default().with_bytes(key);
         let Some(Record { kind, expires, value, .. }) = record else { return digest };
@@ -46,13 +45,13 @@ impl Digest {
                 replies.iter().fold(self.with_number(4, replies.len() as u64), Digest::with_reply)
             }
             Reply::Refused(refusal) => self.with_number(5, *refusal as u64),
-            // Only reads have such replies.
+            // Only reads return these replies.
             Reply::Type(_) | Reply::Keys(_) | Reply::Pairs(_) => self,
         }
     }
 
-    /// Ends a digest of replies with the sum of the digests of the changed records, and the number
-    /// of keys.
+    /// Completes a digest of replies by mixing in the sum of the changed records' digests and the
+    /// number of keys.
     pub(crate) fn with_rows(self, records: impl Iterator<Item = Digest>, keys: u64) -> Digest {
         let sum = records.map(|digest| digest.0).fold(0, u64::wrapping_add);
         self.with_number(6, sum).with_number(7, keys)

@@ -1,5 +1,5 @@
-//! Changes of a collection's elements that are not in the engine yet, and the elements as those
-//! changes leave them.
+//! Buffered changes to a collection's elements, and a view that merges those changes with the
+//! elements in the engine.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -12,29 +12,30 @@ use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::{Direction, merge};
 
-/// If a removed collection has more elements, they are deleted as one range; every range tombstone
-/// slows down later reads a little.
+/// If a removed collection has more elements than this, they are deleted as one range. Smaller
+/// collections are deleted row by row, because every range tombstone slightly slows down later
+/// reads.
 const ELEMENTS_DELETED_MAX: u64 = 64;
 
-/// What a run has changed about the elements of a key.
+/// A run's changes to the elements of one key.
 #[derive(Default)]
 pub(crate) struct ElementChanges {
-    /// See [`Record::namespace`]; `None`: the user key.
+    /// The elements' namespace, or `None` if it is the user key. See [`Record::namespace`].
     pub namespace: Option<Bytes>,
-    /// How many elements the engine has there for this key.
+    /// The number of elements that the engine stores for this key in that namespace.
     stored: u64,
-    /// The removals in the namespaces that the key has left in this run.
+    /// The pending removals in namespaces that the key has moved out of during this run.
     left: Vec<ElementChanges>,
-    /// Whether the engine's elements are removed.
+    /// Whether all elements in the engine are removed.
     cleared: bool,
-    /// Those of them that are removed as one range.
+    /// The range of elements in the engine that is removed with a range deletion.
     removed: Option<Range<Bytes>>,
     /// Elements that the run has put (`Some`) or removed (`None`).
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
 
 impl ElementChanges {
-    /// No changes of the elements of the engine's `record`.
+    /// Creates an empty set of changes for the elements of the stored `record`.
     pub fn new(record: Option<&Record>) -> Self {
         ElementChanges {
             namespace: record.and_then(|record| record.namespace.clone()),
@@ -44,7 +45,7 @@ impl ElementChanges {
         }
     }
 
-    /// Goes on in another namespace, which is empty. All elements so far are removed.
+    /// Switches to another, empty namespace. All existing elements are removed.
     pub fn move_to(&mut self, key: &[u8], namespace: Option<Bytes>) {
         if namespace != self.namespace {
             let mut old =
@@ -56,7 +57,8 @@ impl ElementChanges {
         }
     }
 
-    /// The same changes, for another key than `key` to hold.
+    /// Returns the same changes with an explicit namespace, so that a key other than `key` can hold
+    /// them.
     pub fn detached(self, key: &[u8]) -> Self {
         ElementChanges {
             namespace: self.namespace.or_else(|| Some(Bytes::copy_from_slice(key))),
@@ -64,7 +66,7 @@ impl ElementChanges {
         }
     }
 
-    /// The elements of `key` with these changes.
+    /// Returns a view of the elements of `key` with these changes applied.
     pub fn over<'a>(
         &'a self,
         reader: &'a dyn Reader,
@@ -82,12 +84,12 @@ impl ElementChanges {
         self.stored > 0 && !self.cleared
     }
 
-    /// How many rows [`ElementChanges::clear`] would remove one by one.
+    /// Returns the number of rows that [`ElementChanges::clear`] would remove individually.
     pub fn rows_to_clear(&self) -> u64 {
         if self.has_stored() && self.stored <= ELEMENTS_DELETED_MAX { self.stored } else { 0 }
     }
 
-    /// Whether the engine's elements are removed.
+    /// Returns whether all elements in the engine are removed.
     pub fn is_cleared(&self) -> bool {
         self.cleared
     }
@@ -98,19 +100,20 @@ impl ElementChanges {
         self.changed.clear();
     }
 
-    /// Puts or removes an element. Returns the length of the value that the run had put, or 0.
+    /// Puts or removes an element. Returns the length of the value that the run had previously put
+    /// for it, or 0.
     pub fn set(&mut self, element: Bytes, value: Option<Bytes>) -> usize {
         self.changed.insert(element, value).flatten().map_or(0, |old| old.len())
     }
 
-    /// Removes the elements in `range`, which has the same start in all calls.
+    /// Removes the elements in `range`, which must have the same start in every call.
     pub fn remove_range(&mut self, range: Range<Bytes>) {
         self.changed.retain(|element, _| !range.contains(element));
         let end = self.removed.take().map(|earlier| earlier.end).unwrap_or_default().max(range.end);
         self.removed = Some(range.start..end);
     }
 
-    /// The elements that are put or removed, in a workspace.
+    /// Returns the elements that an optimistic transaction has put or removed.
     pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
         assert!(self.removed.is_none(), "a workspace removes no range");
         self.changed.into_iter().collect()
@@ -127,6 +130,7 @@ impl ElementChanges {
         let namespace = self.namespace.as_deref().unwrap_or(key);
         let has_stored = self.has_stored();
         self.left.into_iter().try_for_each(|left| left.write(key, reader, partition, out))?;
+
         if self.cleared && self.stored > ELEMENTS_DELETED_MAX {
             out.edits.push(Edit::delete_range(element_range(partition, namespace)));
         } else if self.cleared && self.stored > 0 {
@@ -140,6 +144,8 @@ impl ElementChanges {
                 .map(|element| EngineKey::Element(namespace, &element).to_bytes(partition));
             out.edits.push(Edit::DeleteRange { from, to });
         }
+
+        // Skip deletions if the engine has no elements left to delete.
         let changed = self.changed.into_iter().filter(|(_, value)| has_stored || value.is_some());
         let edits = changed.map(|(element, value)| {
             Edit::of(EngineKey::Element(namespace, &element).to_bytes(partition), value)
@@ -149,19 +155,20 @@ impl ElementChanges {
     }
 }
 
-/// The elements of a key as a run sees them: its changes merged with what the engine holds.
+/// A key's elements as a run sees them: the run's changes merged with the elements in the engine.
 pub(crate) struct MergedElements<'a> {
     reader: &'a dyn Reader,
     partition: PartitionId,
     namespace: &'a [u8],
-    /// Whether the engine has elements there that are not removed as a whole.
+    /// Whether the engine has elements in the namespace that have not been cleared.
     has_stored: bool,
     removed: Option<&'a Range<Bytes>>,
     changed: &'a BTreeMap<Bytes, Option<Bytes>>,
 }
 
 impl<'a> MergedElements<'a> {
-    /// The `count` elements that the engine holds in `namespace`, without changes.
+    /// Returns a view of the `count` elements that the engine stores in `namespace`, without any
+    /// changes.
     pub fn stored(
         reader: &'a dyn Reader,
         partition: PartitionId,
@@ -189,7 +196,7 @@ impl<'a> MergedElements<'a> {
         }
     }
 
-    /// Visits the elements with `from <= element < to`; without `to`, to the end.
+    /// Visits the elements with `from <= element < to`. If `to` is `None`, there is no upper bound.
     pub fn visit(
         &self,
         from: &[u8],

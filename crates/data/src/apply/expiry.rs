@@ -1,16 +1,18 @@
-//! When keys expire.
+//! Computes when keys expire.
 
 use crate::refusal::Refusal;
 use crate::string::operation::{ExpireCondition, ExpireTime, Expiry};
 use flin_storage::ids::Timestamp;
 
-/// The latest expiry: replies have it as a signed number.
+/// The latest possible expiry time. The limit exists because replies return the time as a signed
+/// integer.
 const TIME_MAX: u64 = i64::MAX as u64;
 
-/// When a value that is written at `now` expires, if the key expired at `old` before.
+/// Returns the expiry time of a value that is written at `now`, given the key's previous expiry
+/// time `old`.
 ///
 /// # Errors
-/// If the time is not positive, or too late.
+/// Fails if the time is not positive or is too far in the future.
 pub fn resolve_expiry(
     expiry: Expiry,
     old: Option<Timestamp>,
@@ -25,7 +27,8 @@ pub fn resolve_expiry(
     }
 }
 
-/// The time since the Unix epoch; the epoch for one before it, which has passed as well.
+/// Converts `time` to a timestamp. A time before the Unix epoch becomes the epoch, which is also in
+/// the past.
 pub(crate) fn resolve(time: ExpireTime, now: Timestamp) -> Result<Timestamp, Refusal> {
     let ms = match time {
         ExpireTime::In(ms) => now.0.min(TIME_MAX).checked_add_signed(ms).unwrap_or(0),

@@ -1,4 +1,4 @@
-//! Writes that work on keys of every data type.
+//! Writes that apply to keys of any data type.
 
 use bytes::Bytes;
 
@@ -29,10 +29,12 @@ impl ApplyContext<'_> {
     pub(super) fn rename(&mut self, from: &Bytes, to: &Bytes) -> WriteResult {
         let now = self.now();
         let buffer = &mut self.buffer;
-        // A new key of a lower level would share the namespace of the renamed one.
+        // Below feature level 3, a new key with the old name would share its namespace with the
+        // renamed key.
         if !buffer.ledger.is_kept() || buffer.ledger.is_workspace {
             return Err(Refusal::NotInBatch.into());
         }
+
         let record = buffer.entry(from, now)?.record().cloned().ok_or(Refusal::NoSuchKey)?;
         let kinds = [Some(record.kind), buffer.entry_without_value(to, now)?.kind()];
         if kinds.iter().any(|kind| matches!(kind, Some(Kind::Queue | Kind::Topic))) {
@@ -103,7 +105,8 @@ impl ApplyContext<'_> {
         let expires = resolve(at, now)?;
         let mut entry = self.entry(key)?;
         let Some(record) = entry.record().cloned() else { return Ok(Reply::Int(0)) };
-        // A hash whose fields all expire can be evicted like a key that does.
+
+        // A hash whose fields all expire can be evicted in the same way as a key that expires.
         let is_eviction = (at, condition) == (ExpireTime::At(0), ExpireCondition::XxLt);
         let old = if is_eviction { record.expires } else { record.key_expiry() };
         if !holds(condition, old, expires) {
@@ -112,9 +115,11 @@ impl ApplyContext<'_> {
         if has_several_shards(&record)? {
             return Err(Refusal::SpreadQueue.into());
         }
+
         if expires > now && record.field_expiries().is_some() {
             return self.set_hash_expiry(key, Some(expires));
         }
+
         let bytes = counted_bytes(&record);
         if record.expires != Some(expires) {
             entry.set_unless_due(Record { expires: Some(expires), ..record }, now);
@@ -145,8 +150,8 @@ impl ApplyContext<'_> {
     }
 }
 
-/// What a new expiry counts against the limit of a command. A record with blocks is short, and no
-/// write of it counts.
+/// Returns the bytes that changing a record's expiry counts towards the command's limit. A record
+/// in the block layout is short, so writes to it never count.
 fn counted_bytes(record: &Record) -> usize {
     if record.layout == Layout::Blocks { 0 } else { record.value.len() }
 }

@@ -1,5 +1,5 @@
-//! What each change of a record updates from feature level 3 on: its version and namespace, the
-//! partition's bytes, and the stamps of removals.
+//! The bookkeeping that accompanies every record change from feature level 3: the record's version
+//! and namespace, the partition's size, and the removal stamps.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +11,24 @@ use crate::keys::{DataSize, EngineKey};
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
-/// A version is the index of its entry, and so many bits that count the entry's writes.
+/// A version consists of the log entry's index followed by this many bits, which count the writes
+/// within the entry.
 const WRITE_BITS: u32 = 20;
 
 #[derive(Default)]
 pub(crate) struct Ledger {
-    /// That of the current command.
+    /// The feature level of the current command.
     pub level: FeatureLevel,
-    /// The version of the current write; `None` below feature level 3.
+    /// The version of the current write, or `None` below feature level 3.
     pub version: Option<u64>,
     pub size: DataSize,
-    /// Whether the changes are those of a transaction's workspace, which knows no namespaces.
+    /// Whether the changes belong to an optimistic transaction, which does not use namespaces.
     pub is_workspace: bool,
-    /// The index of the current entry, and how many namespaces it has made.
+    /// The index of the current log entry, and the number of namespaces that it has created.
     namespaces: (LogIndex, u32),
     /// The partition's time.
     pub(super) now: Timestamp,
-    /// The stamps that the run has left, by bucket.
+    /// The removal stamps that the run has written, by bucket.
     pub removals: BTreeMap<u16, u64>,
 }
 
@@ -36,7 +37,7 @@ impl Ledger {
         Ledger { level: FeatureLevel::FIRST, size, ..Ledger::default() }
     }
 
-    /// Begins a command in a partition with so many `keys`.
+    /// Begins a command in a partition that contains `keys` keys.
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
         (self.level, self.namespaces) = (level, (index, 0));
@@ -51,13 +52,14 @@ impl Ledger {
         self.version = self.version.map(|version| version.wrapping_add(1));
     }
 
-    /// Whether the current command is of feature level 3 or later.
+    /// Returns whether the ledger is maintained, which is the case if the current command's feature
+    /// level is 3 or later.
     pub fn is_kept(&self) -> bool {
         self.version.is_some()
     }
 
-    /// A namespace that the partition has never had. It looks like a key that neither clients nor
-    /// nodes write.
+    /// Returns a namespace that the partition has never used. It has the form of a key that neither
+    /// clients nor nodes ever write.
     pub fn new_namespace(&mut self) -> Bytes {
         self.namespaces.1 += 1;
         let (index, number) = self.namespaces;

@@ -1,4 +1,5 @@
-//! Counts the work of an executor in steps, so that its limits are the same on every machine.
+//! Measures an executor's work in steps rather than time, so that its limits are the same on every
+//! host.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -8,11 +9,11 @@ use bytes::Bytes;
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::merge::Direction;
 
-/// So many bytes of a value count as a step.
+/// The number of value bytes that count as one step.
 pub(crate) const STEP_BYTES: usize = 256;
 
-/// A reader that counts a *step* for each row, about half a microsecond of work. It fails once a
-/// limit is exceeded.
+/// A reader that counts one *step* per row, which is about half a microsecond of work. Reads fail
+/// once the limit is exceeded.
 pub struct MeteredReader<'a> {
     reader: &'a dyn Reader,
     steps: Cell<usize>,
@@ -20,7 +21,7 @@ pub struct MeteredReader<'a> {
 }
 
 impl<'a> MeteredReader<'a> {
-    /// Reads from `reader`, without a limit so far.
+    /// Wraps `reader`, initially without a limit.
     pub fn new(reader: &'a dyn Reader) -> Self {
         MeteredReader { reader, steps: Cell::new(0), steps_max: Cell::new(usize::MAX) }
     }
@@ -29,7 +30,7 @@ impl<'a> MeteredReader<'a> {
         self.steps.get()
     }
 
-    /// Allows so many more steps.
+    /// Sets the limit to allow `steps` more steps.
     pub(crate) fn limit(&self, steps: usize) {
         self.steps_max.set(self.steps().saturating_add(steps));
     }

@@ -1,18 +1,20 @@
-//! Applies commands to partitions, alike on every replica.
+//! Applies commands to partitions, identically on every replica.
 //!
-//! A *run* of entries is applied to one write buffer over the engine: later writes see what earlier
-//! ones did, and at the end each key that changed is written once, in the same batch as the
-//! [`PartitionState`] of each partition. A leader's [`OpenEntry`] is a run of one entry, and a
-//! follower's run has many. Nothing depends on where a run begins or ends, on the engine or on the
-//! machine: the same entries give the same state and the same replies everywhere. If the engine
-//! fails there is no deterministic reply; the node stops.
+//! A *run* of entries is applied to a single write buffer on top of the engine. Later writes see
+//! the effects of earlier writes. At the end of the run, each changed key is written once, in the
+//! same batch as each partition's [`PartitionState`]. A leader's [`OpenEntry`] is a run of one
+//! entry, whereas a follower's run has many. The outcome does not depend on where a run begins or
+//! ends, on the engine or on the host: the same entries produce the same state and the same replies
+//! everywhere. If the engine fails, there is no deterministic reply, so the node stops.
 //!
-//! Nor does a partition depend on the others of its run. A leader mixes their writes, a follower
-//! applies one section after the other, and a restore applies one partition alone. So versions,
-//! namespaces, ids, counts, limits and digests are kept for each partition.
+//! A partition also does not depend on the other partitions in its run. A leader interleaves their
+//! writes, a follower applies one section at a time, and a restore applies a single partition in
+//! isolation. Versions, namespaces, ids, counts, limits and digests are therefore tracked per
+//! partition.
 //!
-//! Time is data: a command is applied at its timestamp, or at that of the command before it if that
-//! is later. An expired key is absent, and the first write that finds it removes it.
+//! Time comes from the log: a command is applied at its own timestamp, or at the previous command's
+//! timestamp if that is later. An expired key is treated as absent, and the first write that
+//! encounters it removes it.
 
 pub(crate) mod buffered_key;
 pub(crate) mod collection;
@@ -61,44 +63,44 @@ pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 pub use replace::replace_record;
 
-/// A run that keeps more than this in memory is full: finish it and begin another.
+/// The memory usage above which a run is full. The caller must then finish it and begin a new run.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The most keys that one `ExpireDue` removes, whatever limit it has.
+/// The maximum number of keys that one `ExpireDue` removes, regardless of its own limit.
 pub const EXPIRE_DUE_MAX: u32 = 10_000;
 
-/// A run of entries being applied. Nothing is visible before the batch of [`Apply::finish`] is
-/// written, and `reader` must not change until then. Its methods panic for a partition that was not
-/// [added](Apply::add).
+/// A run of entries that is being applied. No change is visible until the batch from
+/// [`Apply::finish`] is written, and `reader` must not change before then. The methods panic if
+/// given a partition that was not [added](Apply::add).
 pub struct Apply<'a> {
     reader: &'a dyn Reader,
     buffer: WriteBuffer,
-    /// By the number of the partition, so that a lookup is one load.
+    /// The per-partition state, indexed by partition id so that a lookup is a single load.
     partitions: Vec<Option<Box<PartitionRun>>>,
-    /// The keyspace events of the run.
+    /// The keyspace events that the run has produced.
     pub event_log: EventLog,
 }
 
 impl<'a> Apply<'a> {
-    /// Begins a run on what `reader` holds.
+    /// Begins a run on top of the data in `reader`.
     pub fn new(reader: &'a dyn Reader) -> Self {
         let (buffer, partitions, event_log) = Default::default();
         Apply { reader, buffer, partitions, event_log }
     }
 
-    /// Begins a run with one partition, of which `state` is the record.
+    /// Begins a run with a single partition whose current state is `state`.
     pub fn begin(reader: &'a dyn Reader, partition: PartitionId, state: PartitionState) -> Self {
         let mut run = Apply::new(reader);
         run.add(partition, state);
         run
     }
 
-    /// Makes room for so many keys. A large buffer is expensive to grow.
+    /// Reserves capacity for `keys` keys, because growing a large buffer is expensive.
     pub fn reserve(&mut self, keys: usize) {
         self.buffer.reserve(keys);
     }
 
-    /// Adds a partition that the run does not have yet, of which `state` is the record.
+    /// Adds a partition whose current state is `state`. The run must not contain the partition yet.
     pub fn add(&mut self, partition: PartitionId, state: PartitionState) {
         let position = usize::from(partition.0);
         if position >= self.partitions.len() {
@@ -107,16 +109,17 @@ impl<'a> Apply<'a> {
         self.partitions[position] = Some(Box::new(PartitionRun::new(partition, state)));
     }
 
-    /// The record of `partition` after the entries so far; `None` if it was not added.
+    /// Returns the state of `partition` after the entries applied so far, or `None` if the
+    /// partition was not added.
     pub fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
         Some(&self.partitions.get(usize::from(partition.0))?.as_ref()?.state)
     }
 
-    /// Applies the share that `partition` has in an entry of `level`, which is the one after
-    /// [`PartitionState::applied`]. Returns one reply per write.
+    /// Applies `partition`'s share of an entry at feature level `level`. The entry must directly
+    /// follow [`PartitionState::applied`]. Returns one reply per write.
     ///
     /// # Errors
-    /// Those of the engine; the run is then of no use.
+    /// Returns the engine's errors. After an error, the run must be discarded.
     pub fn entry(
         &mut self,
         partition: PartitionId,
@@ -139,14 +142,16 @@ impl<'a> Apply<'a> {
                 }
             }
         }
+
         context.end_entry(entry.index, entry.term);
         Ok(replies)
     }
 
-    /// Applies the next section of a partition, from an envelope of `level` with the time `stamp`.
+    /// Applies a partition's next section, taken from an envelope with feature level `level` and
+    /// timestamp `stamp`.
     ///
     /// # Errors
-    /// Those of the engine; the run is then of no use.
+    /// Returns the engine's errors. After an error, the run must be discarded.
     pub fn section(
         &mut self,
         section: &Section,
@@ -161,28 +166,28 @@ impl<'a> Apply<'a> {
         Ok(())
     }
 
-    /// The digest of the last command of `partition`.
+    /// Returns the digest of the last command applied to `partition`.
     pub fn digest(&mut self, partition: PartitionId) -> Digest {
         self.context(partition).digest()
     }
 
-    /// Takes the effects of the last command of `partition`.
+    /// Takes the effects of the last command applied to `partition`.
     pub fn take_effects(&mut self, partition: PartitionId) -> CommandEffects {
         mem::take(&mut self.context(partition).command.effects)
     }
 
-    /// Whether the run has to be finished before the next entry: it keeps more than
-    /// [`RUN_BYTES_MAX`] in memory, or has restored rows, which later entries find only in the
-    /// engine.
+    /// Returns whether the run must be finished before the next entry. That is the case if it holds
+    /// more than [`RUN_BYTES_MAX`] in memory, or if it has restored rows, which later entries can
+    /// only find in the engine.
     pub fn is_full(&self) -> bool {
         self.buffer.memory_bytes() > RUN_BYTES_MAX || self.buffer.has_restored
     }
 
-    /// Adds the rows of the run and the records of its partitions to `out`, and passes each record
-    /// to `keep`.
+    /// Adds the run's rows and the state of its partitions to `out`, and passes each partition's
+    /// state to `keep`.
     ///
     /// # Errors
-    /// Those of the engine; `out` is then of no use.
+    /// Returns the engine's errors. After an error, `out` must be discarded.
     pub fn finish(
         self,
         out: &mut WriteBatch,
@@ -197,7 +202,7 @@ impl<'a> Apply<'a> {
         Ok(())
     }
 
-    /// Adds the rows of the run to `out`, and returns its partitions.
+    /// Adds the run's rows to `out`, and returns the run's partitions.
     fn finish_rows(mut self, out: &mut WriteBatch) -> Result<Vec<Option<Box<PartitionRun>>>> {
         self.partitions.iter_mut().flatten().for_each(|run| run.finish(out));
         self.buffer.finish(self.reader, out)?;
@@ -213,8 +218,8 @@ impl<'a> Apply<'a> {
 impl ApplyContext<'_> {
     fn end_section(&mut self, is_linked: bool) {
         self.state.separate();
-        // A reader of several partitions learns from this count that it may have seen half of a
-        // transaction.
+        // This counter tells a reader that spans several partitions that it may have seen only part
+        // of a transaction.
         let is_counted = is_linked && !is_active(Bug::HideLinkedSections);
         self.state.transactions.commits += u64::from(is_counted);
         self.end_entry(self.state.applied.next(), self.state.applied_term);
@@ -225,9 +230,9 @@ impl ApplyContext<'_> {
         self.buffer.save_key_counts(self.state);
     }
 
-    /// Applies the next write of a command. After one that meets a lock the others are refused too:
-    /// they may be of the same client, and must not overtake it. Only leaders of 0.2.0 log such
-    /// writes.
+    /// Applies the next write of a command. Once a write hits a lock, the later writes are rejected
+    /// too, because they may come from the same client and must not overtake it. Only leaders
+    /// running 0.2.0 log such writes.
     pub(crate) fn next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
             self.command.has_met_lock = self.command.has_met_lock || is_locked(self.state, &write);
@@ -258,7 +263,8 @@ impl ApplyContext<'_> {
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
-                // Reading a mark removes a key that has expired.
+                // Check the role first, because reading a key's version removes the key if it has
+                // expired.
                 if let Some(refusal) = self.state.role.refusal() {
                     return Ok(refusal.into());
                 }
@@ -281,10 +287,11 @@ impl ApplyContext<'_> {
         Ok(Reply::Array(replies.collect::<Result<_>>()?))
     }
 
-    /// Applies any write but a batch.
+    /// Applies a single write that is not a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
         self.buffer.ledger.begin_write();
-        // The cursor of a standby is in no backup, so a replay of its inquiry has another reply.
+        // A standby's cursor is not included in backups, so replaying an inquiry produces a
+        // different reply. Like a read, the inquiry is therefore left out of the digest.
         let is_read = matches!(
             write,
             Write::Ask(_)
@@ -303,11 +310,13 @@ impl ApplyContext<'_> {
         if !self.buffer.event_log.is_enabled {
             return reply_of(self.execute(write));
         }
+
         let keys_before = self.buffer.key_count();
         let reply = reply_of(self.execute(write.clone()))?;
+
         let buffer = &mut self.buffer;
         let is_absent = write.keys().first().is_some_and(|key| buffer.is_absent(key));
-        // An `Ok` for a key that was absent all along, as from LTRIM, is no event.
+        // An `Ok` reply for a key that was absent throughout, as with `LTRIM`, produces no event.
         if !(is_absent && reply == Reply::Ok && buffer.key_count() == keys_before) {
             of_write::record(buffer.event_log, &write, &reply, is_absent);
         }
@@ -352,7 +361,7 @@ impl ApplyContext<'_> {
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
                 return Err(Refusal::NestedBatch.into());
             }
-            // The status of a standby does not count against the limit of the command.
+            // A standby's status reply does not count towards the command's size limit.
             Write::Restore { id, write: RestoreWrite::Standby(write) } => {
                 return Ok(standby::apply::apply(self, id, write)?);
             }
@@ -370,6 +379,7 @@ impl ApplyContext<'_> {
                 Reply::of_size(removed)
             }
         };
+
         self.count_value_bytes(reply.value_bytes());
         Ok(reply)
     }
@@ -386,7 +396,7 @@ fn obeys_locks(write: &Write) -> bool {
     )
 }
 
-/// Whether `write` has to wait for a transaction in the partition with this `state`.
+/// Returns whether `write` has to wait for a transaction in the partition that `state` belongs to.
 fn is_locked(state: &PartitionState, write: &Write) -> bool {
     let table = &state.transactions;
     if !table.has_locks() || !obeys_locks(write) || is_active(Bug::WriteThroughLocks) {

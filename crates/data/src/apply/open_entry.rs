@@ -1,8 +1,9 @@
-//! The log entry that a leader fills while it executes requests. It gets a section for each
-//! partition that they write.
+//! The log entry that a leader builds while it executes requests. The entry gets one section for
+//! each partition that the requests write to.
 //!
-//! Each write is encoded for the log, and then takes the way that it takes on a follower which
-//! applies the entry. So both compute the same rows. Reads change nothing and are not logged.
+//! Each write is encoded for the log and then takes the same code path as on a follower that
+//! applies the entry, so the leader and its followers compute the same rows. Reads change nothing
+//! and are not logged.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -25,46 +26,51 @@ use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 
-/// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more
-/// than a millisecond of other work.
+/// The number of [steps](MeteredReader) after which an entry is full. The limit keeps its replies
+/// from waiting for more than a millisecond of other work.
 const STEPS_MAX: usize = 2_000;
-/// It is also full with so many bytes of writes, or of rows. A request is never split.
+/// The total size of the writes, and of the rows, at which an entry is also full. A request is
+/// never split across entries.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
-/// Room for the writes that an entry usually has. Growing costs more than the memory.
+/// The initial capacity for the encoded writes, which is enough for a typical entry. Growing the
+/// buffer would cost more than the extra memory.
 const ENCODED_BYTES_MIN: usize = 2 << 10;
 
-/// The record of a partition before an entry; `None` unless the entry's group serves it.
+/// A function that returns a partition's state before the entry, or `None` if the entry's Raft
+/// group does not serve that partition.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
 
-/// The entry after the last one of a group's log. Its methods panic for a partition that it does
-/// not [have](OpenEntry::has).
+/// The next entry of a Raft group's log while it is being built. Its methods panic if given a
+/// partition that the group does not [serve](OpenEntry::has).
 pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
-    /// What `before` has returned last. That searches, and a request asks several times.
+    /// The most recent result of `before`. It is cached because `before` performs a search and each
+    /// request needs the result several times.
     last_before: Cell<Option<(PartitionId, &'a PartitionState)>>,
     level: FeatureLevel,
     stamp: Timestamp,
-    /// It has the partitions that get a section. The others keep the time of their last one.
+    /// The run, which contains the partitions that get a section. All other partitions keep the
+    /// time of their last section.
     apply: Apply<'a>,
-    /// The writes of all partitions, in the order of their execution.
+    /// The writes to all partitions, in execution order.
     writes: Vec<LoggedWrite>,
     encoded: Vec<u8>,
-    /// Whether it takes no further request, for example because it was replayed, which costs as
-    /// much as all its writes.
+    /// Whether the entry accepts no more requests. One reason is that its writes were replayed,
+    /// which costs as much as executing all of them.
     is_closed: bool,
 }
 
 struct LoggedWrite {
     partition: PartitionId,
-    /// Its place among the encoded writes.
+    /// The write's byte range within the encoded writes.
     bytes: Range<usize>,
-    /// Whether its transaction has also written another partition.
+    /// Whether the write's transaction also wrote to another partition.
     is_linked: bool,
 }
 
-/// A moment between two requests: the number of writes before it.
+/// A point between two requests, identified by the number of writes before it.
 #[derive(Clone, Copy)]
 pub(crate) struct Savepoint(usize);
 
@@ -72,25 +78,26 @@ pub(crate) struct Savepoint(usize);
 pub struct ExecutedEntry {
     /// The content of the log entry.
     pub data: Bytes,
-    /// Its rows, without the records of the partitions.
+    /// The rows that the entry writes, excluding the partitions' state records.
     pub batch: WriteBatch,
-    /// By ascending partition.
+    /// The sections, in ascending partition order.
     pub sections: Vec<ExecutedSection>,
 }
 
-/// What an entry does in one partition besides its rows.
+/// An entry's effects on one partition, apart from its rows.
 pub struct ExecutedSection {
-    /// The partition.
+    /// The partition that the section belongs to.
     pub partition: PartitionId,
-    /// Its record after the entry.
+    /// The partition's state after the entry.
     pub state: PartitionState,
-    /// What others have to learn at the commit.
+    /// The effects that blocked clients and client-side caches must be told about when the entry
+    /// commits.
     pub effects: CommandEffects,
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has
-    /// the records.
+    /// Opens an entry with feature level `level` and timestamp `stamp` on top of the data in
+    /// `reader`. `before` returns the partition states that match that data.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         before: PartitionStates<'a>,
@@ -110,8 +117,8 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
-    /// Makes room for so many `writes` of so many `bytes` in all, unless it has writes already.
-    /// Growing would move them several times.
+    /// Reserves capacity for `writes` writes that total `bytes`, unless the entry already contains
+    /// writes. Growing the buffers would copy the writes several times.
     pub fn reserve(&mut self, writes: usize, bytes: usize) {
         if self.writes.is_empty() && bytes > 0 {
             self.writes.reserve(writes.min(STEPS_MAX));
@@ -120,12 +127,12 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
-    /// Whether its group serves `partition`.
+    /// Returns whether the entry's Raft group serves `partition`.
     pub fn has(&self, partition: PartitionId) -> bool {
         self.state(partition).is_some()
     }
 
-    /// Whether the next request belongs into another entry.
+    /// Returns whether the next request should go into a new entry.
     pub fn is_full(&self) -> bool {
         self.reader.steps() >= STEPS_MAX
             || self.encoded.len() >= WRITE_BYTES_MAX
@@ -133,8 +140,8 @@ impl<'a> OpenEntry<'a> {
             || self.is_closed
     }
 
-    /// Whether the next request belongs into another entry even if its client has others in this
-    /// one, and has to wait for their commit then.
+    /// Returns whether the next request must go into a new entry even if its client has other
+    /// requests in this entry and will then have to wait for them to commit.
     pub fn is_exhausted(&self) -> bool {
         self.reader.steps() >= 8 * STEPS_MAX
             || self.encoded.len() >= 2 * WRITE_BYTES_MAX
@@ -142,22 +149,23 @@ impl<'a> OpenEntry<'a> {
             || self.is_closed
     }
 
-    /// Whether not even the running request may go on.
+    /// Returns whether the entry is so full that even the current request must stop.
     pub(crate) fn is_overfull(&self) -> bool {
         self.reader.is_exceeded() || self.apply.buffer.memory_bytes() > RUN_BYTES_MAX
     }
 
-    /// Whether its group serves `partition`, and `write` need not wait for a transaction there.
+    /// Returns whether the entry's Raft group serves `partition` and `write` does not have to wait
+    /// for a transaction in that partition.
     pub fn admits(&self, partition: PartitionId, write: &Write) -> bool {
         self.state(partition).is_some_and(|state| !is_locked(state, write))
     }
 
-    /// Why `partition` serves no clients, if it does not.
+    /// Returns the reason why `partition` does not serve clients, or `None` if it does.
     pub(crate) fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
         self.state(partition)?.role.refusal()
     }
 
-    /// Whether a transaction has locked one of `keys`.
+    /// Returns whether a transaction has locked any of `keys`.
     pub fn has_locked_key(&self, partition: PartitionId, keys: &[Bytes]) -> bool {
         self.state(partition).is_some_and(|PartitionState { transactions, .. }| {
             transactions.has_locks()
@@ -166,7 +174,8 @@ impl<'a> OpenEntry<'a> {
         })
     }
 
-    /// The number of keys that `partition` has now, and their [bytes](PartitionState::data_bytes).
+    /// Returns the current number of keys in `partition` and their total
+    /// [size](PartitionState::data_bytes).
     pub fn size_of(&mut self, partition: PartitionId) -> (u64, Option<u64>) {
         if self.apply.state(partition).is_none() {
             let before = self.state_before(partition);
@@ -176,24 +185,24 @@ impl<'a> OpenEntry<'a> {
         (buffer.key_count(), buffer.ledger.size.total())
     }
 
-    /// Whether the last `ExpireDue` of `partition` has fired timers of queues or streams, and has
-    /// left others that are due.
+    /// Returns whether the last `ExpireDue` in `partition` fired queue or stream timers but left
+    /// some due timers unfired, and clears that flag.
     pub fn take_has_more_timers(&mut self, partition: PartitionId) -> bool {
         std::mem::take(&mut self.context(partition).command.has_more_timers)
     }
 
-    /// The keyspace events of the writes.
+    /// Returns the keyspace events that the writes have produced.
     pub fn event_log(&mut self) -> &mut EventLog {
         &mut self.apply.event_log
     }
 
-    /// Whether the entry has to be logged.
+    /// Returns whether the entry has to be logged.
     pub fn is_required(&self) -> bool {
         !self.apply.partitions.is_empty()
     }
 
-    /// Has the entry logged even without writes. Its commit proves the leadership, and moves the
-    /// time of `partition` on.
+    /// Forces the entry to be logged even if it has no writes. Committing it confirms leadership
+    /// and advances the time of `partition`.
     pub fn require(&mut self, partition: PartitionId) {
         if self.apply.state(partition).is_none() {
             let before = self.state_before(partition).clone();
@@ -202,24 +211,25 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
-    /// Executes and logs `writes`, and returns one reply for each.
+    /// Executes and logs `writes`, and returns one reply per write.
     ///
     /// # Errors
-    /// Those of the engine; the entry is then of no use.
+    /// Returns the engine's errors. After an error, the entry must be discarded.
     pub fn write_all(&mut self, partition: PartitionId, writes: Vec<Write>) -> Result<Vec<Reply>> {
         self.reader.count(writes.len());
         writes.into_iter().map(|write| self.write(partition, write)).collect()
     }
 
-    /// The state machine of `partition`, which gets a section. What changes a row there has to go
-    /// through [`OpenEntry::write`] instead, so that it is logged.
+    /// Returns the state machine context for `partition`, which gives the partition a section.
+    /// Anything that changes a row must go through [`OpenEntry::write`] instead, so that it is
+    /// logged.
     pub(crate) fn context(&mut self, partition: PartitionId) -> ApplyContext<'_> {
         self.require(partition);
         self.apply.context(partition)
     }
 
     pub(crate) fn write(&mut self, partition: PartitionId, mut write: Write) -> Result<Reply> {
-        // `Self::context` would borrow the encoded writes too.
+        // This cannot use `Self::context`, which would borrow the encoded writes too.
         self.require(partition);
         let mut context = self.apply.context(partition);
         if let Some(reply) = context.skip_if_unchanged(&mut write)? {
@@ -241,10 +251,12 @@ impl<'a> OpenEntry<'a> {
     /// Executes a read that names its keys.
     pub(crate) fn read(&mut self, partition: PartitionId, read: &Read) -> Result<Reply> {
         let before = self.apply.state(partition).is_none().then(|| self.state_before(partition));
-        let outcome = before.map(|it| read_partition(self.reader, partition, it, self.stamp, read));
+        let outcome =
+            before.map(|state| read_partition(self.reader, partition, state, self.stamp, read));
         let reply = match outcome.transpose()? {
             Some(ReadOutcome::Reply(reply)) => reply,
-            // A section moves the partition's time on, and then a key that has expired is absent.
+            // Adding a section advances the partition's time, after which an expired key reads as
+            // absent.
             Some(ReadOutcome::ExpireFirst) | None => {
                 let ApplyContext { buffer, state, .. } = self.context(partition);
                 read_buffered(&buffer, state, read)?
@@ -254,7 +266,7 @@ impl<'a> OpenEntry<'a> {
         Ok(reply)
     }
 
-    /// The time of the requests in `partition`.
+    /// Returns the time at which requests execute in `partition`.
     pub(crate) fn now(&self, partition: PartitionId) -> Timestamp {
         self.state(partition).map_or(self.stamp, |state| self.stamp.max(state.last_time))
     }
@@ -263,7 +275,7 @@ impl<'a> OpenEntry<'a> {
         Savepoint(self.writes.len())
     }
 
-    /// Notes that the writes since the savepoint are one transaction.
+    /// Records that the writes since the savepoint form one transaction.
     pub(crate) fn link(&mut self, Savepoint(first): Savepoint) {
         let writes = &mut self.writes[first..];
         if writes.iter().any(|write| write.partition != writes[0].partition) {
@@ -271,13 +283,14 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
-    /// Undoes the writes since the savepoint, and their events. Their partitions begin again, and
-    /// apply the earlier writes once more.
+    /// Rolls back the writes since the savepoint, along with their events. Each affected partition
+    /// is reset, and its earlier writes are applied again.
     pub(crate) fn undo(&mut self, Savepoint(first): Savepoint) -> Result<()> {
         let undone: BTreeSet<_> =
             self.writes[first..].iter().map(|write| write.partition).collect();
         self.is_closed |= !undone.is_empty();
         self.apply.event_log.expired_keys = 0;
+
         for partition in undone {
             let before = self.state_before(partition);
             self.apply.context(partition).reset(before);
@@ -301,11 +314,11 @@ impl<'a> OpenEntry<'a> {
         Ok(())
     }
 
-    /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is
-    /// nothing to log.
+    /// Closes the entry, which the leader of `group` will propose at `index`. Returns `None` if
+    /// there is nothing to log.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns the engine's errors.
     pub fn finish(mut self, group: GroupId, index: LogIndex) -> Result<Option<ExecutedEntry>> {
         if !self.is_required() {
             return Ok(None);
@@ -325,6 +338,9 @@ impl<'a> OpenEntry<'a> {
             let is_linked = writes_of(partition).iter().any(|write| write.is_linked);
             let mut context = run.context(*reader, buffer, event_log);
             context.end_section(is_linked);
+
+            // Derive the link from the log index and the group, so that no other entry has the same
+            // link.
             let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
             let index = context.state.applied;
             let digest = context.digest();

@@ -1,4 +1,4 @@
-//! The edits of records that a run adds to a write batch.
+//! The record edits that a run adds to a write batch.
 
 use bytes::{Bytes, BytesMut};
 
@@ -6,18 +6,18 @@ use crate::keys::{EngineKey, Record};
 use flin_storage::engine::{Edit, IndexEntry, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-/// The most bytes that short edits share. The engine may keep a long value, and with it all that
-/// shares its allocation.
+/// The maximum size of the allocation that short edits share. The limit exists because the engine
+/// may retain a long value, which keeps everything else in the same allocation alive.
 const BLOCK_BYTES_MAX: usize = 32 << 10;
 
-/// Adds edits whose keys and values share their allocations.
+/// A builder for edits whose keys and values share allocations.
 pub(super) struct RecordEdits<'o> {
     buffer: BytesMut,
     out: &'o mut WriteBatch,
 }
 
 impl<'o> RecordEdits<'o> {
-    /// Expects `bytes` of keys and values.
+    /// Creates a builder that expects about `bytes` of keys and values.
     pub fn new(bytes: usize, out: &'o mut WriteBatch) -> Self {
         RecordEdits { buffer: BytesMut::with_capacity(bytes.min(BLOCK_BYTES_MAX)), out }
     }
@@ -38,7 +38,7 @@ impl<'o> RecordEdits<'o> {
         self.out.edits.push(Edit::Record { key, value, replaced });
     }
 
-    /// Adds or removes a row without a value.
+    /// Adds or removes an index row, which has no value.
     pub fn index(&mut self, partition: PartitionId, key: &EngineKey<'_>, exists: bool) {
         let key = self.key(partition, key);
         self.out.edits.push(Edit::of(key, exists.then(Bytes::new)));

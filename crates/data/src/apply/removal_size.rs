@@ -1,8 +1,9 @@
-//! Finds the writes that remove more rows than a node can hold in memory, before they are logged.
+//! Detects writes that would remove more rows than a node can hold in memory, before they are
+//! logged.
 //!
-//! Most writes name the rows that they change, or have a limit. A few short ones remove any number
-//! of rows one by one, all in one batch. Once such a write is committed, every replica has to apply
-//! it, also after a restart. So only the leader can refuse it.
+//! Most writes either name the rows that they change or have a limit. However, a few short writes
+//! can remove any number of rows individually, all in one batch. Once such a write is committed,
+//! every replica has to apply it, even after a restart, so only the leader can reject it.
 
 use bytes::Bytes;
 
@@ -15,16 +16,16 @@ use crate::operation::{
 use flin_storage::engine::Result;
 use flin_storage::ids::PartitionId;
 
-/// A pending entry is listed under its group and under its consumer.
+/// A pending entry is indexed under both its consumer group and its consumer.
 const ROWS_PER_PENDING_ENTRY: u64 = 2;
 
 impl OpenEntry<'_> {
-    /// About how many rows `write` would remove one by one without naming them: a range of a sorted
-    /// set, pending entries of a stream, or the elements of small collections that the entry has
-    /// looked at. It changes no key.
+    /// Estimates how many rows `write` would remove individually without naming them. This covers a
+    /// range of a sorted set, a stream's pending entries, and the elements of small collections
+    /// that this log entry has already accessed. No key is changed.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns the engine's errors.
     pub fn removed_rows(&mut self, partition: PartitionId, write: &Write) -> Result<u64> {
         match write {
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
@@ -37,7 +38,7 @@ impl OpenEntry<'_> {
             }
             Write::SortedSet { key, write: SortedSetWrite::RemoveRange { range } } => {
                 let removed = self.members(partition, key, range.clone())?;
-                // A set that loses all members is deleted as one range.
+                // A sorted set that loses all its members is deleted as one range.
                 let is_cleared =
                     removed == 0 || removed == self.members(partition, key, SortedRange::ALL)?;
                 Ok(if is_cleared { 0 } else { removed })
@@ -62,8 +63,8 @@ impl OpenEntry<'_> {
     }
 }
 
-/// The entries of one `consumer`, or of all, in the reply to [`StreamRead::Pending`]; `None` if it
-/// has none.
+/// Extracts the number of pending entries from the reply to [`StreamRead::Pending`], either for one
+/// `consumer` or for all consumers. Returns `None` if the reply has no such count.
 fn pending_entries(summary: Reply, consumer: Option<&Bytes>) -> Option<u64> {
     let [all, _, _, by_consumer] = summary.into_parts().ok()?;
     let Some(consumer) = consumer else { return all.to_integer().ok().map(i64::unsigned_abs) };

@@ -1,5 +1,5 @@
-//! Replaces the record of a key with one that the caller has made, as an embedded database sets and
-//! deletes keys (ADR 66).
+//! Replaces a key's record with a record that the caller has built. This is how an embedded
+//! database sets and deletes keys (docs/internals/embedded.md).
 
 use bytes::Bytes;
 
@@ -14,12 +14,12 @@ use crate::reply::Reply;
 use flin_storage::engine::{Edit, Engine, IndexEntry, Result, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-/// Stores the `record` of a string at the engine key `key`, or none. Effect and reply are those of
-/// a `Set` or a `Delete` at the first feature level, but for the count after a blind write. `out`
-/// must have no edit of that key yet.
+/// Stores the string `record` at the engine key `key`, or deletes the key if `record` is `None`.
+/// The effect and the reply are the same as for a `Set` or `Delete` at the first feature level,
+/// except for the key count after a blind write. `out` must not contain an edit for this key yet.
 ///
 /// # Errors
-/// Those of the engine.
+/// Returns the engine's errors.
 pub fn replace_record(
     engine: &dyn Engine,
     (partition, state): (PartitionId, &mut PartitionState),
@@ -42,6 +42,8 @@ pub fn replace_record(
     if let Some(old) = &old {
         let (header, _) = RecordHeader::parse(old).ok_or_else(|| unreadable_record(partition))?;
         was_alive = header.expires.is_none_or(|expires| expires > state.last_time);
+
+        // If the old value has elements, remove them along with its timer.
         if let Some(old) = header.has_elements().then(|| Record::parse(old)).flatten() {
             if was_alive && has_several_shards(&old)? {
                 return Ok(Refusal::SpreadQueue.into());

@@ -1,9 +1,10 @@
-//! Keeps a write that changes no value from changing the version of its key.
+//! Prevents a write that changes no value from changing its key's version.
 //!
-//! `WATCH` aborts for a new version, and Redis only for a change. Most operations leave a record
-//! alone if they have nothing to do. A few give it a new version anyway, and must keep doing so,
-//! because followers of older versions and archived logs rely on their rows. So the node that
-//! executes such a write first checks for a change, and otherwise neither logs nor applies it.
+//! In Flin, `WATCH` aborts when a key gets a new version, whereas Redis aborts only on an actual
+//! change. Most operations leave a record alone if they have nothing to do. A few give it a new
+//! version anyway, and must keep doing so, because followers on older versions and archived logs
+//! rely on the resulting rows. The node that executes such a write therefore checks first whether
+//! it changes anything, and neither logs nor applies it if it does not.
 
 use bytes::Bytes;
 
@@ -18,15 +19,16 @@ use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
 impl ApplyContext<'_> {
-    /// Returns the reply of `write` if it must not be applied, because it would change nothing but
-    /// a version, or is newer than the command. This changes no row and no count, so followers need
-    /// not know of it.
+    /// Returns the reply to `write` if the write must be skipped, either because it would only
+    /// change a version or because it needs a higher feature level than the command has. This check
+    /// changes no rows or counts, so followers do not need to know about it.
     pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
         if !self.allows_format_4() && write.is_of_level_4() {
             return Ok(Some(Refusal::NeedsUpgrade.into()));
         }
 
-        // Members of a set have no values. So this form has the same result, and needs no look.
+        // Set members have no values, so `if_absent` gives the same result and needs no check for
+        // changes.
         if let Write::Members { kind: Kind::Set, write, .. } = write
             && let MembersWrite::Put { if_absent, .. } = write
         {
@@ -51,9 +53,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Takes the keys that have no record out of a deletion. Job queues delete several such keys
-    /// with each job. They then need no room in the buffer or the log, and no look of a follower.
-    /// None of the `keys` may be locked.
+    /// Removes the keys that have no record from a deletion. Job queues delete several such keys
+    /// for every job. Dropping them saves space in the buffer and the log, and saves followers a
+    /// lookup. None of the `keys` may be locked.
     pub(crate) fn drop_absent_keys(&mut self, keys: &mut Vec<Bytes>) -> Result<()> {
         if !self.accepts_writes() {
             return Ok(());
@@ -70,18 +72,19 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Whether the partition would apply a write of keys that are not locked.
+    /// Returns whether the partition would apply a write to unlocked keys.
     fn accepts_writes(&self) -> bool {
         self.state.is_writable() && !self.command.has_met_lock
     }
 
-    /// The record at `key` if it is of `kind` and alive, and the partition accepts `write`.
+    /// Returns the record at `key` if it has type `kind` and has not expired, and the partition
+    /// accepts `write`.
     fn target(&mut self, write: &Write, key: &Bytes, kind: Kind) -> Result<Option<Record>> {
         if !self.accepts_writes() || is_locked(self.state, write) {
             return Ok(None);
         }
 
-        // Only a logged write may remove a record that has expired.
+        // Look up the key at time 0, because only a logged write may remove an expired record.
         let now = self.now();
         let entry = self.buffer.entry(key, Timestamp(0))?;
         Ok(entry.record().filter(|record| record.kind == kind && !record.is_due(now)).cloned())

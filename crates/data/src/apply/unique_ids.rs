@@ -1,16 +1,16 @@
-//! Ids that are never given twice in a partition.
+//! Ids that are never issued twice within a partition.
 
 use flin_storage::ids::{LogIndex, PARTITIONS_MAX, PartitionId};
 
-/// The most ids that one log entry can give.
+/// The maximum number of ids that one log entry can issue.
 const IDS_PER_ENTRY: u64 = 1 << 20;
 
-/// Makes ids of the log index of the entry that is being applied, and a counter.
+/// An id generator that combines the index of the log entry being applied with a counter.
 pub(crate) struct UniqueIds<'a> {
     log_index: LogIndex,
-    /// The least number that the counter gives.
+    /// The lowest counter value to issue.
     first: u64,
-    /// The entry has given no id with this number or a greater one.
+    /// The next unused counter value. The log entry has not issued this value or any higher one.
     given: &'a mut u64,
 }
 
@@ -19,15 +19,16 @@ impl<'a> UniqueIds<'a> {
         UniqueIds { log_index, first, given }
     }
 
-    /// Where the counter of `partition` begins from feature level 4 on, so that other partitions
-    /// have other ids (ADR 64). With its bits reversed, the numbers of any count of partitions
-    /// spread evenly over the first half of the ids.
+    /// Returns the initial counter value for `partition` from feature level 4, which makes
+    /// different partitions issue different ids (docs/internals/queues.md). Reversing the bits of
+    /// the partition id spreads any number of partitions evenly over the first half of the
+    /// counter's range.
     pub fn first_of(partition: PartitionId) -> u64 {
         let reversed = partition.0.reverse_bits() >> (u16::BITS - PARTITIONS_MAX.ilog2());
         u64::from(reversed) * (IDS_PER_ENTRY / 2 / u64::from(PARTITIONS_MAX))
     }
 
-    /// The next id; `None` once the entry has given as many as it can.
+    /// Returns the next id, or `None` once the log entry has used up its ids.
     pub fn next(&mut self) -> Option<u64> {
         let number = self.first.max(*self.given);
         *self.given = number + 1;

@@ -1,8 +1,8 @@
-//! The writes of a run before they are in the engine.
+//! Buffers a run's writes until they are written to the engine.
 //!
-//! All partitions of a run share one [`WriteBuffer`], so a partition with a single write costs
-//! little more than that write. Operations work on a [`PartitionBuffer`], which shows them only the
-//! keys of their partition.
+//! All partitions in a run share one [`WriteBuffer`], so a partition with a single write costs
+//! little more than the write itself. Operations work on a [`PartitionBuffer`], which exposes only
+//! the keys of their own partition.
 
 mod scans;
 
@@ -25,27 +25,28 @@ use crate::transaction::change::KeyChange;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
-/// About the memory that a buffered key takes besides its key and value.
+/// The approximate memory overhead of a buffered key, on top of the key and value bytes.
 const KEY_OVERHEAD_BYTES: usize = 160;
-/// Room for the keys that a run usually has. Growing costs more than the memory.
+/// The initial capacity in keys, which is enough for a typical run. Growing the map would cost more
+/// than the extra memory.
 const KEYS_MIN: usize = 7;
-/// Room for a usual engine key.
+/// The capacity of the scratch buffer, which is enough for a typical engine key.
 const SCRATCH_BYTES: usize = 128;
 
-/// The keys that a run has read or written, each with what the engine holds and what the run makes
-/// of it.
+/// The keys that a run has read or written, each with its stored state in the engine and the run's
+/// changes to it.
 #[derive(Default)]
 pub(crate) struct WriteBuffer {
-    /// No key is ever removed, so positions in it stay valid.
+    /// The buffered keys. Keys are never removed, so their positions stay valid.
     keys: IndexMap<Name<Bytes>, BufferedKey, SecretSeed>,
     memory_bytes: usize,
-    /// Reused for engine keys.
+    /// A reusable buffer for building engine keys.
     scratch: Vec<u8>,
-    /// Whether the run has restored rows, which later entries find only in the engine.
+    /// Whether the run has restored rows, which later entries can only find in the engine.
     pub has_restored: bool,
 }
 
-/// What a key is found by in the buffer.
+/// The lookup key for an entry in the buffer.
 #[derive(Hash, PartialEq, Eq)]
 struct Name<K> {
     partition: PartitionId,
@@ -59,39 +60,40 @@ impl Equivalent<Name<Bytes>> for Name<&[u8]> {
     }
 }
 
-/// What a run knows of one partition's keys.
+/// A run's state for the keys of one partition.
 #[derive(Default)]
 pub(crate) struct PartitionKeys {
     partition: PartitionId,
-    /// A flush or an undo begins the next generation, in which the buffer has none of its keys.
+    /// The current generation. A flush or a rollback starts a new generation, in which none of the
+    /// partition's keys is buffered yet.
     generation: u32,
-    /// The positions of its keys in the buffer.
+    /// The positions of the partition's keys in the buffer.
     positions: Vec<usize>,
-    /// Those of them that the current command has used.
+    /// The positions of the keys that the current command has used.
     used: Vec<usize>,
-    /// The number of records of database 0, including this run's changes.
+    /// The number of records in database 0, including this run's changes.
     default_keys: u64,
-    /// The same for the other databases, which most partitions do not have.
+    /// The number of records in each of the other databases, which most partitions do not use.
     database_keys: BTreeMap<Database, u64>,
     /// Whether the engine may hold records or elements.
     has_stored_rows: bool,
-    /// Whether everything that the engine holds is removed.
+    /// Whether the run has removed everything that the engine stores for the partition.
     flushed: bool,
-    /// The partition's index in the current command.
+    /// The partition's log index for the current command.
     log_index: LogIndex,
-    /// See [`Kind::is_always_versioned`]. Like `index_offset` it is a copy from the partition's
-    /// record, made for each command.
+    /// See [`Kind::is_always_versioned`]. Like `index_offset`, this is copied from the partition's
+    /// state at the start of each command.
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
     index_offset: u64,
-    /// Restored elements whose records come later, and the rows of a standby. Reads of this run do
-    /// not see them.
+    /// Restored elements whose records arrive later, and a standby's rows. Reads in this run do not
+    /// see them.
     orphans: Vec<Edit>,
 }
 
-/// One partition in a write buffer.
+/// A view of one partition in a write buffer.
 pub(crate) struct PartitionBuffer<'a> {
-    /// The engine, without the changes of the run.
+    /// The engine, without the run's changes.
     pub reader: &'a dyn Reader,
     pub(super) shared: &'a mut WriteBuffer,
     pub(super) own: &'a mut PartitionKeys,
@@ -100,7 +102,8 @@ pub(crate) struct PartitionBuffer<'a> {
 }
 
 impl WriteBuffer {
-    /// Whether it has `key`. That is for a workspace, which never flushes a partition.
+    /// Returns whether the buffer contains `key`. This is only valid for an optimistic transaction,
+    /// which never flushes a partition.
     pub fn contains(&self, partition: PartitionId, key: &[u8]) -> bool {
         self.keys.contains_key(&Name { partition, generation: 0, key })
     }
@@ -130,7 +133,8 @@ impl WriteBuffer {
         changes
     }
 
-    /// Adds the edits of all keys. They have to follow those of [`PartitionKeys::finish`].
+    /// Adds the edits for all keys. These edits must come after the edits from
+    /// [`PartitionKeys::finish`].
     pub fn finish(self, reader: &dyn Reader, out: &mut WriteBatch) -> Result<()> {
         let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
         let bytes = changed().map(|(name, buffered)| buffered.edit_bytes_max(&name.key)).sum();
@@ -148,7 +152,7 @@ impl WriteBuffer {
 }
 
 impl PartitionKeys {
-    /// No changes of the partition that has this `state`.
+    /// Creates the unchanged key state for a partition that is in `state`.
     pub fn new(partition: PartitionId, state: &PartitionState) -> Self {
         PartitionKeys {
             partition,
@@ -159,7 +163,7 @@ impl PartitionKeys {
         }
     }
 
-    /// Adds the edits of a flush, and of restored elements.
+    /// Adds the edits for a flush and for restored elements.
     pub fn finish(&mut self, out: &mut WriteBatch) {
         if self.flushed && self.has_stored_rows {
             use Space::{Data, DatabaseHash, Element, Expiry, Hash, Timer};
@@ -176,8 +180,8 @@ impl PartitionKeys {
 }
 
 impl PartitionBuffer<'_> {
-    /// Begins the command at `index`, in a partition with this `state`. The first command of a run
-    /// is like any other.
+    /// Begins the command at `index` in a partition that is in `state`. The first command of a run
+    /// is treated like any other.
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, state: &PartitionState) {
         self.own.log_index = index;
         self.own.used.clear();
@@ -188,12 +192,13 @@ impl PartitionBuffer<'_> {
         self.ledger.begin_command(level, self.offset_index(), self.key_count());
     }
 
-    /// In the rest of this command every change of a collection changes its record.
+    /// Makes every change to a collection also change its record, for the rest of this command.
     pub fn version_all_kinds(&mut self) {
         self.own.versions_all_kinds = true;
     }
 
-    /// The version of a collection that is changed now, if it has one.
+    /// Returns the version that a collection of this kind gets if it is changed now, or `None` if
+    /// it is not versioned.
     pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
         (self.own.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
     }
@@ -206,18 +211,20 @@ impl PartitionBuffer<'_> {
         self.own.log_index
     }
 
-    /// What ids and versions are made of: the log index, plus the offset of a restore.
+    /// Returns the index from which ids and versions are derived: the log index plus the offset of
+    /// a restore.
     pub fn offset_index(&self) -> LogIndex {
         LogIndex(self.own.log_index.0.wrapping_add(self.own.index_offset))
     }
 
-    /// Begins a restore with this offset. It removes the elements that an earlier one has left.
+    /// Begins a restore with the given offset, and removes any elements that an earlier restore
+    /// left behind.
     pub fn begin_restore(&mut self, index_offset: u64) {
         self.flush_with_orphans();
         self.own.index_offset = index_offset;
     }
 
-    /// Ends the run after this entry, which has restored rows.
+    /// Records that this entry has restored rows, which ends the run after the entry.
     pub fn note_restored(&mut self) {
         self.shared.has_restored = true;
     }
@@ -227,12 +234,12 @@ impl PartitionBuffer<'_> {
         self.add_edit(Edit::Put { key: element.to_bytes(self.own.partition), value });
     }
 
-    /// Changes rows that belong to no key. A later flush in the same run drops the edit.
+    /// Changes rows that do not belong to any key. A later flush in the same run discards the edit.
     pub fn add_edit(&mut self, edit: Edit) {
         self.own.orphans.push(edit);
     }
 
-    /// Removes every key, and also the elements without a record.
+    /// Removes every key, as well as any elements that have no record.
     pub fn flush_with_orphans(&mut self) {
         self.own.has_stored_rows = true;
         self.flush();
@@ -242,7 +249,8 @@ impl PartitionBuffer<'_> {
     pub fn flush(&mut self) {
         if self.key_count() > 0 {
             self.ledger.note_flush();
-            // A run that began here would know of rows.
+            // A run that began at this point would assume that the engine has rows, so behave the
+            // same way.
             self.own.has_stored_rows = true;
         }
 
@@ -253,7 +261,8 @@ impl PartitionBuffer<'_> {
         self.own.database_keys.clear();
     }
 
-    /// Drops all changes of the partition, which had this `state` before them.
+    /// Discards all changes to the partition. `state` is the partition's state before those
+    /// changes.
     pub fn reset(&mut self, state: &PartitionState) {
         self.forget_keys();
         let partition = self.own.partition;
@@ -262,7 +271,8 @@ impl PartitionBuffer<'_> {
         *self.ledger = Ledger::new(state.size);
     }
 
-    /// Leaves the partition's keys in the buffer as absent and unchanged ones that no lookup finds.
+    /// Forgets the partition's keys. They stay in the buffer as absent, unchanged entries that no
+    /// lookup can find.
     fn forget_keys(&mut self) {
         for position in self.own.positions.drain(..) {
             self.shared.keys[position] = BufferedKey::new(None);
@@ -275,7 +285,7 @@ impl PartitionBuffer<'_> {
         self.own.default_keys + self.own.database_keys.values().sum::<u64>()
     }
 
-    /// Brings the numbers of records and bytes in `state` up to date.
+    /// Updates the record counts and the data size in `state`.
     pub fn save_key_counts(&self, state: &mut PartitionState) {
         state.size = self.ledger.size;
         state.keys = self.key_count();
@@ -285,9 +295,10 @@ impl PartitionBuffer<'_> {
         }
     }
 
-    /// The keys whose records the current command has changed, with those records.
+    /// Returns the keys whose records the current command has changed, along with those records.
     pub fn changed_by_entry(&self) -> impl Iterator<Item = (&Bytes, Option<&Record>)> {
-        let changed = self.keys_at(&self.own.used).filter(|(_, it)| it.changed_by_entry);
+        let changed =
+            self.keys_at(&self.own.used).filter(|(_, used_key)| used_key.changed_by_entry);
         changed.map(|(key, buffered)| (key, buffered.current.as_ref()))
     }
 
@@ -300,17 +311,19 @@ impl PartitionBuffer<'_> {
         self.shared.keys.get(&self.own.name(key))
     }
 
-    /// Whether `key` is known to be absent. Unlike [`PartitionBuffer::entry`] it changes nothing.
+    /// Returns whether `key` is known to be absent. Unlike [`PartitionBuffer::entry`], this changes
+    /// nothing.
     pub fn is_absent(&self, key: &[u8]) -> bool {
         self.get(key).is_some_and(|buffered| buffered.current.is_none())
     }
 
-    /// The record of `key`, if the run has made it with all its elements.
+    /// Returns the record of `key` if this run created it together with all its elements.
     pub fn new_record(&self, key: &[u8]) -> Option<&Record> {
         self.get(key).filter(|buffered| buffered.element_changes.is_cleared())?.current.as_ref()
     }
 
-    /// Whether `key` has a record, even an expired one. Only such a key is added to the buffer.
+    /// Returns whether `key` has a record, even an expired one. The key is added to the buffer only
+    /// if it does.
     pub fn has_record(&mut self, key: &Bytes) -> Result<bool> {
         let buffered = self.get(key).map(|buffered| buffered.current.is_some());
         if let Some(exists) = buffered.or(self.own.flushed.then_some(false)) {
@@ -324,7 +337,8 @@ impl PartitionBuffer<'_> {
         self.position(key, |_| Ok(loaded)).map(|_| true)
     }
 
-    /// The data type of `key`, even if it has expired. This adds nothing to the buffer.
+    /// Returns the data type of `key`, even if the key has expired. This adds nothing to the
+    /// buffer.
     pub fn kind(&mut self, key: &[u8]) -> Result<Option<Kind>> {
         let kind = |buffered: &BufferedKey| buffered.current.as_ref().map(|record| record.kind);
         if let Some(kind) = self.get(key).map(kind).or(self.own.flushed.then_some(None)) {
@@ -333,7 +347,7 @@ impl PartitionBuffer<'_> {
         Ok(kind(&load_header(self.reader, self.own.partition, key, &mut self.shared.scratch)?))
     }
 
-    /// The record of `key` for a read, even if it has expired.
+    /// Returns the record of `key` for a read, even if the key has expired.
     pub fn record(&self, key: &[u8]) -> Result<Option<Record>> {
         match self.get(key) {
             Some(buffered) if !buffered.without_value => Ok(buffered.current.clone()),
@@ -342,18 +356,18 @@ impl PartitionBuffer<'_> {
         }
     }
 
-    /// What the run has changed about the elements at `key`, if it has used that key.
+    /// Returns the run's changes to the elements of `key`, if the run has used that key.
     pub fn element_changes(&self, key: &[u8]) -> Option<&ElementChanges> {
         self.get(key).map(|buffered| &buffered.element_changes)
     }
 
-    /// The entry of `key`, read from the engine if necessary. A record that has expired at `now` is
-    /// removed first.
+    /// Returns the entry for `key`, reading it from the engine if necessary. If its record has
+    /// expired at `now`, the record is removed first.
     pub fn entry(&mut self, key: &Bytes, now: Timestamp) -> Result<KeyEntry<'_>> {
         self.find(key, now, true)
     }
 
-    /// As [`PartitionBuffer::entry`], but does not read the value.
+    /// Works like [`PartitionBuffer::entry`], but does not read the value.
     pub fn entry_without_value(
         &mut self,
         key: &Bytes,
@@ -374,6 +388,9 @@ impl PartitionBuffer<'_> {
 
         let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
         let (name, buffered) = keys.get_index_mut(position).expect("it was found or added");
+
+        // Load the value after all if the caller needs it, or if the ledger needs a size that the
+        // index does not have.
         let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
         if buffered.without_value && (with_value || needs_size) {
             buffered.current = load(reader, partition, key, scratch)?;
@@ -398,7 +415,8 @@ impl PartitionBuffer<'_> {
         Ok(entry)
     }
 
-    /// The position of `key` in the buffer, to which `load` adds it if necessary.
+    /// Returns the position of `key` in the buffer, calling `load` to add the key if it is not
+    /// buffered yet.
     fn position(
         &mut self,
         key: &Bytes,
@@ -434,8 +452,8 @@ fn load(
     parse(partition, reader.get(scratch)?)
 }
 
-/// The record of `key` if the engine has it in memory, or else a record without its value from the
-/// hash index.
+/// Loads the full record of `key` if the engine has it in memory. Otherwise, loads a record without
+/// its value from the hash index.
 fn load_header(
     reader: &dyn Reader,
     partition: PartitionId,
@@ -447,18 +465,21 @@ fn load_header(
     if let Some(found) = reader.peek(scratch) {
         return parse(partition, found).map(BufferedKey::new);
     }
+
     scratch.clear();
     EngineKey::Hash(hash_of(key), key).write(partition, scratch);
     let header = reader.get(scratch)?;
-    // Earlier builds left the values of the index empty.
+    // Earlier builds left the index values empty.
     if !header.as_ref().is_some_and(Bytes::is_empty) {
         match parse(partition, header)? {
             None => return Ok(BufferedKey::new(None)),
-            // Such a record is short, and says where its elements are.
+            // Load the full record of a key with elements, because it is short and says where the
+            // elements are stored.
             Some(entry) if entry.header().has_elements() => {}
             Some(entry) => return Ok(BufferedKey::of_index(&entry)),
         }
     }
+
     load(reader, partition, key, scratch).map(BufferedKey::new)
 }
 

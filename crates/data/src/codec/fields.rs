@@ -1,4 +1,4 @@
-//! The binary forms of the types that fields have: numbers, byte strings, containers and ids.
+//! The binary encodings of common field types: numbers, byte strings, containers and ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,14 @@ use flin_storage::merge::Direction;
 
 use super::{Decoder, Encoder, Malformed, Wire, put_varint};
 
-/// The most [`Nested`] lists inside each other, which bounds the recursion on unchecked bytes.
+/// The maximum nesting depth of [`Nested`] lists, which bounds the recursion on untrusted input.
 ///
-/// The deepest replies need all of them: the array of a batch, and four arrays of one operation, as
-/// in XAUTOCLAIM (the reply, the claimed entries, an entry, its fields) and in the groups of a
-/// topic (all groups, a group, its members, a member).
+/// The deepest replies use every level: one array for a batch, and four for a single operation.
+/// Examples are `XAUTOCLAIM` (the reply, the claimed entries, an entry, its fields) and a topic's
+/// consumer groups (all groups, a group, its members, a member).
 const DEPTH_MAX: u8 = 5;
 
-/// The most items for which memory is reserved before any of them is decoded.
+/// The maximum number of items for which memory is reserved before any item is decoded.
 const RESERVED_ITEMS_MAX: usize = 256;
 
 impl Wire for u8 {
@@ -74,7 +74,7 @@ impl Wire for u32 {
     }
 }
 
-/// An id is a varint that has to fit into its type.
+/// Implements `Wire` for id types. An id is encoded as a varint, which must fit in its type.
 macro_rules! ids {
     ($($id:ident),+) => {$(
         impl Wire for $id {
@@ -238,7 +238,7 @@ impl Wire for Configuration {
     }
 }
 
-/// The form of an optional enum whose numbers begin at 1.
+/// The encoding of an optional enum whose variant numbers start at 1, with 0 representing `None`.
 pub(crate) struct ZeroIsNone;
 
 impl ZeroIsNone {
@@ -254,13 +254,15 @@ impl ZeroIsNone {
     }
 }
 
-/// A type that contains lists of itself. Each such list must have the form [`Nested`].
+/// A type that contains lists of itself. Each such list must use the [`Nested`] encoding.
 pub(crate) trait Nesting: Wire {
-    /// What is encoded in place of this value if its list would be too deep; `None` if it has none.
+    /// Returns the value to encode instead of this one if its list would be nested too deeply, or
+    /// `None` if this value contains no list.
     fn stand_in(&self) -> Option<Self>;
 }
 
-/// The form of a `Vec`, with a limit on its depth. Whatever is encoded can be decoded.
+/// The encoding of a `Vec` with a limit on its nesting depth. Anything that can be encoded can also
+/// be decoded.
 pub(crate) struct Nested;
 
 impl Nested {

@@ -1,6 +1,7 @@
-//! The binary form of operations, replies and records. No input makes decoding panic.
+//! The binary encoding of operations, replies and records. Decoding never panics, whatever the
+//! input.
 //!
-//! A type gets its form from its declaration, by the attribute `#[wire]`:
+//! The `#[wire]` attribute derives a type's encoding from its declaration:
 //!
 //! ```text
 //! #[wire]
@@ -9,9 +10,9 @@
 //! }
 //! ```
 //!
-//! The form of a struct is its fields, and that of an enum is the number of the variant (one byte)
-//! and then its fields. **Numbers, and the order and the types of fields, are persisted.** The same
-//! code that writes a value also counts its bytes, so a size is always exact.
+//! A struct is encoded as its fields. An enum is encoded as the variant's number (one byte)
+//! followed by its fields. **The variant numbers and the order and types of the fields are
+//! persisted.** The code that writes a value also counts its bytes, so sizes are always exact.
 //!
 //! | type | form |
 //! |---|---|
@@ -21,17 +22,18 @@
 //! | `Option` | a `bool`, then the value if there is one |
 //! | tuples, arrays | the parts |
 //!
-//! A few released layouts differ from these rules, and say so in their declaration:
+//! A few released layouts deviate from these rules, and mark that in their declaration:
 //!
-//! - `#[wire(Form)]` on a field: the functions `put` and `take` of the type `Form` encode it.
-//! - `#[wire(joined)]` on a field: the form of the field before it encodes this one too.
-//! - `= 1 | 9`: the variant has the second number if its last field is `true` or `Some`. That field
-//!   then has no flag of its own.
+//! - `#[wire(Form)]` on a field: the field is encoded by the `put` and `take` functions of the type
+//!   `Form`.
+//! - `#[wire(joined)]` on a field: the encoding of the previous field covers this field too.
+//! - `= 1 | 9`: the variant uses the second number if its last field is `true` or `Some`. That
+//!   field then has no flag of its own.
 //!
 //! A type whose values have to be validated implements [`Wire`] by hand.
 //!
-//! Decoded byte strings share the input's memory. Decoded values never take more memory than a
-//! small multiple of the input.
+//! Decoded byte strings share memory with the input. Decoded values never use more memory than a
+//! small multiple of the input size.
 
 mod fields;
 
@@ -43,31 +45,32 @@ pub(crate) use fields::{Nested, Nesting, ZeroIsNone};
 /// The first byte of a list of writes, reads or replies.
 const LIST_VERSION: u8 = 1;
 
-/// Bytes that do not follow the codec, or were written by a newer version. In a committed entry
-/// they stop the node; a request of a client or a peer with them is refused.
+/// An error for bytes that are not a valid encoding or were written by a newer version. In a
+/// committed entry, such bytes stop the node. A request from a client or peer that contains them is
+/// rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {what} at byte {offset}")]
 pub struct Malformed {
-    /// What was expected there.
+    /// A description of what the decoder expected.
     pub what: &'static str,
-    /// Where it was expected.
+    /// The byte offset at which it was expected.
     pub offset: usize,
 }
 
-/// A type with a binary form.
+/// A type with a binary encoding.
 pub(crate) trait Wire: Sized {
-    /// Gives the form to `out`.
+    /// Encodes the value into `out`.
     fn put(&self, out: &mut impl Encoder);
 
-    /// The inverse of [`Wire::put`].
+    /// Decodes a value that was encoded by [`Wire::put`].
     fn take(input: &mut Decoder) -> Result<Self, Malformed>;
 
-    /// Appends the form to `bytes`.
+    /// Appends the encoded value to `bytes`.
     fn append_to(&self, bytes: &mut Vec<u8>) {
         self.put(&mut Writer { bytes, depth: 0 });
     }
 
-    /// The length of the form.
+    /// Returns the length of the encoded value.
     fn encoded_len(&self) -> usize {
         let mut counter = Counter { length: 0, depth: 0 };
         self.put(&mut counter);
@@ -75,19 +78,19 @@ pub(crate) trait Wire: Sized {
     }
 }
 
-/// The form of one value, in an allocation of its size.
+/// Encodes one value into an allocation of exactly the right size.
 pub(crate) fn encode(value: &impl Wire) -> Bytes {
     let mut bytes = Vec::with_capacity(value.encoded_len());
     value.append_to(&mut bytes);
     bytes.into()
 }
 
-/// The inverse of [`encode`]; nothing may follow the value.
+/// Decodes the output of [`encode`]. Trailing bytes are an error.
 pub(crate) fn decode<T: Wire>(bytes: Bytes) -> Result<T, Malformed> {
     Decoder::new(bytes).take_last()
 }
 
-/// A version byte, the number of items, the items.
+/// Encodes a list as a version byte, the number of items, and the items.
 pub(crate) fn encode_all<T: Wire>(items: &[T]) -> Bytes {
     let head = (LIST_VERSION, items.len() as u64);
     let item_bytes: usize = items.iter().map(T::encoded_len).sum();
@@ -98,14 +101,14 @@ pub(crate) fn encode_all<T: Wire>(items: &[T]) -> Bytes {
     bytes.into()
 }
 
-/// The inverse of [`encode_all`]; nothing may follow the last item.
+/// Decodes the output of [`encode_all`]. Trailing bytes are an error.
 pub(crate) fn decode_all<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
     let mut input = Decoder::new(bytes);
     input.version(LIST_VERSION)?;
     input.take_last()
 }
 
-/// Decodes items whose binary forms follow each other, without a number before them.
+/// Decodes consecutive items that are not preceded by a count.
 pub(crate) fn decode_to_end<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
     let mut input = Decoder::new(bytes);
     let mut items = Vec::new();
@@ -128,7 +131,8 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Takes the output of [`put_bytes`] from the front of `rest`, if it begins with one.
+/// Splits a byte string that was written by [`put_bytes`] off the front of `rest`. Returns `None`
+/// if `rest` does not start with one.
 #[inline]
 pub(crate) fn split_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
     let mut length = 0;
@@ -141,15 +145,16 @@ pub(crate) fn split_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
     Some(bytes)
 }
 
-/// Receives a binary form, and either writes it or counts its bytes.
+/// A sink for encoded data, which either writes the bytes or only counts them.
 pub(crate) trait Encoder: Sized {
-    /// Adds `length` bytes, which `write` appends if they are wanted.
+    /// Adds `length` bytes. `write` is called to append them only if the encoder needs the actual
+    /// bytes.
     fn append(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>));
 
-    /// How many [`Nested`] lists are open.
+    /// Returns the number of open [`Nested`] lists.
     fn depth(&mut self) -> &mut u8;
 
-    /// As [`Encoder::append`], with the length in front. It is decoded as `Bytes`.
+    /// Works like [`Encoder::append`], but adds a length prefix. The result decodes as `Bytes`.
     fn byte_string(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
         (length as u64).put(self);
         self.append(length, write);
@@ -188,11 +193,11 @@ impl Encoder for Counter {
     }
 }
 
-/// Reads binary forms from front to back.
+/// A cursor that decodes values from front to back.
 pub(crate) struct Decoder {
     bytes: Bytes,
     offset: usize,
-    /// How many [`Nested`] lists are open.
+    /// The number of open [`Nested`] lists.
     depth: u8,
 }
 
@@ -201,7 +206,7 @@ impl Decoder {
         Decoder { bytes, offset: 0, depth: 0 }
     }
 
-    /// The error that `what` is not here.
+    /// Returns an error saying that `what` was expected at the current offset.
     pub(crate) fn expected(&self, what: &'static str) -> Malformed {
         Malformed { what, offset: self.offset }
     }
@@ -211,19 +216,19 @@ impl Decoder {
         T::take(self)
     }
 
-    /// Reads a value that nothing may follow.
+    /// Reads a value that must be the last one in the input.
     pub(crate) fn take_last<T: Wire>(&mut self) -> Result<T, Malformed> {
         let value = self.take()?;
         self.end()?;
         Ok(value)
     }
 
-    /// Reads a value that older layouts end without.
+    /// Reads an optional trailing value that older layouts do not have.
     pub(crate) fn take_unless_at_end<T: Wire>(&mut self) -> Result<Option<T>, Malformed> {
         if self.is_at_end() { Ok(None) } else { self.take().map(Some) }
     }
 
-    /// Reads a `T` and converts it. If `convert` rejects it, `what` is malformed.
+    /// Reads a `T` and converts it. If `convert` returns `None`, `what` is reported as malformed.
     pub(crate) fn take_as<T: Wire, U>(
         &mut self,
         what: &'static str,
@@ -233,7 +238,7 @@ impl Decoder {
         convert(self.take()?).ok_or(error)
     }
 
-    /// Skips the next byte if it is `byte`, and returns whether it was.
+    /// Skips the next byte if it equals `byte`. Returns whether it was skipped.
     pub(crate) fn skip(&mut self, byte: u8) -> bool {
         let is_next = self.bytes.get(self.offset) == Some(&byte);
         self.offset += usize::from(is_next);
@@ -267,7 +272,7 @@ impl Decoder {
         Err(error)
     }
 
-    /// Reads the length of a byte string or a list. Each byte or item takes at least one byte of
+    /// Reads the length of a byte string or a list. Each byte or item occupies at least one byte of
     /// the remaining input, which bounds the length.
     fn length(&mut self) -> Result<usize, Malformed> {
         let error = self.expected("length");
@@ -275,7 +280,7 @@ impl Decoder {
         if length > self.bytes.len() - self.offset { Err(error) } else { Ok(length) }
     }
 
-    /// The remaining input.
+    /// Returns the remaining input.
     pub(crate) fn rest(self) -> Bytes {
         self.bytes.slice(self.offset..)
     }

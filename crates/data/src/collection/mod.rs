@@ -1,10 +1,11 @@
-//! Collections: values of many elements, each with an engine key of its own. An element may be a
-//! block of values.
+//! Collections, which are values made up of many elements, each stored under its own engine key. An
+//! element may be a block of values.
 //!
-//! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or
-//! read from the engine.
+//! [`Elements`] is the interface through which lookups see a collection, whether it is being
+//! changed by a run of writes or read from the engine.
 //!
-//! [`Stored`] is the typed form of what collections keep in their records and elements.
+//! [`Stored`] provides typed access to the data that collections keep in their records and
+//! elements.
 
 pub(crate) mod page;
 
@@ -18,17 +19,17 @@ use flin_storage::engine::{EngineError, Result, Visit};
 
 /// The elements of one collection, ordered by their keys.
 pub(crate) trait Elements {
-    /// The size of the collection.
+    /// Returns the size of the collection.
     fn extent(&self) -> Extent;
 
-    /// The value of an element.
+    /// Returns the value of an element.
     fn get(&self, element: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Visits the elements with `from <= element < to` and their values in ascending order; without
-    /// `to`, to the end.
+    /// Visits the elements with `from <= element < to` and their values in ascending order. If `to`
+    /// is `None`, there is no upper bound.
     ///
-    /// An engine skips the tombstones of everything that was removed in between, one by one. So
-    /// callers that know where to stop pass `to`.
+    /// The engine has to skip the tombstones of removed elements one by one, so callers that know
+    /// where to stop should pass `to`.
     fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()>;
 
     /// Visits the elements from `from` to the end.
@@ -36,12 +37,13 @@ pub(crate) trait Elements {
         self.visit_range(from, None, visit)
     }
 
-    /// Visits the elements from `from` on that begin with `prefix`, as `from` does.
+    /// Visits the elements that start with `prefix`, beginning at `from`, which must also start
+    /// with `prefix`.
     fn visit_prefix(&self, prefix: &[u8], from: &[u8], visit: Visit<'_>) -> Result<()> {
         self.visit_range(from, prefix_end(prefix).as_deref(), visit)
     }
 
-    /// Copies of the elements that begin with `prefix`, with their values.
+    /// Returns copies of the elements that start with `prefix`, along with their values.
     fn with_prefix(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
         let mut found = Vec::new();
         self.visit_prefix(prefix, prefix, &mut |element, value| {
@@ -52,8 +54,8 @@ pub(crate) trait Elements {
     }
 }
 
-/// What `convert` makes of the first `limit` elements with `from <= element < to`, and their
-/// values.
+/// Applies `convert` to the first `limit` elements with `from <= element < to` and their values,
+/// and returns the results.
 pub(crate) fn map_range<T>(
     collection: &dyn Elements,
     (from, to): (&[u8], Option<&[u8]>),
@@ -70,7 +72,7 @@ pub(crate) fn map_range<T>(
     Ok(found)
 }
 
-/// Lets a scan go on, or ends it.
+/// Continues a scan if the condition holds, and stops it otherwise.
 pub(crate) fn continue_if(goes_on: bool) -> ControlFlow<()> {
     if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
@@ -91,7 +93,8 @@ pub(crate) trait Stored: Wire {
         codec::decode(bytes).map_err(|error| EngineError::new("read a collection", error))
     }
 
-    /// The value in the `metadata` of a record, which are empty if there is no record.
+    /// Decodes the value from a record's `metadata`. Returns `None` if the metadata is empty, which
+    /// means that there is no record.
     fn of_metadata(metadata: &Bytes) -> Result<Option<Self>> {
         (!metadata.is_empty()).then(|| Self::decode(metadata.clone())).transpose()
     }
@@ -99,7 +102,7 @@ pub(crate) trait Stored: Wire {
 
 impl<T: Wire> Stored for T {}
 
-/// The decoded value of an element; `None` if there is no such element.
+/// Returns the decoded value of an element, or `None` if the element does not exist.
 pub(crate) fn load<S: Stored>(collection: &dyn Elements, element: &[u8]) -> Result<Option<S>> {
     collection.get(element)?.map(S::decode).transpose()
 }

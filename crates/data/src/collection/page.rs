@@ -1,8 +1,8 @@
-//! Pages of a scan in hash order, of the keys of a partition as well as of the members of a
+//! Builds the pages of a scan in hash order, for both the keys of a partition and the members of a
 //! collection.
 //!
-//! The order is that of the hashes, so a scan returns everything that is there all the while,
-//! whatever is written meanwhile.
+//! Because the scan follows hash order, it returns every item that exists for the whole duration of
+//! the scan, regardless of concurrent writes.
 
 use std::ops::ControlFlow;
 
@@ -22,8 +22,8 @@ pub(crate) struct PageBuilder {
 }
 
 impl PageBuilder {
-    /// An empty page that examines about `count` items; `None` if `position` is behind the last
-    /// hash.
+    /// Creates an empty page that examines about `count` items. Returns `None` if `position` is
+    /// past the last possible hash.
     pub fn new(position: u64, count: u32) -> Option<Self> {
         (position < 1 << HASH_BITS).then(|| PageBuilder {
             page: KeyPage::default(),
@@ -34,8 +34,8 @@ impl PageBuilder {
         })
     }
 
-    /// Counts the next item, or ends the page before it. Items of one hash are never split between
-    /// two pages, because a page begins with a hash.
+    /// Counts the next item, or ends the page before that item. Items with the same hash are never
+    /// split across pages, because a page's start position is a hash.
     pub fn examine(&mut self, hash: u64) -> ControlFlow<()> {
         let is_full = self.examined >= self.examined_max || self.bytes >= PAGE_BYTES_MAX;
         if is_full && self.last_hash != Some(hash) {
@@ -47,7 +47,7 @@ impl PageBuilder {
         ControlFlow::Continue(())
     }
 
-    /// Counts bytes against the limit of the page.
+    /// Counts `bytes` towards the page's size limit.
     pub fn add_bytes(&mut self, bytes: usize) {
         self.bytes += bytes;
     }

@@ -1,4 +1,4 @@
-//! The results of reads of whole databases.
+//! The results of reads on whole databases.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::reply_form::{ReplyForm, reply_array};
 /// A page of keys and folders.
 #[derive(Debug, PartialEq)]
 pub struct BrowsePage {
-    /// Where the next page begins; `None`: this was the last page.
+    /// The start of the next page, or `None` if this is the last page.
     pub next: Option<Bytes>,
     /// The keys and folders, in ascending order.
     pub rows: Vec<BrowseRow>,
@@ -19,15 +19,15 @@ reply_array! { BrowsePage: next, rows }
 /// A key or a folder.
 #[derive(Debug, PartialEq)]
 pub struct BrowseRow {
-    /// Its name, without the prefix of the database.
+    /// The name, without the database prefix.
     pub name: Bytes,
-    /// The data type of a key; `None` for a folder.
+    /// The key's data type, or `None` for a folder.
     pub kind: Option<Kind>,
-    /// When the key expires; 0: never.
+    /// The key's expiry time, or 0 if it never expires.
     pub expires_ms: u64,
-    /// The size of its value.
+    /// The size of the key's value.
     pub bytes: u64,
-    /// The value of a string, if the read has asked for values.
+    /// The value of a string, if the read requested values.
     pub value: Option<Bytes>,
 }
 reply_array! { BrowseRow: name, kind, expires_ms, bytes, value }

@@ -1,5 +1,5 @@
-//! How a node asks the leader of a partition which keys were written. No part of it is stored
-//! (ADR-0047).
+//! The messages with which a node asks a partition's leader which keys were written. None of this
+//! is persisted (docs/internals/execution.md).
 
 use bytes::Bytes;
 
@@ -11,30 +11,31 @@ use flin_storage::ids::LogIndex;
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangesRequest {
-    /// The last entry that the node knows of.
+    /// The last log entry that the node knows about.
     pub after: LogIndex,
-    /// How long the leader may wait for another one, in milliseconds.
+    /// How long the leader may wait for a newer entry, in milliseconds.
     pub wait_ms: u32,
 }
 
-/// What a partition has applied after the requested entry.
+/// The changes that a partition has applied after the requested entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changes {
-    /// The last entry that it has applied.
+    /// The last entry that the partition has applied.
     pub applied: LogIndex,
-    /// The keys of each write, with its entry; `None` if any key may have changed.
+    /// The written keys, each with the index of the entry that wrote it, or `None` if any key may
+    /// have changed.
     pub keys: Option<Vec<(LogIndex, Bytes)>>,
 }
 
 impl Changes {
-    /// As it is sent to the node.
+    /// Converts the changes to the reply that is sent to the node.
     pub fn into_reply(self) -> Reply {
         let pair = |(index, key): (LogIndex, _)| [Reply::of_count(index.0), Reply::Bytes(key)];
         let keys = self.keys.map(|keys| keys.into_iter().flat_map(pair).collect());
         Reply::Array(vec![Reply::of_count(self.applied.0), keys.map_or(Reply::Nil, Reply::Array)])
     }
 
-    /// The inverse of [`Changes::into_reply`].
+    /// Parses the output of [`Changes::into_reply`].
     pub fn from_reply(reply: Reply) -> Option<Self> {
         let [Reply::Int(applied), keys] = reply.into_parts().ok()? else { return None };
         let pair = |pair: &[Reply]| match pair {

@@ -1,5 +1,5 @@
-//! Keyspace events: what has happened to keys, under the names that Redis gives it. Recording them
-//! changes no state.
+//! Keyspace events, which describe what happened to keys using the same event names as Redis.
+//! Recording them does not change any state.
 
 mod changes;
 pub(crate) mod of_write;
@@ -8,30 +8,31 @@ pub use changes::{Changes, ChangesRequest};
 
 use bytes::Bytes;
 
-/// Something that has happened to a key.
+/// An event that happened to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
-    /// The key as it is stored.
+    /// The key in its stored form.
     pub key: Bytes,
-    /// Such as `set`, `lpush` or `expired`.
+    /// The event name, such as `set`, `lpush` or `expired`.
     pub name: &'static str,
 }
 
 impl KeyEvent {
-    /// Whether the key or one of its fields has expired. No write names such a key.
+    /// Returns whether the event is the expiry of the key or of one of its fields. Such a key is
+    /// not named by any write.
     pub fn is_expiration(&self) -> bool {
         matches!(self.name, "expired" | "hexpired")
     }
 }
 
-/// The events of a run or a transaction; nothing is recorded unless it is enabled.
+/// The events of a run or a transaction. Events are recorded only if the log is enabled.
 #[derive(Debug, Default)]
 pub struct EventLog {
     /// Whether events are recorded.
     pub is_enabled: bool,
-    /// In the order in which they happened.
+    /// The events, in the order in which they happened.
     pub events: Vec<KeyEvent>,
-    /// How many keys have expired, also while it is not enabled.
+    /// The number of keys that expired, which is counted even while the log is disabled.
     pub expired_keys: u64,
 }
 

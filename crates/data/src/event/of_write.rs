@@ -1,5 +1,5 @@
-//! The events that follow from a write and its reply. Expiry and `Delete` are recorded where they
-//! happen.
+//! Derives keyspace events from a write and its reply. Expiries and `Delete` record their events
+//! where they happen instead.
 
 use super::EventLog;
 use crate::operation::{
@@ -10,7 +10,8 @@ use flin_storage::merge::Direction;
 
 type Names = &'static [&'static str];
 
-/// Records the events of an applied write. `is_removed` says whether its first key is absent now.
+/// Records the events of an applied write. `is_removed` indicates whether the write's first key is
+/// absent afterwards.
 pub(crate) fn record(log: &mut EventLog, write: &Write, reply: &Reply, is_removed: bool) {
     match (write, reply) {
         (_, Reply::Refused(_)) => return,
@@ -20,6 +21,7 @@ pub(crate) fn record(log: &mut EventLog, write: &Write, reply: &Reply, is_remove
         }
         _ => {}
     }
+
     let names = names(write, reply, is_removed);
     let keys = write.keys();
     let Some(key) = keys.first() else { return };
@@ -29,7 +31,7 @@ pub(crate) fn record(log: &mut EventLog, write: &Write, reply: &Reply, is_remove
     }
 }
 
-/// Whether a reply that counts or returns what was changed is empty.
+/// Returns whether a reply that counts or lists the changed items indicates that nothing changed.
 fn is_nothing(reply: &Reply) -> bool {
     match reply {
         Reply::Array(replies) => replies.is_empty(),
@@ -54,7 +56,7 @@ fn names(write: &Write, reply: &Reply, is_removed: bool) -> Names {
         Write::CompareAndSet { value: Some(_), .. } if *reply == Reply::Ok => &["set"],
         Write::CompareAndSet { expected: Some(_), .. } if *reply == Reply::Ok => &["del"],
         Write::SetRange { value, .. } if !value.is_empty() => &["setrange"],
-        // This is how leaders evict.
+        // Leaders evict keys with this form of `Expire`.
         Write::Expire { at: ExpireTime::At(0), condition: ExpireCondition::XxLt, .. } => {
             &["evicted"]
         }

@@ -1,5 +1,5 @@
-//! The record of a raft group: its applied index, its configuration, and the partitions that it
-//! owns.
+//! The record of a Raft group, which stores its applied index, its configuration and the partitions
+//! that it owns.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -14,40 +14,41 @@ use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
-/// The first byte of a separate record. Lower ones begin a [`PartitionState`].
+/// The first byte of a separate record. A lower first byte starts a [`PartitionState`].
 const VERSION: u8 = 64;
 
-/// The persisted state of a group besides its partitions. It is written in the same batch as the
-/// effects of the applied entries, so that a crash keeps both or neither.
+/// The persisted state of a Raft group, apart from its partitions. It is written in the same batch
+/// as the effects of the applied entries, so that a crash keeps either both or neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupState {
-    /// The index of the last applied entry; zero while the replica waits for its first snapshot.
+    /// The index of the last applied entry, or zero while the replica is waiting for its first
+    /// snapshot.
     pub applied: LogIndex,
-    /// Its term.
+    /// The term of that entry.
     pub applied_term: Term,
-    /// The members as of that entry.
+    /// The group's members as of that entry.
     pub configuration: Configuration,
-    /// Its partitions as of that entry.
+    /// The group's partitions as of that entry.
     pub ownership: Ownership,
-    /// Whether it is stored apart from its partitions. Until its first entry of feature level 3, a
-    /// [first group](PartitionId::first_group) is stored in the record of its partition, where
-    /// older versions look for it. The meta group keeps that form.
+    /// Whether this state is stored separately from the group's partitions. Until its first entry
+    /// at feature level 3, a [first group](PartitionId::first_group) is stored in its partition's
+    /// record, where older versions look for it. The meta group always keeps that encoding.
     pub is_separate: bool,
-    /// Set while the replica has discarded the data of its partitions to make room for a snapshot:
-    /// the index and term of a committed entry that its log lacks. Only their records are left
-    /// then. It needs a separate record, and feature level 4.
+    /// The index and term of a committed entry that the replica's log lacks. It is set while the
+    /// replica has discarded its partitions' data to free space for a snapshot, which leaves only
+    /// their state records. It requires a separate record and feature level 4.
     pub needed_snapshot: Option<(LogIndex, Term)>,
 }
 
 impl GroupState {
-    /// A new group with its first members.
+    /// Returns the state of a new group with the given initial members.
     pub fn initial(configuration: Configuration) -> Self {
         let applied = INITIAL_INDEX;
         let applied_term = INITIAL_TERM;
         GroupState { applied, applied_term, configuration, ..GroupState::default() }
     }
 
-    /// Adds the records of a new group and of its empty `partitions` to `out`.
+    /// Adds the records for a new group and its empty `partitions` to `out`.
     pub fn create(
         group: GroupId,
         configuration: Configuration,
@@ -56,7 +57,8 @@ impl GroupState {
     ) -> Self {
         let is_separate = group != GroupId::META && group.first_partition().is_none();
         let record = match is_separate {
-            // The term tells a backup that these are not the partitions of an earlier group.
+            // The term tells a backup that these partitions are distinct from the partitions of an
+            // earlier group.
             true => PartitionState {
                 owner: Owner::Listed { epoch: HandoverId(0) },
                 applied_term: Term(u64::from(group.0) << 32),
@@ -68,33 +70,34 @@ impl GroupState {
             },
         };
         partitions.iter().for_each(|partition| record.save(*partition, out));
+
         let ownership = Ownership { partitions, ..Ownership::default() };
         let state = GroupState { ownership, is_separate, ..GroupState::initial(configuration) };
         state.save(group, out);
         state
     }
 
-    /// Reads the record of `group`; `None` if there is none.
+    /// Reads the record of `group`, or returns `None` if there is none.
     ///
     /// # Errors
-    /// Those of the reader, and a record that this build cannot read.
+    /// Returns the reader's errors, or an error if this build cannot decode the record.
     pub fn load(reader: &dyn Reader, group: GroupId) -> Result<Option<GroupState>> {
         GroupState::find(group, |key| reader.get(key))
     }
 
-    /// Reads the record that would survive a power failure now. Log entries up to its applied index
-    /// are not needed any more.
+    /// Reads the record that would survive a power failure at this moment. Log entries up to its
+    /// applied index are not needed for recovery.
     ///
     /// # Errors
-    /// As [`GroupState::load`].
+    /// Returns the same errors as [`GroupState::load`].
     pub fn load_persisted(engine: &dyn Engine, group: GroupId) -> Result<Option<GroupState>> {
         GroupState::find(group, |key| engine.get_persisted(key))
     }
 
-    /// Reads all separate records.
+    /// Reads all separately stored group records.
     ///
     /// # Errors
-    /// As [`GroupState::load`].
+    /// Returns the same errors as [`GroupState::load`].
     pub fn load_separate(reader: &dyn Reader) -> Result<Vec<(GroupId, GroupState)>> {
         let mut records = Vec::new();
         let from = group_key(GroupId(1));
@@ -109,8 +112,8 @@ impl GroupState {
         records.into_iter().map(decode).collect()
     }
 
-    /// The partition's record is read first: the group may get its own meanwhile, but never loses
-    /// it.
+    /// Looks up a group's state. The partition's record is read first, because the group may
+    /// concurrently get a record of its own but never loses one.
     fn find(group: GroupId, get: impl Fn(&[u8]) -> Result<Option<Bytes>>) -> Result<Option<Self>> {
         if let Some(partition) = group.first_partition()
             && let Some(record) = get(&PartitionState::key(partition))?
@@ -129,14 +132,14 @@ impl GroupState {
         Some(GroupState { applied, applied_term, configuration, ..GroupState::default() })
     }
 
-    /// Adds the record to `out`, unless it is within that of a partition.
+    /// Adds the record to `out`, unless it is embedded in a partition's record.
     pub fn save(&self, group: GroupId, out: &mut WriteBatch) {
         if self.is_separate || group == GroupId::META {
             out.edits.push(Edit::Put { key: group_key(group), value: self.encode() });
         }
     }
 
-    /// The persisted form.
+    /// Encodes the state for storage.
     pub fn encode(&self) -> Bytes {
         let applied = self.applied;
         let applied_term = self.applied_term;
@@ -145,6 +148,7 @@ impl GroupState {
             return PartitionState { applied, applied_term, owner, ..PartitionState::blank() }
                 .encode();
         }
+
         let mut out = Vec::with_capacity(64);
         (VERSION, applied, applied_term).append_to(&mut out);
         self.configuration.append_to(&mut out);
@@ -153,16 +157,18 @@ impl GroupState {
         out.into()
     }
 
-    /// The inverse of [`GroupState::encode`]. A record that is not separate does not name its
-    /// partition.
+    /// Decodes the output of [`GroupState::encode`]. A record that is not separate does not
+    /// identify its partition.
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    /// Returns [`Malformed`] for any input that the encoder does not produce, including input from
+    /// a later version.
     pub fn decode(bytes: Bytes) -> std::result::Result<GroupState, Malformed> {
         let mut input = Decoder::new(bytes.clone());
         if let Err(error) = input.version(VERSION) {
             return GroupState::within(PartitionState::decode(bytes)?).ok_or(error);
         }
+
         let state = GroupState {
             applied: input.take()?,
             applied_term: input.take()?,

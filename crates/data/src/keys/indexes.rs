@@ -1,12 +1,14 @@
-//! The indexes for `SCAN` and expiry, which follow from the records.
+//! The indexes for `SCAN` and expiry, which are derived from the records.
 //!
-//! A write of a key is one [`Edit::Record`]. Its rows in the indexes are computed when they are
-//! needed: when the record reaches the disk, or when a reader looks into an index before that. A
-//! key that is written a thousand times in between, or written and deleted, has cost no index row.
+//! A write to a key is a single [`Edit::Record`]. Its index rows are computed lazily: either when
+//! the record is written to disk, or earlier if a reader accesses an index. A key that is written a
+//! thousand times before then, or written and deleted, costs no index rows for those intermediate
+//! writes.
 //!
-//! The *entry* of a record is its header, and for a plain string with a version also its length (4
-//! bytes, big endian). So a write can count the bytes that it frees without reading them. The hash
-//! index stores the entry. The expiry index stores it only for values with elements.
+//! A record's *entry* is its header, followed by the value's length (4 bytes, big endian) if it is
+//! a plain string with a version. This lets a write count the bytes that it frees without reading
+//! them. The hash index always stores the entry, whereas the expiry index stores it only for values
+//! with elements.
 
 use bytes::{BufMut, Bytes};
 
@@ -15,7 +17,8 @@ use crate::keys::{EngineKey, RecordHeader, Space, hash_of, partition_of_row, use
 use flin_storage::engine::{Edit, IndexEntry, RowEdit};
 use flin_storage::ids::Timestamp;
 
-/// The entry of a record with this `header` and, if the index is to have it, this `length`.
+/// Returns the index entry for a record with this `header`, including `length` if the index should
+/// store it.
 pub(crate) fn entry_of_header(header: RecordHeader, length: Option<u32>) -> IndexEntry {
     let mut bytes = [0; IndexEntry::BYTES_MAX];
     let mut rest = &mut bytes[..];
@@ -25,7 +28,7 @@ pub(crate) fn entry_of_header(header: RecordHeader, length: Option<u32>) -> Inde
     IndexEntry::new(&bytes[..used])
 }
 
-/// The entry of a stored record, or of none.
+/// Returns the index entry for a stored record, or the default entry if there is no record.
 pub fn entry_of(record: Option<&[u8]>) -> IndexEntry {
     let entry = |record: &[u8]| {
         let (header, start) = RecordHeader::parse(record)?;
@@ -35,18 +38,18 @@ pub fn entry_of(record: Option<&[u8]>) -> IndexEntry {
     record.and_then(entry).unwrap_or_default()
 }
 
-/// When the key of `entry` expires.
+/// Returns the expiry time stored in `entry`.
 pub fn expiry_of(entry: &IndexEntry) -> Option<Timestamp> {
     expiry_row(entry).map(|(expires, _)| expires)
 }
 
-/// The time of an entry in the expiry index, and the value that it has there.
+/// Returns the time under which an entry appears in the expiry index, and its value in that index.
 fn expiry_row(entry: &IndexEntry) -> Option<(Timestamp, &[u8])> {
     let (header, _) = RecordHeader::parse(entry.get()?)?;
     Some((header.expires?, entry.get().filter(|_| header.has_elements()).unwrap_or_default()))
 }
 
-/// The key space in which the record at `record_key` has its hash.
+/// Returns the key space of the hash index that covers the record at `record_key`.
 pub fn hash_space(record_key: &[u8]) -> Space {
     match Database::of(user_key_of_data(record_key)) {
         Database::DEFAULT => Space::Hash,
@@ -54,8 +57,8 @@ pub fn hash_space(record_key: &[u8]) -> Space {
     }
 }
 
-/// Appends the engine key that the record at `record_key` has in the expiry index if it `expires`,
-/// or else in the hash index.
+/// Appends the engine key of an index row for the record at `record_key`. The row is in the expiry
+/// index if `expires` is set, and in the hash index otherwise.
 pub fn write_key(record_key: &[u8], expires: Option<Timestamp>, out: &mut Vec<u8>) {
     let partition = partition_of_row(record_key).expect("a record belongs to a partition");
     let key = user_key_of_data(record_key);
@@ -65,8 +68,8 @@ pub fn write_key(record_key: &[u8], expires: Option<Timestamp>, out: &mut Vec<u8
     }
 }
 
-/// The engine key of the record from which the row at `engine_key` follows; `None` for rows of
-/// other key spaces.
+/// Returns the engine key of the record from which the index row at `engine_key` is derived, or
+/// `None` for rows in other key spaces.
 pub fn record_key_of(engine_key: &[u8]) -> Option<Bytes> {
     if !is_index_row(engine_key) {
         return None;
@@ -79,20 +82,21 @@ pub fn record_key_of(engine_key: &[u8]) -> Option<Bytes> {
     Some(EngineKey::Data(key).to_bytes(partition))
 }
 
-/// Whether an engine key is in the key space of one of these indexes.
+/// Returns whether an engine key is in the key space of one of these indexes.
 pub fn is_index_row(engine_key: &[u8]) -> bool {
     [Space::Hash, Space::DatabaseHash, Space::Expiry].iter().any(|space| space.has(engine_key))
 }
 
-/// About the length of the record that has this `entry` in the hash index; `None` for a string from
-/// before format 3.
+/// Returns the approximate length of the record that has this `entry` in the hash index, or `None`
+/// for a string that predates format 3.
 pub fn record_bytes(entry: &[u8]) -> Option<usize> {
     let (header, start) = RecordHeader::parse(entry)?;
     let length = || Some(u32::from_be_bytes(*entry[start..].first_chunk()?) as usize);
     if header.has_elements() { Some(0) } else { length() }
 }
 
-/// The value of the index row at `engine_key` while its key has this `record`.
+/// Returns the value of the index row at `engine_key`, given that its key's current record is
+/// `record`.
 pub fn value_at(engine_key: &[u8], record: Option<&[u8]>) -> Option<Bytes> {
     let entry = entry_of(record);
     let value = match EngineKey::parse(engine_key)? {
@@ -102,8 +106,8 @@ pub fn value_at(engine_key: &[u8], record: Option<&[u8]>) -> Option<Bytes> {
     Some(Bytes::copy_from_slice(value))
 }
 
-/// Visits the edits of the indexes when the record at `record_key` goes from one entry to another.
-/// `scratch` is any buffer.
+/// Visits the index edits that result when the entry of the record at `record_key` changes from
+/// `old` to `new`. `scratch` is a reusable buffer.
 pub fn for_each_change(
     record_key: &[u8],
     (old, new): (&IndexEntry, &IndexEntry),
@@ -113,12 +117,14 @@ pub fn for_each_change(
     if old == new {
         return;
     }
+
     let mut visit = |expires, value| {
         scratch.clear();
         write_key(record_key, expires, scratch);
         visit(RowEdit::of(scratch, value));
     };
     visit(None, new.get());
+
     let old = expiry_row(old);
     let new = expiry_row(new);
     if let Some((expires, _)) = old.filter(|old| new.is_none_or(|new| new.0 != old.0)) {
@@ -129,7 +135,7 @@ pub fn for_each_change(
     }
 }
 
-/// Visits `edits` as an engine stores them: each record with the changes of its indexes.
+/// Visits `edits` as an engine stores them, with each record followed by its index changes.
 pub fn for_each_row<'e>(
     edits: impl IntoIterator<Item = &'e Edit>,
     visit: &mut dyn FnMut(RowEdit<'_>),

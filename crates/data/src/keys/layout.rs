@@ -1,4 +1,4 @@
-//! Engine keys: written, read back, and the ranges they form.
+//! Encodes and parses engine keys, and computes the ranges that they form.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -7,22 +7,23 @@ use crate::database::Database;
 use flin_storage::engine::KeyRange;
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 
-/// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node
-/// keeps the partition in the upper bits of the cursor.
+/// The number of bits in a key's hash, which is the position of a `SCAN` within a partition. The
+/// node stores the partition in the upper bits of the cursor.
 pub const HASH_BITS: u32 = 48;
 
 const HASH_BYTES: usize = 6;
 const MOMENT_BYTES: usize = 8;
-/// The user key of an element is preceded by its length, so that the elements of different
-/// collections are never mixed.
+/// The size of the length prefix before an element's user key. The prefix ensures that the elements
+/// of different collections are never interleaved.
 const LENGTH_BYTES: usize = 3;
-/// Partition and space.
+/// The size of the prefix that identifies the partition and the key space.
 const PREFIX_BYTES: usize = 3;
 
-/// The position of `key` in hash order, below 2^48: the upper bits of its XXH3-64 with seed 0.
+/// Returns the position of `key` in hash order, which is below 2^48. It consists of the upper bits
+/// of the key's XXH3-64 hash with seed 0.
 ///
-/// The hash function is public, so clients can create keys that collide. A page of SCAN contains
-/// all keys of a hash, so it is then as long as there are such keys.
+/// The hash function is public, so clients can create colliding keys. A `SCAN` page contains all
+/// keys with a given hash, so it grows with the number of such keys.
 pub fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key) >> (64 - HASH_BITS)
 }
@@ -35,9 +36,9 @@ pub enum Space {
     Data = b'D',
     /// The elements of collections.
     Element = b'E',
-    /// The keys of database 0 by hash.
+    /// The keys in database 0, ordered by hash.
     Hash = b'H',
-    /// Other user keys by database and hash.
+    /// All other user keys, ordered by database and hash.
     DatabaseHash = b'I',
     /// The partition's own record.
     Meta = b'M',
@@ -45,22 +46,22 @@ pub enum Space {
     Intent = b'P',
     /// The last removal in each bucket of keys.
     Removal = b'R',
-    /// The cursor and the staged log of a standby.
+    /// A standby's cursor and staged log.
     Standby = b'S',
-    /// User keys by expiry.
+    /// User keys, ordered by expiry time.
     Expiry = b'T',
-    /// Hashes, queues and streams by their first timer.
+    /// Hashes, queues and streams, ordered by their earliest timer.
     Timer = b'X',
 }
 
 impl Space {
-    /// Whether an engine key is in this key space of its partition.
+    /// Returns whether an engine key is in this key space of its partition.
     pub fn has(self, engine_key: &[u8]) -> bool {
         engine_key.get(PREFIX_BYTES - 1) == Some(&(self as u8))
     }
 }
 
-/// An engine key, parsed.
+/// A parsed engine key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineKey<'a> {
     /// The record of a user key.
@@ -71,20 +72,20 @@ pub enum EngineKey<'a> {
     Hash(u64, &'a [u8]),
     /// The partition's own record.
     Meta,
-    /// A row with changes of a prepared transaction.
+    /// A row that stores changes of a prepared transaction.
     Intent(&'a [u8]),
     /// The last removal in a bucket of keys.
     Removal(u16),
-    /// A row of a standby.
+    /// A row of a standby's state.
     Standby(&'a [u8]),
-    /// The expiry of a user key, and the key.
+    /// The expiry time of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
-    /// The first timer of a user key, and the key.
+    /// The earliest timer of a user key, and the key.
     Timer(Timestamp, &'a [u8]),
 }
 
 impl<'a> EngineKey<'a> {
-    /// Reads a whole engine key; `None` if it is not of this layout.
+    /// Parses a complete engine key. Returns `None` if the key does not follow this layout.
     pub fn parse(bytes: &'a [u8]) -> Option<(PartitionId, EngineKey<'a>)> {
         let (prefix, rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
         let key = match prefix[2] {
@@ -114,7 +115,7 @@ impl<'a> EngineKey<'a> {
         Some((partition_of_row(bytes)?, key))
     }
 
-    /// Appends the whole engine key to `out`.
+    /// Appends the complete engine key to `out`.
     pub fn write(&self, partition: PartitionId, out: &mut impl bytes::BufMut) {
         out.put_slice(&prefix_of(partition));
         match self {
@@ -162,7 +163,7 @@ impl<'a> EngineKey<'a> {
         }
     }
 
-    /// The number of bytes that [`EngineKey::write`] appends.
+    /// Returns the number of bytes that [`EngineKey::write`] appends.
     pub fn size_bytes(&self) -> usize {
         let rest = match self {
             EngineKey::Meta => 0,
@@ -177,7 +178,7 @@ impl<'a> EngineKey<'a> {
         PREFIX_BYTES + rest
     }
 
-    /// The whole engine key.
+    /// Returns the complete engine key.
     pub fn to_bytes(&self, partition: PartitionId) -> Bytes {
         let mut out = Vec::with_capacity(self.size_bytes());
         self.write(partition, &mut out);
@@ -185,18 +186,19 @@ impl<'a> EngineKey<'a> {
     }
 }
 
-/// What all engine keys of `partition` begin with. Zero is left for the meta group.
+/// Returns the prefix of all engine keys in `partition`. The prefix zero is reserved for the meta
+/// group.
 pub(crate) fn prefix_of(partition: PartitionId) -> [u8; 2] {
     (partition.0 + 1).to_be_bytes()
 }
 
-/// The partition that has this engine key, if any has.
+/// Returns the partition that this engine key belongs to, if any.
 pub fn partition_of_row(engine_key: &[u8]) -> Option<PartitionId> {
     let number = u16::from_be_bytes(*engine_key.first_chunk()?).checked_sub(1)?;
     (number < PARTITIONS_MAX).then_some(PartitionId(number))
 }
 
-/// The range of all keys of `partition`.
+/// Returns the range of all keys in `partition`.
 pub fn partition_range(partition: PartitionId) -> KeyRange {
     (prefix_of(partition).into(), prefix_of(PartitionId(partition.0 + 1)).into())
 }
@@ -204,7 +206,7 @@ pub fn partition_range(partition: PartitionId) -> KeyRange {
 /// The key of the cluster's state.
 pub const CLUSTER_KEY: &[u8] = b"\0\0C";
 
-/// The key of a group's own record.
+/// Returns the key of a Raft group's own record.
 pub fn group_key(group: GroupId) -> Bytes {
     match group {
         GroupId::META => Bytes::from_static(b"\0\0M"),
@@ -212,7 +214,7 @@ pub fn group_key(group: GroupId) -> Bytes {
     }
 }
 
-/// The range of the keys that belong to `group` and to none of its partitions.
+/// Returns the range of keys that belong to `group` itself rather than to one of its partitions.
 pub fn group_range(group: GroupId) -> KeyRange {
     match group {
         GroupId::META => (vec![0, 0], vec![0, 1]),
@@ -220,13 +222,14 @@ pub fn group_range(group: GroupId) -> KeyRange {
     }
 }
 
-/// The range of one key space of `partition`; the end is excluded.
+/// Returns the range of one key space in `partition`. The end is exclusive.
 pub fn space_range(partition: PartitionId, space: Space) -> KeyRange {
     let [high, low] = prefix_of(partition);
     (vec![high, low, space as u8], vec![high, low, space as u8 + 1])
 }
 
-/// The range of the hash index of `database` from `position` on; the end is excluded.
+/// Returns the range of the hash index for `database`, starting at `position`. The end is
+/// exclusive.
 pub fn hash_range(partition: PartitionId, database: Database, position: u64) -> (Bytes, Vec<u8>) {
     let prefix = database.key(&Bytes::new());
     let from = EngineKey::Hash(position, &prefix).to_bytes(partition);
@@ -234,12 +237,12 @@ pub fn hash_range(partition: PartitionId, database: Database, position: u64) -> 
     (from, to.expect("the key space is a letter, not 0xFF"))
 }
 
-/// The range of the expiry index with `first <= expiry <= last`.
+/// Returns the range of the expiry index with `first <= expiry <= last`.
 pub fn expiry_range(partition: PartitionId, first: Timestamp, last: Timestamp) -> KeyRange {
     time_range(partition, Space::Expiry, first, last)
 }
 
-/// As [`expiry_range`], for the index of timers.
+/// Works like [`expiry_range`], but for the timer index.
 pub(crate) fn timer_range(partition: PartitionId, first: Timestamp, last: Timestamp) -> KeyRange {
     time_range(partition, Space::Timer, first, last)
 }
@@ -250,14 +253,15 @@ fn time_range(partition: PartitionId, space: Space, first: Timestamp, last: Time
     (from(first.0), last.0.checked_add(1).map_or(end, from))
 }
 
-/// The range of the elements of the collection at `key`; the end is excluded.
+/// Returns the range that contains the elements of the collection at `key`. The end is exclusive.
 pub(crate) fn element_range(partition: PartitionId, key: &[u8]) -> KeyRange {
     let from = EngineKey::Element(key, &[]).to_bytes(partition).to_vec();
     let to = prefix_end(&from).expect("the key space is a letter, not 0xFF");
     (from, to)
 }
 
-/// The end (excluded) of the range of keys that begin with `prefix`; `None` if it has none.
+/// Returns the exclusive end of the range of keys that start with `prefix`, or `None` if that range
+/// is unbounded.
 pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = prefix.to_vec();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
@@ -265,38 +269,39 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(end)
 }
 
-/// The least key that is greater than `key`.
+/// Returns the smallest key that is greater than `key`.
 pub fn successor(key: &[u8]) -> Vec<u8> {
     [key, b"\0"].concat()
 }
 
-/// The element of an engine key of the collection at `key`.
+/// Extracts the element from an engine key that belongs to the collection at `key`.
 pub(crate) fn element_of<'e>(engine_key: &'e [u8], key: &[u8]) -> &'e [u8] {
     &engine_key[(PREFIX_BYTES + LENGTH_BYTES + key.len()).min(engine_key.len())..]
 }
 
-/// Whether all engine keys with `from <= key < to` are elements of collections.
+/// Returns whether all engine keys with `from <= key < to` are collection elements.
 pub fn holds_only_elements(from: &[u8], to: &[u8]) -> bool {
     Space::Element.has(from) && from.get(..PREFIX_BYTES) == to.get(..PREFIX_BYTES)
 }
 
-/// Whether there may be records of user keys with `from <= engine key < to`.
+/// Returns whether the range `from <= engine key < to` may contain records of user keys.
 pub fn may_hold_user_records(from: &[u8], to: &[u8]) -> bool {
     let space = from.get(..PREFIX_BYTES);
     space.is_none() || space != to.get(..PREFIX_BYTES) || is_user_record(from)
 }
 
-/// Whether an engine key is that of a user key's record.
+/// Returns whether an engine key refers to a user key's record.
 pub fn is_user_record(engine_key: &[u8]) -> bool {
     Space::Data.has(engine_key)
 }
 
-/// The user key of an engine key in the data space.
+/// Extracts the user key from an engine key in the data space.
 pub fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
     &engine_key[PREFIX_BYTES.min(engine_key.len())..]
 }
 
-/// The number in the first `BYTES` bytes, big endian, and what follows it.
+/// Splits off the big-endian number in the first `BYTES` bytes, and returns it with the remaining
+/// bytes.
 fn split_number<const BYTES: usize>(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (number, rest) = bytes.split_first_chunk::<BYTES>()?;
     let mut wide = [0; 8];

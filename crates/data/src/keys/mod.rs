@@ -1,4 +1,4 @@
-//! The layout of the data in the engine. It is persisted, so later builds have to read it.
+//! The layout of the data in the engine. It is persisted, so later builds must be able to read it.
 //!
 //! ```text
 //! partition + 1 (2 bytes, big endian) | space (1 byte) | rest
@@ -19,18 +19,19 @@
 //! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
 //!
-//! The namespace of a collection is its user key, unless its record names another one. From feature
-//! level 3 on a collection gets a new id as its namespace with its first element, and keeps its
-//! namespace when it is renamed. The invariant: **no two records with elements have the same
-//! namespace, and a record without elements has none.** So the rows under the name of an absent or
-//! empty key may belong to another key.
+//! A collection's namespace is its user key, unless its record specifies another one. From feature
+//! level 3, a collection gets a new id as its namespace when its first element is added, and keeps
+//! that namespace when it is renamed. The invariant is that **no two records with elements share a
+//! namespace, and a record without elements has none.** The rows under the name of an absent or
+//! empty key may therefore belong to another key.
 //!
-//! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member.
-//! Those of lists are ids of nodes, or before format 3 positions (8 bytes, big endian).
+//! The elements of hashes and sets are also ordered by hash: each consists of the hash (6 bytes,
+//! big endian) and the member. The elements of lists are tree node ids or, before format 3,
+//! positions (8 bytes, big endian).
 //!
-//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. The engine
-//! keeps these [indexes], in an embedded database of format 4 only `T`. A partition is one
-//! contiguous range, whichever group owns it.
+//! Every `D` row has exactly one `H` or `I` row, and has one `T` row if and only if it has an
+//! expiry. The engine maintains these [indexes], although an embedded database in format 4 has only
+//! `T`. A partition is one contiguous range, no matter which Raft group owns it.
 
 mod group_state;
 pub mod indexes;

@@ -1,4 +1,5 @@
-//! The record of a partition: its index and time, the number of its keys, and its transactions.
+//! The record of a partition, which stores its log index, its time, its key count and its
+//! transactions.
 
 use std::collections::BTreeMap;
 
@@ -15,62 +16,70 @@ use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term, Timest
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
-/// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is
-/// that of feature level 1, and is written as long as it can hold everything. Up to version 3 it is
-/// also the record of a group. Version 5 is that of feature level 4, and version 6 adds a role
-/// other than the first.
+/// The newest version of the record.
+///
+/// - Version 1 has no [`PartitionState::due_from`].
+/// - Version 2 belongs to feature level 1, and is written whenever it can represent the whole
+///   state.
+/// - Up to version 3, the record also serves as the Raft group's record.
+/// - Version 5 belongs to feature level 4.
+/// - Version 6 adds the role, for partitions that are not primary.
 const VERSION: u8 = 6;
 
-/// The persisted state of a partition besides its data. It is written in the same batch as the
-/// effects of the applied entries, so that a crash keeps both or neither. The default is
-/// [`PartitionState::blank`], which is not the state of a new partition.
+/// The persisted state of a partition, apart from its data. It is written in the same batch as the
+/// effects of the applied entries, so that a crash keeps either both or neither. The default value
+/// is [`PartitionState::blank`], which is not the state of a new partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
-    /// The partition's index. It counts the log entries that have a section for it, so it goes on
-    /// when another group takes the partition over. While the record is also that of its first
-    /// group, it is the index of that group's last applied entry.
+    /// The partition's index. It counts the log entries that have a section for this partition, so
+    /// it continues when another Raft group takes the partition over. While this record also serves
+    /// as the record of the partition's first group, it is the index of that group's last applied
+    /// entry.
     pub applied: LogIndex,
-    /// The term of that entry. Later it changes only when a recovery takes entries back.
+    /// The term of that entry. Once the group has its own record, this changes only when a recovery
+    /// rolls back entries.
     pub applied_term: Term,
-    /// Which group may change the partition.
+    /// The Raft group that may change the partition.
     pub owner: Owner,
-    /// The partition's time: the latest timestamp of a command.
+    /// The partition's time, which is the latest timestamp of any command.
     pub last_time: Timestamp,
-    /// The number of records in the data space, including expired ones that are not removed yet.
+    /// The number of records in the data space, including expired records that have not been
+    /// removed yet.
     pub keys: u64,
-    /// How many of them are in each database but the first; empty databases are left out.
+    /// The number of records in each database other than database 0. Empty databases are omitted.
     pub database_keys: BTreeMap<Database, u64>,
     /// See [`PartitionState::data_bytes`].
     pub size: DataSize,
-    /// No key expires before this time, so that a search for expired keys can skip the tombstones
-    /// of removed ones.
+    /// A lower bound on all expiry times, which lets a search for expired keys skip the tombstones
+    /// of keys that were already removed.
     pub due_from: Timestamp,
-    /// The queues and streams before this position, in the order of [`DataSize`], are in the index
-    /// of timers (ADR 63).
+    /// The position, in the order used by [`DataSize`], up to which queues and streams have been
+    /// added to the timer index (docs/internals/queues.md).
     pub timers_indexed_until: u64,
     /// The transactions that the partition takes part in.
     pub transactions: TransactionTable,
-    /// Its last restore.
+    /// The state of the partition's last restore.
     pub restore: RestoreState,
-    /// Whether it serves clients.
+    /// The role that determines whether the partition serves clients.
     pub role: Role,
 }
 
-/// How a partition belongs to a group.
+/// The way in which a partition belongs to a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Its [first group](PartitionId::first_group) has no record of its own yet, and these members.
+    /// The partition belongs to its [first group](PartitionId::first_group), which has these
+    /// members and no record of its own yet.
     FirstGroup(Configuration),
-    /// The group whose record lists it. `epoch` is the last hand-over that has frozen it.
+    /// The partition belongs to the group whose record lists it.
     Listed {
-        /// Zero if there was none.
+        /// The last handover that froze the partition, or zero if there has been none.
         epoch: HandoverId,
     },
-    /// No group may change it until the hand-over `epoch` is decided.
+    /// No group may change the partition until the handover `epoch` is decided.
     Frozen {
-        /// The hand-over.
+        /// The id of the handover.
         epoch: HandoverId,
-        /// The group that is to get it.
+        /// The group that is meant to take over the partition.
         target: GroupId,
     },
 }
@@ -81,7 +90,8 @@ impl Default for Owner {
     }
 }
 
-/// Orders the states of a partition, in whichever groups they were reached.
+/// A version that orders the states of a partition, even if they were reached in different Raft
+/// groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionVersion {
     epoch: HandoverId,
@@ -90,29 +100,29 @@ pub struct PartitionVersion {
 }
 
 impl PartitionState {
-    /// A new partition.
+    /// Returns the state of a new partition.
     pub fn initial() -> Self {
         PartitionState { applied: INITIAL_INDEX, applied_term: INITIAL_TERM, ..Self::blank() }
     }
 
-    /// A partition before any entry.
+    /// Returns the state of a partition before any entry has been applied.
     pub fn blank() -> Self {
         PartitionState::default()
     }
 
-    /// Reads the record of `partition`; `None` if there is none.
+    /// Reads the record of `partition`, or returns `None` if there is none.
     ///
     /// # Errors
-    /// Those of the reader, and a record that this build cannot read.
+    /// Returns the reader's errors, or an error if this build cannot decode the record.
     pub fn load(reader: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
         PartitionState::found(partition, reader.get(&PartitionState::key(partition))?)
     }
 
-    /// Reads the record that would survive a power failure now. Log entries up to its applied index
-    /// are not needed any more.
+    /// Reads the record that would survive a power failure at this moment. Log entries up to its
+    /// applied index are not needed for recovery.
     ///
     /// # Errors
-    /// As [`PartitionState::load`].
+    /// Returns the same errors as [`PartitionState::load`].
     pub fn load_persisted(engine: &dyn Engine, partition: PartitionId) -> Result<Option<Self>> {
         PartitionState::found(partition, engine.get_persisted(&PartitionState::key(partition))?)
     }
@@ -123,25 +133,25 @@ impl PartitionState {
         })
     }
 
-    /// From now on the record is only that of the partition.
+    /// Makes this record describe only the partition, and not its Raft group as well.
     pub fn separate(&mut self) {
         if !self.is_separate() {
             self.owner = Owner::Listed { epoch: HandoverId(0) };
         }
     }
 
-    /// Whether its group has a record of its own.
+    /// Returns whether the partition's Raft group has a record of its own.
     pub fn is_separate(&self) -> bool {
         !matches!(self.owner, Owner::FirstGroup(_))
     }
 
-    /// Whether it takes the writes of clients, and those with which a leader removes or indexes
-    /// keys.
+    /// Returns whether the partition accepts client writes, as well as the writes that a leader
+    /// uses to remove or index keys.
     pub fn is_writable(&self) -> bool {
         !self.restore.is_running && self.role.refusal().is_none()
     }
 
-    /// How far the partition has got.
+    /// Returns a version that indicates how far the partition has progressed.
     pub fn version(&self) -> PartitionVersion {
         let (epoch, is_thawed) = match self.owner {
             Owner::FirstGroup(_) => (HandoverId(0), false),
@@ -151,13 +161,13 @@ impl PartitionState {
         PartitionVersion { epoch, is_thawed, index: self.applied }
     }
 
-    /// The bytes of all keys, values and elements; `None` until the keys from before feature level
-    /// 3 are [counted](crate::operation::DatabaseWrite::CountBytes).
+    /// Returns the total size of all keys, values and elements, or `None` until the keys that
+    /// predate feature level 3 have been [counted](crate::operation::DatabaseWrite::CountBytes).
     pub fn data_bytes(&self) -> Option<u64> {
         if self.keys == 0 { Some(0) } else { self.size.total() }
     }
 
-    /// The number of records of `database`.
+    /// Returns the number of records in `database`.
     pub fn keys_in(&self, database: Database) -> u64 {
         match database {
             Database::DEFAULT => {
@@ -167,7 +177,7 @@ impl PartitionState {
         }
     }
 
-    /// Changes the number of records of `database`.
+    /// Adjusts the number of records in `database` by `count`.
     pub(crate) fn add_keys(&mut self, database: Database, count: i64) {
         self.keys = self.keys.saturating_add_signed(count);
         if database != Database::DEFAULT {
@@ -178,7 +188,7 @@ impl PartitionState {
         }
     }
 
-    /// The engine key of the record.
+    /// Returns the engine key of the record.
     pub fn key(partition: PartitionId) -> Bytes {
         EngineKey::Meta.to_bytes(partition)
     }
@@ -188,7 +198,7 @@ impl PartitionState {
         out.edits.push(Edit::Put { key: PartitionState::key(partition), value: self.encode() });
     }
 
-    /// The persisted form.
+    /// Encodes the state for storage.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64);
         let is_first_level = self.transactions == TransactionTable::default()
@@ -210,13 +220,15 @@ impl PartitionState {
             Owner::Frozen { epoch, target } => (epoch, target).append_to(&mut out),
         }
         self.due_from.append_to(&mut out);
+
         if version >= 3 {
             self.transactions.append_to(&mut out);
             self.database_keys.append_to(&mut out);
             self.restore.append_to(&mut out);
         }
         if version >= 4 {
-            // The usual value of `counted_until` then takes one byte.
+            // Adding 1 wraps the usual value of `counted_until` to zero, so that it takes only one
+            // byte.
             (self.size.bytes, self.size.counted_until.wrapping_add(1)).append_to(&mut out);
         }
         if version >= 5 {
@@ -228,14 +240,15 @@ impl PartitionState {
         Bytes::from(out)
     }
 
-    /// The inverse of [`PartitionState::encode`].
+    /// Decodes the output of [`PartitionState::encode`].
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    /// Returns [`Malformed`] for any input that the encoder does not produce, including input from
+    /// a later version.
     pub fn decode(bytes: Bytes) -> std::result::Result<PartitionState, Malformed> {
         let mut input = Decoder::new(bytes);
         let version =
-            input.take_as("version", |it: u8| (1..=VERSION).contains(&it).then_some(it))?;
+            input.take_as("version", |byte: u8| (1..=VERSION).contains(&byte).then_some(byte))?;
 
         let mut state = PartitionState::blank();
         (state.applied, state.applied_term, state.last_time, state.keys) = input.take()?;
@@ -246,6 +259,7 @@ impl PartitionState {
             },
             _ => Owner::FirstGroup(input.take()?),
         };
+
         if version >= 2 {
             state.due_from = input.take()?;
         }
@@ -257,23 +271,25 @@ impl PartitionState {
             state.size.counted_until = input.varint()?.wrapping_sub(1);
         }
         if version >= 5 {
-            let position = |it: u64| (it != 1 || version > 5).then(|| it.wrapping_sub(1));
+            let position =
+                |encoded: u64| (encoded != 1 || version > 5).then(|| encoded.wrapping_sub(1));
             state.timers_indexed_until = input.take_as("position", position)?;
         }
         if version >= 6 {
-            state.role = input.take_as("role", |it: Role| (it != Role::Primary).then_some(it))?;
+            state.role = input
+                .take_as("role", |decoded: Role| (decoded != Role::Primary).then_some(decoded))?;
         }
         input.end().map(|()| state)
     }
 }
 
-/// The bytes of a partition's keys, values and elements.
+/// The total size of a partition's keys, values and elements.
 ///
-/// Entries below feature level 3 count nothing, so the keys that they have left are counted in
-/// steps, by database and hash.
+/// Entries below feature level 3 do not track sizes, so the keys that they left behind are counted
+/// incrementally, in order of database and hash.
 ///
-/// The invariant: **`bytes` is the size of exactly the keys before `counted_until`**, other than
-/// [staging keys](Database::is_staging_key).
+/// The invariant is that **`bytes` is the size of exactly the keys before `counted_until`**,
+/// excluding [staging keys](Database::is_staging_key).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
     pub(crate) bytes: u64,
@@ -281,25 +297,26 @@ pub struct DataSize {
 }
 
 impl DataSize {
-    /// That of a partition without keys.
+    /// The size of an empty partition.
     pub(crate) const EMPTY: DataSize = DataSize { bytes: 0, counted_until: u64::MAX };
 
-    /// The place of a key in the order of counting.
+    /// Returns a key's position in the counting order.
     pub(crate) fn position(database: Database, hash: u64) -> u64 {
         u64::from(database.number()) << HASH_BITS | hash
     }
 
-    /// The place after all keys of `database`.
+    /// Returns the position just after all keys in `database`.
     pub(crate) fn end_of(database: Database) -> u64 {
         DataSize::position(database, 0) + (1 << HASH_BITS)
     }
 
-    /// The bytes, if all keys are counted.
+    /// Returns the total size if all keys have been counted.
     pub(crate) fn total(self) -> Option<u64> {
         (self.counted_until == u64::MAX).then_some(self.bytes)
     }
 
-    /// Notes that the value of `key` has `new` bytes instead of `old`; `None` for an absent key.
+    /// Records that the size of the value at `key` changed from `old` to `new`. `None` represents
+    /// an absent key.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<u64>, new: Option<u64>) {
         let is_counted = self.total().is_some()
             || DataSize::position(Database::of(key), hash_of(key)) < self.counted_until;

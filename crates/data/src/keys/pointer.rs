@@ -1,4 +1,5 @@
-//! Pointers to values in the log. Only embedded databases of format 4 have them (ADR 66).
+//! Pointers to values in the log. Only embedded databases in format 4 use them
+//! (docs/internals/embedded.md).
 
 use bytes::{Buf, BufMut};
 
@@ -7,35 +8,36 @@ use super::record::{Layout, RecordHeader};
 const SEGMENT_BYTES: usize = 5;
 const POINTER_BYTES: usize = SEGMENT_BYTES + 3 * size_of::<u32>();
 
-/// Where a value is in the log.
+/// The location of a value in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValuePointer {
     /// The sequence number of the segment.
     pub segment: u64,
-    /// Where the value begins in it.
+    /// The offset of the value within the segment.
     pub offset: u32,
-    /// The bytes of the value.
+    /// The length of the value in bytes.
     pub length: u32,
-    /// Their CRC-32.
+    /// The CRC-32 of the value.
     pub checksum: u32,
 }
 
 impl ValuePointer {
-    /// The pointer in a stored `record`, if it has one.
+    /// Returns the pointer in a stored `record`, if it contains one.
     pub fn of(record: &[u8]) -> Option<ValuePointer> {
-        let (_, start) = RecordHeader::parse(record).filter(|it| it.0.layout == Layout::Pointer)?;
+        let (_, start) =
+            RecordHeader::parse(record).filter(|parsed| parsed.0.layout == Layout::Pointer)?;
         let mut rest = record.get(start..start + POINTER_BYTES)?;
         let segment = rest.get_uint(SEGMENT_BYTES);
         let offset = rest.get_u32();
         Some(ValuePointer { segment, offset, length: rest.get_u32(), checksum: rest.get_u32() })
     }
 
-    /// The persisted form: its fields in big endian, the first in 5 bytes.
+    /// Encodes the pointer for storage. All fields are big endian, and the segment takes 5 bytes.
     pub fn encode(self) -> [u8; POINTER_BYTES] {
         let mut bytes = [0; POINTER_BYTES];
         let mut rest = &mut bytes[..];
         rest.put_uint(self.segment, SEGMENT_BYTES);
-        [self.offset, self.length, self.checksum].into_iter().for_each(|it| rest.put_u32(it));
+        [self.offset, self.length, self.checksum].into_iter().for_each(|field| rest.put_u32(field));
         bytes
     }
 }

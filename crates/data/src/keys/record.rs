@@ -1,4 +1,4 @@
-//! The record of a user key: what it holds, its expiry and its value.
+//! The record of a user key, which stores its data type, expiry time and value.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::database::Database;
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{PartitionId, Timestamp};
 
-/// The data type of a user key's value. The numbers are persisted.
+/// The data type of a user key's value. The discriminants are persisted.
 #[wire]
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, FromRepr, IntoStaticStr, VariantArray,
@@ -19,47 +19,48 @@ use flin_storage::ids::{PartitionId, Timestamp};
 #[strum(serialize_all = "lowercase")]
 #[repr(u8)]
 pub enum Kind {
-    /// A string of bytes, counters included.
+    /// A byte string, which may be a counter.
     String = 1,
-    /// Fields, each with a value.
+    /// A map from fields to values.
     Hash = 2,
-    /// Members, each once.
+    /// A set of unique members.
     Set = 3,
-    /// Values in their order.
+    /// An ordered sequence of values.
     List = 4,
-    /// Messages that are leased and acknowledged.
+    /// A queue of messages that are leased and acknowledged.
     Queue = 5,
-    /// Entries in the order in which they were added.
+    /// A sequence of entries in insertion order.
     Stream = 6,
-    /// Several streams, and the groups that read them.
+    /// Several streams and the consumer groups that read them.
     Topic = 7,
-    /// Members in the order of their scores.
+    /// A set of members ordered by score.
     #[strum(serialize = "zset")]
     SortedSet = 8,
 }
 
 impl Kind {
-    /// Every data type, by number.
+    /// All data types, in order of their discriminants.
     pub const ALL: [Kind; Self::VARIANTS.len()] =
         *Self::VARIANTS.first_chunk().expect("the lengths are equal");
 
-    /// Its name in the reply to TYPE.
+    /// Returns the type's name as it appears in the reply to `TYPE`.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
 
-    /// Whether it is a collection of members: a hash or a set.
+    /// Returns whether this is a collection of members, meaning a hash or a set.
     pub(crate) fn has_members(self) -> bool {
         matches!(self, Kind::Hash | Kind::Set)
     }
 
-    /// Whether every change of such a value changes its record. The others do so only from a
-    /// partition's first transaction on, because version 0.1.0 stores them without a version.
+    /// Returns whether every change to a value of this type also changes its record. For the other
+    /// types, this only holds after the partition's first transaction, because version 0.1.0 stores
+    /// them without a version.
     pub(crate) fn is_always_versioned(self) -> bool {
         !matches!(self, Kind::Queue | Kind::Stream | Kind::Topic)
     }
 
-    /// Whether the value consists of elements, each with an engine key of its own.
+    /// Returns whether the value consists of elements that each have their own engine key.
     pub fn is_collection(self) -> bool {
         self != Kind::String
     }
@@ -74,22 +75,23 @@ impl fmt::Display for Kind {
 /// How a value is divided into rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Layout {
-    /// As in all formats: a string is in its record, and each element of a collection has a row.
+    /// The layout available in all formats. A string is stored in its record, and each element of a
+    /// collection has its own row.
     #[default]
     Plain,
-    /// From format 3 on, in blocks of limited size: a hash or set in its record, a list in a tree,
-    /// a string in chunks.
+    /// Blocks of limited size, available from format 3. A hash or set is stored in its record, a
+    /// list in a tree, and a string in chunks.
     Blocks,
-    /// A string whose record has a [pointer](super::ValuePointer) in place of its value. No node
-    /// has such a record.
+    /// A string whose record contains a [pointer](super::ValuePointer) instead of its value. Nodes
+    /// never store such records.
     Pointer,
 }
 
-/// The flags in the first byte of a record, from format 3 on.
+/// The flags in the first byte of a record, used from format 3.
 const HAS_VERSION: u8 = 0x80;
 const HAS_BLOCKS: u8 = 0x40;
 const HAS_NAMESPACE: u8 = 0x20;
-/// Stands for the data type in a record with [`Layout::Pointer`].
+/// The number that replaces the data type in a record with [`Layout::Pointer`].
 const POINTER_KIND: u8 = 9;
 
 /// The record of a user key.
@@ -97,48 +99,49 @@ const POINTER_KIND: u8 = 9;
 pub struct Record {
     /// The data type of the value.
     pub kind: Kind,
-    /// When the key expires: from this millisecond on it is absent.
+    /// The key's expiry time. The key is absent from this millisecond onwards.
     pub expires: Option<Timestamp>,
     /// How the value is stored.
     pub layout: Layout,
-    /// Identifies the last write of the key, if that was of feature level 3 or later.
+    /// The version that identifies the last write to the key, if that write was at feature level 3
+    /// or later.
     pub version: Option<u64>,
-    /// What the engine keys of its elements have in place of the user key, from format 3 on. It
+    /// The name that replaces the user key in the engine keys of the elements, from format 3. It
     /// never leaves the partition: transactions and backups see all elements under their user keys.
     pub namespace: Option<Bytes>,
-    /// The value of a plain string; of anything else its [`Extent`](super::Extent).
+    /// The value of a plain string, or the [`Extent`](super::Extent) of any other value.
     pub value: Bytes,
 }
 
-/// A record without version, namespace and value.
+/// A record without its version, namespace and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
     /// The data type of the value.
     pub kind: Kind,
-    /// When it expires.
+    /// The key's expiry time.
     pub expires: Option<Timestamp>,
     /// How the value is stored.
     pub layout: Layout,
 }
 
 impl RecordHeader {
-    /// Whether the value begins with an [`Extent`](super::Extent), and may have rows beside the
-    /// record.
+    /// Returns whether the value starts with an [`Extent`](super::Extent) and may have rows in
+    /// addition to the record.
     pub fn has_elements(self) -> bool {
         self.kind.is_collection() || self.layout == Layout::Blocks
     }
 
-    /// The number of its bytes.
+    /// Returns the encoded size of the header.
     pub(crate) fn size_bytes(self) -> usize {
         if self.expires.is_some() { 9 } else { 1 }
     }
 
-    /// Whether a stored record has a version.
+    /// Returns whether a stored record has a version.
     pub(crate) fn has_version(record: &[u8]) -> bool {
         record.first().is_some_and(|tag| tag & HAS_VERSION != 0)
     }
 
-    /// Appends its bytes, with these further `flags`.
+    /// Appends the encoded header to `out`, with the additional `flags` set.
     pub(crate) fn write(self, flags: u8, out: &mut impl BufMut) {
         let tag = flags
             | match self.layout {
@@ -155,15 +158,15 @@ impl RecordHeader {
         }
     }
 
-    /// Its bytes, with room to append a value of `value_bytes`.
+    /// Returns the encoded header, with spare capacity for a value of size `value_bytes`.
     pub fn begin_record(self, value_bytes: usize) -> Vec<u8> {
         let mut record = Vec::with_capacity(self.size_bytes() + value_bytes);
         self.write(0, &mut record);
         record
     }
 
-    /// The header of a record, and the offset of its value; `None` for bytes that no build has
-    /// written.
+    /// Parses a record's header and returns it with the offset of the value. Returns `None` for
+    /// bytes that no build would write.
     pub fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
         let (tag, rest) = bytes.split_first()?;
         let number = (tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2);
@@ -177,6 +180,7 @@ impl RecordHeader {
             true => Some(Timestamp(u64::from_be_bytes(*rest.first_chunk::<8>()?))),
         };
         let header = RecordHeader { kind, expires, layout };
+
         let mut start =
             header.size_bytes() + if tag & HAS_VERSION == 0 { 0 } else { size_of::<u64>() };
         if tag & HAS_NAMESPACE != 0 {
@@ -188,60 +192,60 @@ impl RecordHeader {
 }
 
 impl Record {
-    /// A string.
+    /// Creates the record of a plain string.
     pub fn string(expires: Option<Timestamp>, value: impl Into<Bytes>) -> Record {
         let kind = Kind::String;
         let layout = Layout::Plain;
         Record { kind, expires, layout, version: None, namespace: None, value: value.into() }
     }
 
-    /// Whether the record has expired at `now`.
+    /// Returns whether the record has expired at `now`.
     pub fn is_due(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|moment| moment <= now)
     }
 
-    /// Whether a full cache may remove this record of `key`. Without an expiry that takes a policy
-    /// for `all_keys`, and even that spares queues, streams, topics and what nodes store for
-    /// themselves.
+    /// Returns whether this record of `key` may be evicted when the cluster is used as a cache and
+    /// is full. A key without an expiry can only be evicted under an `all_keys` policy, and even
+    /// that policy spares queues, streams, topics and the nodes' internal data.
     pub fn is_evictable(&self, key: &[u8], all_keys: bool) -> bool {
         let has_messages = matches!(self.kind, Kind::Queue | Kind::Stream | Kind::Topic);
         self.expires.is_some()
             || (all_keys && !has_messages && Database::of(key) != Database::SYSTEM)
     }
 
-    /// The record without its value.
+    /// Returns the record's header.
     pub fn header(&self) -> RecordHeader {
         RecordHeader { kind: self.kind, expires: self.expires, layout: self.layout }
     }
 
-    /// Its header as a record.
+    /// Returns a record that contains only this record's header.
     pub fn without_value(&self) -> Record {
         Record { version: None, namespace: None, value: Bytes::new(), ..*self }
     }
 
-    /// The same as it is seen outside of its partition.
+    /// Returns the record as it is seen outside its partition.
     pub(crate) fn without_namespace(self) -> Record {
         Record { namespace: None, ..self }
     }
 
-    /// The length that its [entry in the indexes](super::indexes) has.
+    /// Returns the length that the record's [index entry](super::indexes) stores.
     pub(crate) fn indexed_length(&self) -> Option<u32> {
         (self.version.is_some() && !self.header().has_elements()).then_some(self.value.len() as u32)
     }
 
-    /// A hash of the record, by which WATCH notices changes; never 0.
+    /// Returns a hash of the record, which `WATCH` uses to detect changes. It is never 0.
     pub(crate) fn mark(&self) -> u64 {
         xxh3_64(&self.clone().without_namespace().encode()).max(1)
     }
 
-    /// The persisted form, see [`Record::write`].
+    /// Encodes the record for storage. See [`Record::write`].
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.size_bytes());
         self.write(&mut bytes);
         bytes.into()
     }
 
-    /// The number of bytes that [`Record::write`] appends.
+    /// Returns the number of bytes that [`Record::write`] appends.
     pub fn size_bytes(&self) -> usize {
         self.header().size_bytes()
             + self.version.map_or(0, |_| size_of::<u64>())
@@ -249,10 +253,14 @@ impl Record {
             + self.value.len()
     }
 
-    /// Appends the persisted form to `out`: twice the number of the data type, less one if the key
-    /// has no expiry, else followed by the expiry (8 bytes, big endian); then the version
-    /// (likewise), the namespace behind its length (4 bytes), and the value. The first byte also
-    /// has the flags.
+    /// Appends the encoded record to `out`. It consists of:
+    ///
+    /// - a tag byte, which is twice the data type's number, minus one if the key has no expiry,
+    ///   combined with the flags;
+    /// - the expiry time, if any (8 bytes, big endian);
+    /// - the version, if any (8 bytes, big endian);
+    /// - the namespace, if any, preceded by its length (4 bytes);
+    /// - the value.
     pub fn write(&self, out: &mut impl BufMut) {
         let flags = self.version.map_or(0, |_| HAS_VERSION)
             | self.namespace.as_ref().map_or(0, |_| HAS_NAMESPACE);
@@ -265,8 +273,8 @@ impl Record {
         out.put_slice(&self.value);
     }
 
-    /// The inverse of [`Record::write`], sharing the memory of `bytes`; `None` for bytes that it
-    /// never wrote.
+    /// Parses the output of [`Record::write`], sharing memory with `bytes`. Returns `None` for
+    /// bytes that the encoder would never write.
     pub fn parse(bytes: &Bytes) -> Option<Record> {
         let (header @ RecordHeader { kind, expires, layout }, start) = RecordHeader::parse(bytes)?;
         let mut rest = &bytes[header.size_bytes()..start];
@@ -275,23 +283,25 @@ impl Record {
         Some(Record { kind, expires, layout, version, namespace, value: bytes.slice(start..) })
     }
 
-    /// As [`Record::parse`], for a row that `partition` holds.
+    /// Works like [`Record::parse`] for a row stored in `partition`, but returns an error if the
+    /// row is unreadable.
     pub(crate) fn read(row: &Bytes, partition: PartitionId) -> Result<Record, EngineError> {
         Record::parse(row).ok_or_else(|| unreadable_record(partition))
     }
 
-    /// The size of its elements, which are none for a plain string.
+    /// Returns the number and size of the record's elements. A plain string has no elements.
     pub fn extent(&self) -> Extent {
         let decoded = self.header().has_elements().then(|| Extent::decode(self.value.clone()));
         decoded.and_then(Result::ok).map(|(extent, _)| extent).unwrap_or_default()
     }
 
-    /// The bytes of its value and elements. With those of the key, that is what a partition counts.
+    /// Returns the size of the value and its elements. A partition's size counts these bytes plus
+    /// the length of the key.
     pub fn data_bytes(&self) -> u64 {
         self.value.len() as u64 + self.extent().bytes
     }
 
-    /// What its data type keeps behind the extent.
+    /// Returns the type-specific data that follows the extent.
     pub(crate) fn metadata(&self) -> Option<Bytes> {
         Extent::decode(self.value.clone()).ok().map(|(_, metadata)| metadata)
     }
@@ -301,34 +311,34 @@ impl Record {
         if has_rows { FieldExpiries::parse(&self.metadata()?) } else { None }
     }
 
-    /// The expiry that clients have given to the key.
+    /// Returns the expiry time that clients have set on the key.
     pub(crate) fn key_expiry(&self) -> Option<Timestamp> {
         self.field_expiries().map_or(self.expires, |expiries| expiries.of_key)
     }
 }
 
-/// The error of a record that no build has written, or only a newer one.
+/// Returns the error for a record that was written by a newer build or by no build at all.
 pub(crate) fn unreadable_record(partition: PartitionId) -> EngineError {
     EngineError::new(format!("read a record of partition {partition}"), "its form is unknown")
 }
 
-/// The size of a collection, kept in its record.
+/// The size of a collection, which is stored in its record.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// The number of its elements.
+    /// The number of elements.
     pub count: u64,
-    /// The bytes of their keys within the collection and of their values.
+    /// The total size of the elements' keys within the collection and of their values.
     pub bytes: u64,
-    /// The position of a list's first element; the others follow it without a gap. Data types with
-    /// metadata of their own keep their version here: the index of the log entry that changed them
-    /// last. From format 3 on, a hash or set counts the elements that were removed from its
-    /// namespace.
+    /// For a list, the position of the first element, which the other elements follow without gaps.
+    /// Data types with their own metadata store their version here, which is the index of the log
+    /// entry that last changed them. From format 3, a hash or set stores the number of elements
+    /// that were removed from its namespace.
     pub first: u64,
 }
 
 impl Extent {
-    /// The persisted form: three varints, then the metadata of the data type.
+    /// Encodes the extent for storage, as three varints followed by the data type's metadata.
     pub fn encode(self, metadata: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(16 + metadata.len());
         self.append_to(&mut out);
@@ -336,32 +346,32 @@ impl Extent {
         Bytes::from(out)
     }
 
-    /// The inverse of [`Extent::encode`].
+    /// Decodes the output of [`Extent::encode`].
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce.
+    /// Returns [`Malformed`] for any input that the encoder does not produce.
     pub fn decode(bytes: Bytes) -> Result<(Extent, Bytes), Malformed> {
         let mut input = Decoder::new(bytes);
         Ok((input.take()?, input.rest()))
     }
 }
 
-/// What the record of a hash says about its fields that expire (ADR-0046).
+/// The summary of a hash's expiring fields that is kept in its record (docs/internals/storage.md).
 ///
-/// It follows the version in the metadata of a hash, if any field has an expiry.
+/// It follows the version in the hash's metadata if any field has an expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FieldExpiries {
-    /// How many fields have an expiry. Each of them takes two more elements.
+    /// The number of fields that have an expiry. Each such field uses two additional elements.
     pub count: u64,
     pub earliest: Timestamp,
     pub latest: Timestamp,
-    /// The expiry that clients have given to the key. That of the record is earlier if all fields
-    /// expire before it.
+    /// The expiry time that clients have set on the key. The record's own expiry time is earlier if
+    /// all fields expire before the key does.
     pub of_key: Option<Timestamp>,
 }
 
 impl FieldExpiries {
-    /// Those in the metadata of a hash.
+    /// Parses the field expiries from a hash's metadata.
     pub fn parse(metadata: &Bytes) -> Option<Self> {
         let mut input = Decoder::new(metadata.clone());
         let mut next = || input.varint().ok();
@@ -371,19 +381,20 @@ impl FieldExpiries {
         Some(FieldExpiries { count, earliest: time()?, latest: time()?, of_key: time() })
     }
 
-    /// Appends the persisted form to a version.
+    /// Appends the encoded field expiries to `out`, which must already contain the version.
     pub fn put(self, out: &mut Vec<u8>) {
         put_varint(out, self.count);
         let times = [self.earliest, self.latest].into_iter().chain(self.of_key);
         times.for_each(|time| put_varint(out, time.0));
     }
 
-    /// The number of all stored fields.
+    /// Returns the total number of stored fields.
     pub fn fields(self, extent: Extent) -> u64 {
         extent.count.saturating_sub(self.count.saturating_mul(2))
     }
 
-    /// When the record expires: with the key, or with the last field.
+    /// Returns when the record expires, which is when the key or its last field expires, whichever
+    /// comes first.
     pub fn of_record(self, extent: Extent) -> Option<Timestamp> {
         let last = (self.fields(extent) <= self.count).then_some(self.latest);
         last.into_iter().chain(self.of_key).min()

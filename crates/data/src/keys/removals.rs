@@ -1,9 +1,10 @@
-//! How WATCH notices that an absent key has existed meanwhile.
+//! Lets `WATCH` detect that an absent key existed at some point in the meantime.
 //!
-//! An absent key has no record that could hold a version. So the keys of a partition are divided
-//! into buckets, and from feature level 3 on each removal leaves a new stamp in the row of its
-//! bucket. The mark of an absent key is made of that stamp and of the stamp of the last flush. It
-//! also changes when another key of the bucket is removed: one in 4,096 of the partition.
+//! An absent key has no record that could hold a version. Instead, a partition's keys are divided
+//! into buckets, and from feature level 3, each removal writes a new stamp to its bucket's row. The
+//! version of an absent key is derived from that stamp and the stamp of the last flush. It
+//! therefore also changes when another key in the same bucket is removed, which applies to one in
+//! 4,096 of the partition's keys.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +16,21 @@ use flin_storage::ids::{PartitionId, Timestamp};
 
 const BUCKETS: u64 = 4096;
 
-/// The bucket that a flush stamps.
+/// The bucket to which a flush writes its stamp.
 pub(crate) const ALL_KEYS: u16 = u16::MAX;
 
 pub(crate) fn bucket_of(key: &[u8]) -> u16 {
     (hash_of(key) % BUCKETS) as u16
 }
 
-/// The stamp of a key that has expired. It is known before the record is removed, so that the
-/// removal changes no mark.
+/// Returns the removal stamp for an expired key. The stamp is known before the record is removed,
+/// so the removal itself does not change the key's version.
 pub(crate) fn stamp_of_expiry(key: &[u8], expires: Timestamp) -> u64 {
     xxh3_64_with_seed(key, expires.0)
 }
 
-/// The mark of a key that has no record, or an `expired` one. It is 0 below feature level 3.
-/// `buffered` has the stamps that `reader` does not have yet.
+/// Returns the version of a key that has no record or has an `expired` record. The version is 0
+/// below feature level 3. `buffered` contains the stamps that are not in `reader` yet.
 pub(crate) fn absent_mark(
     reader: &dyn Reader,
     buffered: &BTreeMap<u16, u64>,

@@ -1,6 +1,6 @@
-//! Lists of formats 1 and 2: one row for each value, at consecutive positions. Adding or taking a
-//! value at an end touches no other row; a change in the middle moves the values of the shorter
-//! side.
+//! Lists in formats 1 and 2, which store one row per value at consecutive positions. Pushing or
+//! popping a value at either end touches no other row. A change in the middle moves the values on
+//! the shorter side.
 
 use std::ops::{ControlFlow, Range};
 
@@ -15,17 +15,17 @@ use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
 use crate::refusal::Refusal;
 use flin_storage::engine::{EngineError, Result};
 
-/// The position of the first value of a new list: there is as much room before it as behind.
+/// The position of the first value in a new list, which leaves equal space on both sides.
 const FIRST_POSITION: u64 = 1 << 63;
 
-/// A write converts a list of at most this size to format 3, and one up to the second size if it
-/// has moved much of it anyway.
+/// A write converts a list of up to this size to format 3. The second, larger limit applies if the
+/// write has already moved much of the list anyway.
 const CONVERTED_BYTES_MAX: u64 = 64 << 10;
 const CONVERTED_AFTER_MOVE_BYTES_MAX: u64 = 32 << 20;
 
 pub(crate) struct PositionalList<E> {
     pub rows: E,
-    /// How many values the write has moved.
+    /// The number of values that the write has moved.
     moved: u64,
 }
 
@@ -34,7 +34,8 @@ impl<E: ReversibleElements> PositionalList<E> {
         PositionalList { rows, moved: 0 }
     }
 
-    /// Whether converting it costs little, or not much more than the write has cost.
+    /// Returns whether converting the list is cheap, or not much more expensive than the write
+    /// itself was.
     pub fn is_worth_converting(&self) -> bool {
         let has_moved_much = self.moved > self.length() / 16;
         self.rows.extent().bytes
@@ -47,7 +48,7 @@ impl<E: ReversibleElements> PositionalList<E> {
 }
 
 impl PositionalList<Collection<'_>> {
-    /// Removes `count` values at an end, whose `lengths` are given from that end on.
+    /// Removes `count` values from one end. `lengths` gives their lengths, starting at that end.
     fn remove_at_end(&mut self, count: u64, end: End, lengths: impl Iterator<Item = usize>) {
         if self.is_cleared_by(count) {
             return self.clear();
@@ -62,7 +63,8 @@ impl PositionalList<Collection<'_>> {
         }
     }
 
-    /// A rotation pops the only value, and goes on from its position.
+    /// Returns whether removing `count` values clears the list. Removing a single value never does,
+    /// because a rotation pops the only value and then continues from its position.
     fn is_cleared_by(&self, count: u64) -> bool {
         count > 1 && count >= self.length()
     }
@@ -73,8 +75,8 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
         self.rows.extent().count
     }
 
-    /// It never looks beyond `indexes`, where an engine may hold the tombstones of all values that
-    /// were ever popped.
+    /// Never reads beyond `indexes`, because the engine may hold tombstones there for every value
+    /// that was ever popped.
     fn visit_from(&self, mut indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
         let missing = || EngineError::new("read a list", "some of its values are missing");
         if indexes.is_empty() {
@@ -90,7 +92,8 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
         let mut is_done = false;
         let next = &mut |_: &[u8], value: &[u8]| {
             let index = if from == End::Front { indexes.next() } else { indexes.next_back() };
-            is_done = index.is_none_or(|it| visit(it, value).is_break()) || indexes.is_empty();
+            is_done = index.is_none_or(|position| visit(position, value).is_break())
+                || indexes.is_empty();
             continue_if(!is_done)
         };
         match from {
@@ -111,6 +114,7 @@ impl SequenceMut for PositionalList<Collection<'_>> {
         };
         let moved = self.values(moved, COMMAND_BYTES_MAX)?.ok_or(Refusal::BatchTooLarge)?;
         self.discard((old.end - old.start) + moved.len() as u64, end)?;
+
         self.moved = (moved.len() + new.len()) as u64;
         let values = match end {
             End::Back => new.into_iter().chain(moved).collect(),

@@ -1,4 +1,4 @@
-//! The members that `SPOP` chooses below feature level 3. Their chances are not equal.
+//! Chooses the members for `SPOP` below feature level 3. The choice is not uniform.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -12,20 +12,22 @@ use crate::members::layout::start_of_hash;
 use crate::members::random::Random;
 use flin_storage::engine::{EngineError, Result};
 
-/// In collections of at most this size every member is equally likely.
+/// In collections of up to this size, every member is equally likely to be chosen.
 const UNIFORM_MAX: u64 = 64;
 
-/// In a larger collection the choice is one of this many members that follow a random hash. That
-/// evens out most of the differences between the gaps of hashes.
+/// In a larger collection, the member is chosen from this many members that follow a random hash.
+/// This evens out most of the variation in the gaps between hashes.
 const NEIGHBOURS: u64 = 16;
 
-/// The elements of `count` different random members. The collection has more members than that.
+/// Returns the elements of `count` distinct random members. The collection must have more than
+/// `count` members.
 pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<BTreeSet<Bytes>> {
     let mut random = Random(seed);
     let mut chosen = BTreeSet::new();
     let member_count = members.extent().count;
-    // When most members are wanted, single random choices would mostly find members that are chosen
-    // already.
+
+    // If most members are needed, individual random picks would mostly hit members that were
+    // already chosen.
     if count > member_count / 2 || count > u64::from(SCAN_COUNT_MAX) {
         let copy = |element: &[u8], _: &[u8]| Bytes::copy_from_slice(element);
         let mut all = map_range(members, (&[], None), usize::MAX, copy)?;
@@ -35,13 +37,14 @@ pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<
         }
         return Ok(chosen);
     }
+
     while (chosen.len() as u64) < count {
         chosen.extend(one(members, &mut random)?);
     }
     Ok(chosen)
 }
 
-/// The element of a random member; `None` if there is none.
+/// Returns the element of a random member, or `None` if the collection is empty.
 fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
     let member_count = members.extent().count;
     let (hash, skipped) = if member_count <= UNIFORM_MAX {
@@ -49,6 +52,7 @@ fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
     } else {
         (random.below(1 << HASH_BITS), random.below(NEIGHBOURS))
     };
+
     let mut found = None;
     let mut left = skipped;
     let mut search = |from: &[u8]| {
@@ -62,7 +66,8 @@ fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
         })?;
         Ok::<bool, EngineError>(found.is_some())
     };
-    // Behind the last hash the search goes on with the first.
+
+    // If there is no member after the hash, wrap around to the first hash.
     if !search(&start_of_hash(hash))? {
         search(&[])?;
     }

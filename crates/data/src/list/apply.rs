@@ -1,4 +1,4 @@
-//! Writes of lists.
+//! Applies writes to lists.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: ListWrit
     }
 }
 
-/// Lets `change` work on the list at `key`, and updates its record.
+/// Runs `change` on the list at `key`, and updates the list's record.
 fn with_list<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -34,6 +34,9 @@ fn with_list<T>(
         let mut tree = ListTree::open(collection.metadata.clone(), collection)?;
         return Ok(change(&mut tree).inspect(|_| tree.finish())?);
     }
+
+    // The list is in the legacy layout. Apply the change there, and then convert it to a tree if
+    // that is cheap enough.
     let mut old = PositionalList::new(collection);
     let result = change(&mut old)?;
     if old.rows.is_changed && old.rows.allows_format_3() && old.is_worth_converting() {
@@ -55,7 +58,7 @@ fn move_value(
     to: &Bytes,
     into: End,
 ) -> WriteResult {
-    // As in Redis, the type of the destination matters only if there is a value to move.
+    // As in Redis, the destination's type only matters if there is a value to move.
     if context.collection(key, Kind::List)?.ok_or(Refusal::WrongType)?.record().is_none() {
         return Ok(Reply::Nil);
     }
@@ -80,10 +83,10 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
         }
         ListWrite::Pop { .. } if length == 0 => Reply::Nil,
         ListWrite::Pop { count, end } => {
-            // Values that do not fit into the reply stay in the list.
+            // Values that do not fit in the reply stay in the list.
             Reply::of(list.pop(count, end, REPLY_BYTES_MAX / 2)?)
         }
-        // A rotated list keeps its expiry, even if it has one value only.
+        // A rotated list keeps its expiry, even if it has only one value.
         ListWrite::Move { from, into, .. } => {
             let popped = list.pop(1, from, usize::MAX)?;
             push_moved(list, popped, into)?
@@ -125,8 +128,8 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
     })
 }
 
-/// The indexes of the `limit` values equal to `value` that are nearest to the end `from`, in
-/// ascending order. `limit` is not 0.
+/// Returns the indexes of up to `limit` values that equal `value`, in ascending order. The matches
+/// nearest to the end `from` are chosen. `limit` must not be 0.
 fn indexes_of(list: &dyn Sequence, value: &[u8], from: End, limit: u64) -> Result<Vec<u64>> {
     let mut found = Vec::new();
     list.find(value, 0..list.length(), from, &mut |index| {

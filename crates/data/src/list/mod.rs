@@ -1,4 +1,4 @@
-//! Lists. From format 3 on a list is a [`tree`], whose root is in the record.
+//! Lists. From format 3, a list is a [`tree`] whose root is stored in the record.
 
 pub(crate) mod apply;
 mod node;

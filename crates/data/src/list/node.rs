@@ -1,10 +1,11 @@
-//! The nodes of a list's tree. Persisted: keep stable.
+//! The nodes of a list's tree. This format is persisted and must stay stable.
 //!
-//! A node is a sequence of slots, so two nodes of the same height are merged by concatenating them.
+//! A node is a sequence of slots, so two nodes of the same height can be merged by concatenating
+//! them.
 //!
 //! | height | slot |
 //! |---|---|
-//! | 0, a leaf | a value behind its length |
+//! | 0, a leaf | a value, prefixed with its length |
 //! | above, a branch | a [`Child`]: id (6 bytes), count (6 bytes) and size (4 bytes), big endian |
 
 use bytes::{Buf, BufMut, Bytes};
@@ -14,13 +15,13 @@ use flin_storage::engine::{EngineError, Result};
 
 pub(super) const CHILD_BYTES: usize = 16;
 
-/// What a branch knows of a child.
+/// A branch's reference to one of its children.
 #[derive(Clone, Copy)]
 pub(super) struct Child {
     pub id: u64,
-    /// The number of values in its leaves.
+    /// The number of values in the child's leaves.
     pub count: u64,
-    /// The size of its row, so that it can be removed without a read.
+    /// The size of the child's row, which allows removing the row without reading it.
     pub bytes: usize,
 }
 
@@ -36,7 +37,8 @@ impl Child {
     }
 }
 
-/// A larger node is split, unless it is a single value. A write rewrites one node of each height.
+/// Returns the maximum size of a node at `height`. A larger node is split unless it holds a single
+/// value. A write rewrites one node at each height.
 pub(super) fn bytes_max(height: u8) -> usize {
     if height == 0 { 2_048 } else { 64 * CHILD_BYTES }
 }
@@ -48,7 +50,7 @@ pub(super) fn children(branch: &[u8]) -> impl DoubleEndedIterator<Item = Child> 
     })
 }
 
-/// What follows the first `count` values of a leaf.
+/// Returns the rest of a leaf after its first `count` values.
 pub(super) fn skip(mut leaf: &[u8], count: u64) -> Result<&[u8]> {
     for _ in 0..count {
         split_bytes(&mut leaf).ok_or_else(corrupt)?;
@@ -56,7 +58,7 @@ pub(super) fn skip(mut leaf: &[u8], count: u64) -> Result<&[u8]> {
     Ok(leaf)
 }
 
-/// Divides slots into nodes of about the same size, each with its number of values.
+/// Splits slots into nodes of roughly equal size, and returns each node with its number of values.
 pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
     let limit = bytes_max(height);
     let target = slots.len().div_ceil(slots.len().div_ceil(limit).max(1));
@@ -64,6 +66,7 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
     let mut start = 0;
     let mut end = 0;
     let mut count = 0;
+
     while end < slots.len() {
         let (next, values) = match height {
             0 => (slots.len() - skip(&slots[end..], 1)?.len(), 1),
@@ -75,11 +78,12 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
         }
         (end, count) = (next, count + values);
     }
+
     nodes.extend((end > start).then_some((&slots[start..], count)));
     Ok(nodes)
 }
 
-/// The error for rows that no build has written.
+/// Returns the error for rows that no build would write.
 pub(super) fn corrupt() -> EngineError {
     EngineError::new("read a list", "its nodes are inconsistent")
 }

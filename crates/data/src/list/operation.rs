@@ -1,47 +1,49 @@
-//! The reads and writes of lists. An index counts from the first value at 0, a negative one from
-//! the last at -1.
+//! Read and write operations on lists. Index 0 is the first value. Negative indexes count from the
+//! end, so -1 is the last value.
 
 use bytes::Bytes;
 
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_key, check_value};
 
-/// An end of a list.
+/// One end of a list.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Where index 0 is; Redis calls it left.
+    /// The end at index 0, which Redis calls left.
     Front = 0,
-    /// Where index -1 is; Redis calls it right.
+    /// The end at index -1, which Redis calls right.
     Back = 1,
 }
 
-/// A write of a list, which is created with its first value and removed with its last.
+/// A write to a list. A list is created with its first value and removed with its last.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListWrite {
-    /// Adds values one after the other, so that the last one is outermost. Returns `Int`: the
-    /// length. With `if_present` a missing list is not created, and the length is 0.
+    /// Pushes the values one at a time, so that the last value ends up outermost. Returns `Int`:
+    /// the new length. With `if_present`, a missing list is not created and the length is 0.
     Push { values: Vec<Bytes>, end: End, if_present: bool } = 1,
-    /// Removes at most `count` values from an end. Returns an `Array` of them, the outermost first,
-    /// or `Nil` if there is no list.
+    /// Removes at most `count` values from one end. Returns an `Array` of the values, outermost
+    /// first, or `Nil` if the list does not exist.
     Pop { count: u32, end: End } = 2,
-    /// Moves a value from the end `from` of this list to the end `into` of the list `to`, which is
-    /// in the same partition; the same list is rotated. Returns `Bytes`: the value, or `Nil`.
+    /// Moves a value from the end `from` of this list to the end `into` of the list `to`, which
+    /// must be in the same partition. If `to` is the same list, the list is rotated. Returns the
+    /// value as `Bytes`, or `Nil`.
     Move { to: Bytes, from: End, into: End } = 3,
-    /// Removes at most `count` values that are equal to `value`, from the front on or, if `count`
-    /// is negative, from the back; 0 removes all. Returns `Int`: how many.
+    /// Removes at most `count` values that equal `value`, starting from the front, or from the back
+    /// if `count` is negative. A `count` of 0 removes all matches. Returns `Int`: the number of
+    /// removed values.
     Remove { count: i64, value: Bytes } = 4,
     /// Replaces the value at an index. Returns `Ok`.
     Set { index: i64, value: Bytes } = 5,
-    /// Inserts a value before or after the first one that is equal to `pivot`. Returns `Int`: the
-    /// length, -1 if there is no such value, 0 if there is no list.
+    /// Inserts a value before or after the first value that equals `pivot`. Returns `Int`: the new
+    /// length, -1 if the pivot is not found, or 0 if the list does not exist.
     Insert { pivot: Bytes, value: Bytes, before: bool } = 6,
-    /// Keeps only the values from `start` to `stop`, both included. Returns `Ok`.
+    /// Keeps only the values from `start` to `stop`, inclusive. Returns `Ok`.
     Trim { start: i64, stop: i64 } = 7,
 }
 
-/// A read of a list. A missing list is read as an empty one.
+/// A read from a list. A missing list is treated as empty.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListRead {
@@ -49,19 +51,19 @@ pub enum ListRead {
     Length = 1,
     /// Returns `Bytes`: the value at an index, or `Nil`.
     Get { index: i64 } = 2,
-    /// Returns an `Array` of the values from `start` to `stop`, both included.
+    /// Returns an `Array` of the values from `start` to `stop`, inclusive.
     Range { start: i64, stop: i64 } = 3,
-    /// Returns an `Array` of the indexes of values that are equal to `value`, in the order in which
+    /// Returns an `Array` with the indexes of the values that equal `value`, in the order in which
     /// they are found.
     Find {
-        /// Where the search begins.
+        /// The end at which the search starts.
         from: End,
         value: Bytes,
-        /// How many matches are left out first.
+        /// The number of initial matches to skip.
         skip: u64,
-        /// The most indexes.
+        /// The maximum number of indexes to return.
         count: u64,
-        /// The most values to compare.
+        /// The maximum number of values to compare.
         within: u64,
     } = 4,
 }

@@ -1,4 +1,4 @@
-//! Reads of lists.
+//! Executes reads on lists.
 
 use crate::collection::continue_if;
 use crate::keys::Layout;
@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
-/// The most indexes in a reply.
+/// The maximum number of indexes in a reply.
 const INDEXES_MAX: usize = REPLY_BYTES_MAX / size_of::<Reply>();
 
 pub(crate) fn read(stored: StoredCollection<'_>, read: &ListRead) -> Result<Reply> {

@@ -1,5 +1,5 @@
-//! What the commands need of a list, in whichever layout. All indexes exist, and count from the
-//! first value at 0.
+//! The list interface that commands use, independent of the layout. Indexes are zero-based and must
+//! be in range.
 
 use std::ops::{ControlFlow, Range};
 
@@ -10,17 +10,18 @@ use crate::collection::continue_if;
 use crate::list::operation::End;
 use flin_storage::engine::Result;
 
-/// Called with an index and its value until it breaks.
+/// A callback that receives each index and its value until it returns `Break`.
 pub(crate) type VisitValue<'a> = &'a mut dyn FnMut(u64, &[u8]) -> ControlFlow<()>;
 
-/// A list to read.
+/// A readable list.
 pub(crate) trait Sequence {
     fn length(&self) -> u64;
 
-    /// Visits the values at `indexes`, the nearest to the end `from` first.
+    /// Visits the values at `indexes`, starting with the value nearest to the end `from`.
     fn visit_from(&self, indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()>;
 
-    /// Visits those of `indexes` that hold `value`, in the same order.
+    /// Visits the indexes in `indexes` whose value equals `value`, in the same order as
+    /// `visit_from`.
     fn find(
         &self,
         value: &[u8],
@@ -28,12 +29,12 @@ pub(crate) trait Sequence {
         from: End,
         visit: &mut dyn FnMut(u64) -> ControlFlow<()>,
     ) -> Result<()> {
-        self.visit_from(indexes, from, &mut |index, other| {
-            if other == value { visit(index) } else { ControlFlow::Continue(()) }
+        self.visit_from(indexes, from, &mut |index, candidate| {
+            if candidate == value { visit(index) } else { ControlFlow::Continue(()) }
         })
     }
 
-    /// The indexes of at most `count` values at an end.
+    /// Returns the indexes of at most `count` values at one end.
     fn at_end(&self, end: End, count: u64) -> Range<u64> {
         match end {
             End::Front => 0..count.min(self.length()),
@@ -41,7 +42,7 @@ pub(crate) trait Sequence {
         }
     }
 
-    /// The existing indexes from `start` to `stop`, both included and negative ones counted from
+    /// Returns the existing indexes from `start` to `stop`, inclusive. Negative indexes count from
     /// the end.
     fn index_range(&self, start: i64, stop: i64) -> Range<u64> {
         let count = i64::try_from(self.length()).unwrap_or(i64::MAX);
@@ -53,14 +54,14 @@ pub(crate) trait Sequence {
         start.unsigned_abs()..end.max(start).unsigned_abs()
     }
 
-    /// The values at `indexes`; `None` if they have more than `bytes_max` bytes.
+    /// Returns the values at `indexes`, or `None` if they total more than `bytes_max` bytes.
     fn values(&self, indexes: Range<u64>, bytes_max: usize) -> Result<Option<Vec<Bytes>>> {
         let values = self.values_from(indexes, End::Front, bytes_max)?;
         Ok((values.iter().map(Bytes::len).sum::<usize>() <= bytes_max).then_some(values))
     }
 
-    /// The values at `indexes` from one end on, and no further one once they have more than
-    /// `bytes_max` bytes.
+    /// Returns the values at `indexes`, starting from one end. Stops as soon as the values total
+    /// more than `bytes_max` bytes.
     fn values_from(&self, indexes: Range<u64>, from: End, bytes_max: usize) -> Result<Vec<Bytes>> {
         let mut values = Vec::new();
         let mut bytes = 0;
@@ -73,16 +74,16 @@ pub(crate) trait Sequence {
     }
 }
 
-/// A list to change.
+/// A mutable list.
 pub(crate) trait SequenceMut: Sequence {
-    /// Replaces the values at `old` by `new`.
+    /// Replaces the values in the range `old` with `new`.
     fn splice(&mut self, old: Range<u64>, new: Vec<Bytes>) -> WriteResult<()>;
 
-    /// Adds values one after the other, so that the last one is outermost.
+    /// Pushes the values one at a time, so that the last value ends up outermost.
     fn push(&mut self, values: Vec<Bytes>, end: End) -> Result<()>;
 
-    /// Removes at most `count` values, and no further one once they have more than `bytes_max`
-    /// bytes.
+    /// Removes and returns at most `count` values. Stops as soon as the values total more than
+    /// `bytes_max` bytes.
     fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
         let popped = self.values_from(self.at_end(end, count.into()), end, bytes_max)?;
         self.discard_values(&popped, end).map(|()| popped)
@@ -91,14 +92,14 @@ pub(crate) trait SequenceMut: Sequence {
     /// Removes `count` values without returning them.
     fn discard(&mut self, count: u64, end: End) -> Result<()>;
 
-    /// The same for `values` that were read from that end.
+    /// Works like `discard` for `values` that have already been read from that end.
     fn discard_values(&mut self, values: &[Bytes], end: End) -> Result<()> {
         self.discard(values.len() as u64, end)
     }
 
     fn set(&mut self, index: u64, value: Bytes) -> Result<()>;
 
-    /// Removes the values at `indexes`, which ascend and are not none.
+    /// Removes the values at `indexes`, which must be non-empty and in ascending order.
     fn remove(&mut self, indexes: &[u64]) -> WriteResult<()>;
 
     fn clear(&mut self);

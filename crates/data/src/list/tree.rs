@@ -1,12 +1,13 @@
-//! A list as a counted B+ tree. It is read with point reads only, so tombstones cost nothing.
+//! A list stored as a counted B+ tree. The tree is accessed only with point reads, so tombstones
+//! cost nothing.
 //!
-//! The record's metadata are the length, the last id that a node was given, the height and the
-//! root. A short list is only a root. Every change replaces a range of values: it rewrites the
+//! The record's metadata consists of the length, the last assigned node id, the height and the
+//! root. A short list is just a root. Every change replaces a range of values: it rewrites the
 //! nodes at both ends of the range, and drops the leaves in between without reading them. A value
-//! that is larger than a node has a leaf of its own, which changes next to it do not touch.
+//! that is larger than a node gets its own leaf, which is not touched by changes next to it.
 //!
-//! The invariant: **each row is the child of exactly one node, which has its size and its number of
-//! values.** No node is empty.
+//! The invariant is that **each row is the child of exactly one node, which stores the row's size
+//! and its number of values.** No node is empty.
 
 use std::ops::{ControlFlow, Range};
 
@@ -22,15 +23,15 @@ use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// The tree during one operation.
+/// A list's tree for the duration of one operation.
 pub(super) struct ListTree<E> {
     rows: E,
     length: u64,
     last_id: u64,
     height: u8,
     root: Bytes,
-    /// The rows of nodes that were taken out of the tree. New nodes use them again, and the others
-    /// are removed at the end.
+    /// The rows of nodes that were removed from the tree. New nodes reuse them, and any rows left
+    /// over are deleted at the end.
     spare: Vec<Child>,
 }
 
@@ -50,7 +51,7 @@ impl<E: Elements> ListTree<E> {
         node.filter(|node| node.len() == child.bytes).ok_or_else(corrupt)
     }
 
-    /// Visits the `wanted` values of a node that has the indexes `own`.
+    /// Visits the `wanted` values in a node that covers the indexes `own`.
     fn visit_node(
         &self,
         (node, height): (&[u8], u8),
@@ -69,6 +70,7 @@ impl<E: Elements> ListTree<E> {
             let mut values = direction.order(values.into_iter());
             return Ok(values.try_for_each(|(index, value)| visit(index, value)));
         }
+
         for child in direction.order(children(node)) {
             let others = (own.end - own.start).checked_sub(child.count).ok_or_else(corrupt)?;
             let indexes;
@@ -78,6 +80,7 @@ impl<E: Elements> ListTree<E> {
                     (own.start + others..own.end, own.start..own.start + others)
                 }
             };
+
             if indexes.start < wanted.end && wanted.start < indexes.end {
                 let below = (&self.load(child)?[..], height - 1);
                 if self.visit_node(below, indexes, wanted, direction, visit)?.is_break() {
@@ -85,6 +88,7 @@ impl<E: Elements> ListTree<E> {
                 }
             }
         }
+
         if own.is_empty() { Ok(ControlFlow::Continue(())) } else { Err(corrupt()) }
     }
 }
@@ -96,6 +100,7 @@ impl ListTree<Collection<'_>> {
             return;
         }
         self.spare.iter().for_each(|row| self.rows.remove_existing(row.element(), row.bytes));
+
         let mut metadata = Vec::with_capacity(16 + self.root.len());
         if self.length > 0 {
             for number in [self.length, self.last_id, self.height.into()] {
@@ -103,6 +108,7 @@ impl ListTree<Collection<'_>> {
             }
             metadata.extend_from_slice(&self.root);
         }
+
         self.rows.set_blocks(metadata);
         self.rows.finish();
     }
@@ -111,16 +117,20 @@ impl ListTree<Collection<'_>> {
         if old.is_empty() && new.is_empty() {
             return Ok(());
         }
+
         self.rows.is_changed = true;
         self.length = self.length - (old.end - old.start) + new.len() as u64;
         let mut slots = Vec::with_capacity(new.iter().map(|value| value.len() + 4).sum());
         new.iter().for_each(|value| put_bytes(&mut slots, value));
         let mut root = self.replace_in(&self.root.clone(), self.height, old, &slots)?;
 
+        // Grow the tree while the root is too large.
         while root.len() > bytes_max(self.height) {
             root = self.store(&root, self.height)?;
             self.height += 1;
         }
+
+        // Shrink the tree while the root has at most one child.
         while self.height > 0 && root.len() <= CHILD_BYTES {
             let only = children(&root).next();
             root = match only {
@@ -130,12 +140,13 @@ impl ListTree<Collection<'_>> {
             };
             self.height -= 1;
         }
+
         self.root = root.into();
         Ok(())
     }
 
-    /// The slots of a node after its values at `old` are replaced by the leaf slots `new`. They may
-    /// be none, or too many.
+    /// Returns the slots of a node after its values at `old` have been replaced with the leaf slots
+    /// `new`. The result may be empty, or too large for a single node.
     fn replace_in(
         &mut self,
         node: &[u8],
@@ -148,14 +159,15 @@ impl ListTree<Collection<'_>> {
             let before = &node[..node.len() - rest.len()];
             return Ok([before, new, skip(rest, old.end - old.start)?].concat());
         };
-        // The children at `changed` give way to nodes with the slots of `middle`.
+
+        // The children at `changed` are replaced by new nodes built from the slots in `middle`.
         let mut changed = 0..0;
         let mut middle = Vec::new();
         let mut start = 0;
         for child in children(node) {
             let end = start + child.count;
-            // New values go into the first branch that they border on, and between two leaves if
-            // they can.
+            // New values go into the first branch that they are adjacent to, and between two leaves
+            // if possible.
             let gets_new = below > 0 && !new.is_empty() && old.start <= end;
             if !gets_new && end <= old.start {
                 changed.start += CHILD_BYTES;
@@ -170,12 +182,13 @@ impl ListTree<Collection<'_>> {
             }
             (changed.end, start) = (changed.end + CHILD_BYTES, end);
         }
+
         middle.extend_from_slice(new);
         self.join(&node[..changed.start], middle, &node[changed.end..], below)
     }
 
-    /// A branch with the children `before`, nodes of `height` for the slots `middle`, and the
-    /// children `after`. The new nodes take in their neighbours if those fit.
+    /// Builds a branch from the children `before`, new nodes at `height` for the slots in `middle`,
+    /// and the children `after`. The new nodes absorb their neighbours if they fit.
     fn join(
         &mut self,
         mut before: &[u8],
@@ -197,7 +210,7 @@ impl ListTree<Collection<'_>> {
         Ok([before, &self.store(&middle, height)?, after].concat())
     }
 
-    /// Takes a node out of the tree, and returns its slots.
+    /// Removes a node from the tree and returns its slots.
     fn take(&mut self, child: Child) -> Result<Bytes> {
         self.spare.push(child);
         self.load(child)
@@ -211,7 +224,7 @@ impl ListTree<Collection<'_>> {
         children(&self.take(child)?).try_for_each(|child| self.drop_subtree(child, below))
     }
 
-    /// Writes `slots` as nodes of `height`, and returns the slots that their parent gets.
+    /// Writes `slots` as nodes at `height`, and returns the slots for their parent.
     fn store(&mut self, slots: &[u8], height: u8) -> Result<Vec<u8>> {
         let mut parent = Vec::new();
         for (node, count) in split(slots, height)? {
@@ -219,6 +232,7 @@ impl ListTree<Collection<'_>> {
             self.last_id += u64::from(spare.is_none());
             let id = spare.map_or(self.last_id, |row| row.id);
             let child = Child { id, count, bytes: node.len() };
+
             let node = Bytes::copy_from_slice(node);
             match spare {
                 Some(row) => self.rows.replace(child.element(), row.bytes, node),

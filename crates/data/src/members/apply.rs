@@ -1,4 +1,4 @@
-//! Writes of hashes and sets.
+//! Applies writes to hashes and sets.
 
 use bytes::Bytes;
 
@@ -40,7 +40,7 @@ pub(crate) fn apply(
     Ok(reply)
 }
 
-/// Does what has to precede a write if fields expire.
+/// Prepares a hash for a write if any of its fields expire or are about to be given an expiry.
 fn prepare(hash: &mut ExpiringHash<'_>, kind: Kind, write: &MembersWrite) -> WriteResult<()> {
     let sets_expiry = matches!(write, MembersWrite::Expire { .. });
     if !sets_expiry && hash.collection.field_expiries.is_none() {
@@ -49,11 +49,13 @@ fn prepare(hash: &mut ExpiringHash<'_>, kind: Kind, write: &MembersWrite) -> Wri
     if kind != Kind::Hash || matches!(write, MembersWrite::Pop { .. }) {
         return Err(Refusal::WrongType.into());
     }
+
     let fields: Vec<Bytes> = write.members().map(|member| element_of(member)).collect();
     if fields.iter().any(|field| field.starts_with(RESERVED)) {
         return Err(Refusal::ReservedField.into());
     }
-    // More than the write can add, so that expired fields do not pile up.
+
+    // Remove more expired fields than the write can add, so that they do not pile up.
     hash.remove_due(2 * fields.len())?;
     let keeps_expiry =
         !matches!(write, MembersWrite::Put { if_absent: false, .. } | MembersWrite::Remove { .. });
@@ -110,7 +112,8 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
     })
 }
 
-/// Only fields with rows have expiries, so a hash leaves its record when it gets the first one.
+/// Sets the expiry time of `fields`. Only fields that are stored as rows can expire, so a packed
+/// hash is unpacked when it gets its first expiry.
 fn expire(
     table: &mut MemberTable<'_>,
     fields: &[Bytes],
@@ -119,6 +122,8 @@ fn expire(
 ) -> WriteResult {
     let expires = resolve(at, table.rows.now).ok().filter(|at| *at <= EXPIRY_MAX);
     let expires = expires.ok_or(Refusal::InvalidExpire)?;
+
+    // Keep the hash packed if none of the fields would change.
     if let Some(packed) = &table.packed {
         let unchanged = |field: &Bytes| match packed.get(field) {
             None => Some(NO_FIELD),
@@ -128,6 +133,7 @@ fn expire(
             return Ok(Reply::Array(replies));
         }
     }
+
     table.unpack();
     table.rows.expire(fields, expires, condition)
 }
@@ -138,19 +144,21 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
         collection.clear();
         return Ok(all);
     }
+
     let elements = match collection.allows_format_3() {
         true => draws.of_rows(collection)?,
         false => legacy::random::distinct(collection, draws.count, draws.seed)?
             .into_iter()
             .collect::<Vec<_>>(),
     };
+
     let mut chosen = Vec::new();
     let mut popped = Vec::new();
     let mut long_bytes = 0;
     for element in elements {
         let stored = collection.get(&element)?.unwrap_or_default();
         let member = decode(&element, &stored).0.into_owned();
-        // Short members do not count, because version 0.1.0 has no limit here.
+        // Short members do not count towards the limit, because version 0.1.0 has no limit here.
         long_bytes += member.len().saturating_sub(KEY_BYTES_MAX);
         if long_bytes > REPLY_BYTES_MAX {
             return Err(Refusal::ReplyTooLarge.into());
@@ -158,6 +166,7 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
         popped.push(Reply::Bytes(member.into()));
         chosen.push((element, stored.len()));
     }
+
     chosen.into_iter().for_each(|(element, bytes)| collection.remove_existing(element, bytes));
     Ok(Reply::Array(popped))
 }

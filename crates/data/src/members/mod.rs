@@ -1,5 +1,5 @@
-//! Hashes and sets: collections of members, which in a hash (there they are its fields) have
-//! values.
+//! Hashes and sets, which are both collections of members. In a hash, the members are its fields
+//! and have values.
 
 pub(crate) mod apply;
 pub(crate) mod expiry;

@@ -1,4 +1,4 @@
-//! The reads and writes of hashes and sets. A set is stored as a hash whose members have empty
+//! Read and write operations on hashes and sets. A set is stored as a hash whose members have empty
 //! values.
 
 use bytes::Bytes;
@@ -10,49 +10,51 @@ use crate::reply::Reply;
 use crate::string::float::LongDouble;
 use crate::string::operation::{ExpireCondition, ExpireTime};
 
-/// What operations on expiries return for a field that is absent, and for one without an expiry.
+/// The replies of expiry operations for an absent field and for a field without an expiry.
 pub(super) const NO_FIELD: Reply = Reply::Int(-2);
 pub(super) const NO_EXPIRY: Reply = Reply::Int(-1);
 
-/// A write of a hash or a set, which is created with its first member and removed with its last.
+/// A write to a hash or set. The collection is created with its first member and removed with its
+/// last.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembersWrite {
-    /// Puts members with their values (empty for a set); the last value of a member counts. With
-    /// `if_absent`, existing members keep their values. Returns `Int`: how many are new.
+    /// Sets members to the given values, which are empty for a set. If a member is repeated, its
+    /// last value wins. With `if_absent`, existing members keep their values. Returns `Int`: the
+    /// number of new members.
     Put { members: Vec<(Bytes, Bytes)>, if_absent: bool } = 1,
-    /// Removes members. Returns `Int`: how many existed.
+    /// Removes members. Returns `Int`: the number of members that existed.
     Remove { members: Vec<Bytes> } = 2,
-    /// Adds to a decimal counter, which begins at zero. Returns `Int`: the sum.
+    /// Adds to a decimal counter, which starts at zero. Returns `Int`: the new value.
     Increment { member: Bytes, by: i64 } = 3,
-    /// Adds the decimal text `by` to a floating-point counter, which begins at zero. Returns
-    /// `Bytes`: the sum.
+    /// Adds the decimal string `by` to a floating-point counter, which starts at zero. Returns
+    /// `Bytes`: the new value.
     IncrementFloat { member: Bytes, by: Bytes } = 5,
-    /// Sets when fields of a hash expire. Returns an `Array` with an `Int` for each: 1 if that was
-    /// done, 2 if it was removed because the time has passed, 0 if the condition does not hold, -2
-    /// if it is absent.
+    /// Sets the expiry time of hash fields. Returns an `Array` with one `Int` per field: 1 if the
+    /// expiry was set, 2 if the field was removed because the time has already passed, 0 if the
+    /// condition does not hold, or -2 if the field is absent.
     Expire { members: Vec<Bytes>, at: ExpireTime, condition: ExpireCondition } = 40,
-    /// Removes the expiries of fields. Returns an `Array` with an `Int` for each: 1, -1 if it has
-    /// none, -2 if it is absent.
+    /// Removes the expiry from fields. Returns an `Array` with one `Int` per field: 1 if the expiry
+    /// was removed, -1 if the field has no expiry, or -2 if the field is absent.
     Persist { members: Vec<Bytes> } = 41,
-    /// Removes at most `count` random members. Returns an `Array` of them. `dice` is the seed of
-    /// the choice: an unpredictable number from the node that proposes the write.
+    /// Removes at most `count` random members and returns them as an `Array`. `dice` is the random
+    /// seed, an unpredictable number chosen by the node that proposes the write.
     Pop { count: u32, dice: u64 } = 4,
 }
 
-/// Which part of each member to return.
+/// The part of each member that a read returns.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberPart {
     /// The member.
     Member = 0,
-    /// Its value.
+    /// The member's value.
     Value = 1,
-    /// The member, then its value.
+    /// The member followed by its value.
     Both = 2,
 }
 
-/// A read of a hash or a set. A missing one is read as an empty one.
+/// A read from a hash or set. A missing collection is treated as empty.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembersRead {
@@ -62,25 +64,27 @@ pub enum MembersRead {
     Get { member: Bytes } = 2,
     /// Returns an `Array` with a value or `Nil` for each member.
     GetMany { members: Vec<Bytes> } = 3,
-    /// Returns an `Array` of `Int`: 1 for each member that exists, else 0.
+    /// Returns an `Array` with one `Int` per member: 1 if the member exists and 0 otherwise.
     Has { members: Vec<Bytes> } = 4,
-    /// Returns `Int`: the length of a member's value, 0 if absent.
+    /// Returns `Int`: the length of a member's value, or 0 if the member is absent.
     Length { member: Bytes } = 5,
-    /// Returns an `Array` with an `Int` for each field: the milliseconds until it expires, -1 if it
-    /// does not, -2 if it is absent. If `absolute`, they count from the Unix epoch.
+    /// Returns an `Array` with one `Int` per field: the milliseconds until the field expires, -1 if
+    /// it does not expire, or -2 if it is absent. If `absolute` is set, the times are relative to
+    /// the Unix epoch.
     Ttl { members: Vec<Bytes>, absolute: bool } = 40,
-    /// Returns an `Array` of every member.
+    /// Returns an `Array` of all members.
     All { part: MemberPart } = 6,
-    /// Returns an `Array` of at most `count` different members, chosen with the seed `dice`. If
-    /// `count` is negative, it has exactly as many as the absolute value, and some may be repeated.
+    /// Returns an `Array` of at most `count` distinct members, chosen with the seed `dice`. If
+    /// `count` is negative, the length of the array is exactly its absolute value, and members may
+    /// repeat.
     Random { count: i64, dice: u64, part: MemberPart } = 7,
-    /// Returns `Keys`: the matching members from a hash `position` on, as
+    /// Returns `Keys`: the matching members starting at the hash `position`, as
     /// [`Read::ScanByHash`](crate::operation::Read::ScanByHash) does for keys.
     Scan { position: u64, count: u32, pattern: Option<Bytes>, part: MemberPart } = 8,
 }
 
 impl MembersWrite {
-    /// The members that it names.
+    /// Returns the members that the write names.
     pub(crate) fn members(&self) -> impl Iterator<Item = &Bytes> {
         let (pairs, members): (&[(Bytes, Bytes)], &[Bytes]) = match self {
             MembersWrite::Put { members, .. } => (members, &[]),
@@ -114,7 +118,7 @@ impl MembersWrite {
 }
 
 impl MembersRead {
-    /// The members that it names.
+    /// Returns the members that the read names.
     pub(crate) fn members(&self) -> &[Bytes] {
         match self {
             MembersRead::Get { member } | MembersRead::Length { member } => {
@@ -135,7 +139,7 @@ impl MembersRead {
     }
 }
 
-/// The form of the data type in a read or write of members, which has to be a hash or a set.
+/// The encoding of the data type in a member operation, which only accepts a hash or a set.
 pub(crate) struct HashOrSet;
 
 impl HashOrSet {

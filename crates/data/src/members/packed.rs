@@ -1,5 +1,5 @@
-//! A small hash or set in its record: each member and its value behind their lengths, in the order
-//! of insertion.
+//! A small hash or set that is packed into its record. Members and values are stored with length
+//! prefixes, in insertion order.
 
 use std::iter;
 use std::ops::Range;
@@ -9,10 +9,11 @@ use bytes::Bytes;
 use crate::codec::{put_bytes, split_bytes};
 use flin_storage::engine::{EngineError, Result};
 
-/// The limits of Redis for a small hash.
+/// The limits that Redis uses for a small hash.
 pub(super) const MEMBERS_MAX: usize = 128;
 const SHORT_BYTES_MAX: usize = 64;
-/// Longer members and values are packed as long as the table in memory caches the record.
+/// The size up to which longer members and values are packed too. The row cache still caches a
+/// record of this size.
 pub(super) const BYTES_MAX: usize = 4_000;
 
 pub(super) struct Packed {
@@ -38,7 +39,7 @@ impl Packed {
         self.count
     }
 
-    /// The members with their values.
+    /// Returns the members with their values.
     pub fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.places().map(|(_, member, value)| (member, value))
     }
@@ -47,7 +48,7 @@ impl Packed {
         self.pairs().find(|pair| pair.0 == member).map(|(_, value)| Bytes::copy_from_slice(value))
     }
 
-    /// Returns whether the member is new.
+    /// Inserts or replaces a member. Returns whether the member is new.
     pub fn put(&mut self, member: &[u8], value: &[u8]) -> bool {
         let old = self.find(member);
         let end = self.bytes.len();
@@ -62,7 +63,7 @@ impl Packed {
         old.is_none()
     }
 
-    /// Returns whether the member was there.
+    /// Removes a member. Returns whether the member existed.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         let Some(place) = self.find(member) else { return false };
         self.bytes = [&self.bytes[..place.start], &self.bytes[place.end..]].concat().into();
@@ -70,7 +71,7 @@ impl Packed {
         true
     }
 
-    /// Whether it may stay in the record.
+    /// Returns whether the collection is small enough to stay in its record.
     pub fn fits(&self) -> bool {
         let is_short =
             |(member, value): (&[u8], &[u8])| member.len().max(value.len()) <= SHORT_BYTES_MAX;
@@ -78,7 +79,7 @@ impl Packed {
     }
 
     fn find(&self, member: &[u8]) -> Option<Range<usize>> {
-        self.places().find(|(_, other, _)| *other == member).map(|(place, ..)| place)
+        self.places().find(|(_, candidate, _)| *candidate == member).map(|(place, ..)| place)
     }
 
     fn places(&self) -> impl Iterator<Item = (Range<usize>, &[u8], &[u8])> {

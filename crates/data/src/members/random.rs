@@ -1,12 +1,13 @@
-//! Random members of hashes and sets. The random numbers follow from a seed in the operation, so
-//! that all replicas choose alike.
+//! Chooses random members of hashes and sets. The random numbers are derived from a seed in the
+//! operation, so that all replicas make the same choice.
 //!
-//! Rows are ordered by hash, and the gaps between hashes differ. So a draw picks one of equal
-//! ranges of hashes and a slot in it, and is repeated if the range has no member in that slot
-//! (rejection sampling). All members have the same chance while no range has more members than
-//! slots. One in a million has; the slots are widened when a draw meets one. A range that is empty
-//! or too full may also mean that a client has removed members in the order of a scan: the ranges
-//! then begin again at the first member.
+//! Rows are ordered by hash, but the gaps between hashes vary, so this module uses rejection
+//! sampling. The hash space is divided into equal ranges. Each draw picks a range and a slot within
+//! it, and is retried if the range has no member in that slot. All members are equally likely as
+//! long as no range has more members than slots. One range in a million does, and the number of
+//! slots is increased when a draw hits such a range. An empty or overfull range may also mean that
+//! a client has removed members in scan order, so the ranges are then recomputed to start at the
+//! first member.
 
 use std::collections::BTreeSet;
 
@@ -17,13 +18,13 @@ use crate::keys::HASH_BITS;
 use crate::members::layout::{hash_of_element, start_of_hash};
 use flin_storage::engine::Result;
 
-/// The members of a range on average, and its slots.
+/// The average number of members in a range, and the number of slots in a range.
 const RANGE_MEMBERS: u64 = 8;
 const RANGE_SLOTS: u64 = 24;
-/// After so many misses in a row all members are listed instead.
+/// After this many consecutive misses, sampling gives up and lists all members instead.
 const MISSES_MAX: u32 = 256;
 
-/// How many members are wanted.
+/// The parameters for drawing random members.
 #[derive(Clone, Copy)]
 pub(super) struct Draws {
     pub count: u64,
@@ -31,8 +32,8 @@ pub(super) struct Draws {
     pub seed: u64,
 }
 
-/// A deterministic random number generator: SplitMix64, as its authors published it. It begins with
-/// its seed.
+/// A deterministic random number generator that implements SplitMix64 as published by its authors.
+/// Its initial state is the seed.
 pub(crate) struct Random(pub u64);
 
 impl Random {
@@ -45,7 +46,7 @@ impl Random {
 }
 
 impl Draws {
-    /// Random items of `all`.
+    /// Draws random items from `all`.
     pub fn among<T: Clone>(self, mut all: Vec<T>) -> Vec<T> {
         let mut random = Random(self.seed);
         let mut chosen = Vec::new();
@@ -56,7 +57,7 @@ impl Draws {
         chosen
     }
 
-    /// The elements of random members.
+    /// Returns the elements of randomly drawn members.
     pub fn of_rows(self, members: &dyn Elements) -> Result<Vec<Bytes>> {
         // A draw reads about as many rows as a range has slots.
         if self.count < members.extent().count / RANGE_SLOTS
@@ -75,6 +76,7 @@ impl Draws {
         let mut misses = 0;
         let mut chosen = Vec::new();
         let mut seen = BTreeSet::new();
+
         while (chosen.len() as u64) < self.count {
             let low = first.unwrap_or(0);
             let start = |range: u64| {
@@ -83,6 +85,9 @@ impl Draws {
             };
             let range = random.below(ranges);
             let found = elements(members, start(range), start(range + 1))?;
+
+            // An empty or overfull range suggests that members were removed in scan order, so start
+            // the ranges at the first member.
             if first.is_none() && !(1..=slots).contains(&(found.len() as u64)) {
                 first = Some(first_hash(members)?);
                 continue;
@@ -90,6 +95,7 @@ impl Draws {
             if found.len() as u64 > slots {
                 slots = 2 * found.len() as u64;
             }
+
             match found.into_iter().nth(random.below(slots) as usize) {
                 Some(element) if self.may_repeat || seen.insert(element.clone()) => {
                     chosen.push(element);
@@ -108,7 +114,7 @@ fn first_hash(members: &dyn Elements) -> Result<u64> {
     Ok(first.pop().unwrap_or(0))
 }
 
-/// The elements with `from <= hash < to`.
+/// Returns the elements with `from <= hash < to`.
 fn elements(members: &dyn Elements, from: u64, to: u64) -> Result<Vec<Bytes>> {
     let start = start_of_hash(from);
     let end = start_of_hash(to);

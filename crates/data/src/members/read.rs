@@ -1,4 +1,4 @@
-//! Reads of hashes and sets.
+//! Executes reads on hashes and sets.
 
 use std::ops::ControlFlow;
 
@@ -49,6 +49,7 @@ fn reply_to(members: &Members<'_>, read: &MembersRead) -> Result<Reply> {
         }
         Ok(Reply::Array(replies.all))
     };
+
     match read {
         MembersRead::Count => Ok(Reply::of_count(members.count())),
         MembersRead::Get { member } => Ok(Reply::of_value(value(member)?)),
@@ -98,7 +99,7 @@ impl Members<'_> {
         }
     }
 
-    /// A negative `count` allows repeated members.
+    /// Returns random members. A negative `count` allows members to repeat.
     fn random(&self, count: i64, seed: u64, part: MemberPart) -> Result<Reply> {
         let draws = Draws { count: count.unsigned_abs(), may_repeat: count < 0, seed };
         if self.count() == 0 || (!draws.may_repeat && draws.count >= self.count()) {
@@ -113,7 +114,8 @@ impl Members<'_> {
         }
     }
 
-    /// What is in the record comes in one page, wherever a scan of its rows had got to.
+    /// Returns one page of a scan. A packed collection is returned in a single page, regardless of
+    /// how far an earlier scan of its rows had progressed.
     fn scan(
         &self,
         position: u64,
@@ -121,7 +123,9 @@ impl Members<'_> {
         pattern: Option<&[u8]>,
         part: MemberPart,
     ) -> Result<KeyPage> {
-        let is_wanted = |member: &[u8]| pattern.is_none_or(|it| glob::matches(it, member));
+        let is_wanted = |member: &[u8]| {
+            pattern.is_none_or(|wanted_pattern| glob::matches(wanted_pattern, member))
+        };
         let rows = match self {
             Members::Packed(packed) => {
                 let wanted = packed.pairs().filter(|(member, _)| is_wanted(member));
@@ -137,7 +141,7 @@ impl Members<'_> {
         rows.visit(&start_of_hash(position), &mut |element, value| {
             page.examine(hash_of_element(element))?;
             let (member, value) = decode(element, value);
-            // Long members fill a page also if they do not match.
+            // Long members count towards the page size even if they do not match.
             page.add_bytes(member.len().saturating_sub(KEY_BYTES_MAX));
             if is_wanted(&member) {
                 for part in parts((&*member, value), part) {
@@ -151,7 +155,7 @@ impl Members<'_> {
     }
 }
 
-/// The wanted parts of a member with its value.
+/// Returns the requested parts of a member-value pair.
 fn parts<T>((member, value): (T, T), part: MemberPart) -> impl Iterator<Item = T> {
     let member = (part != MemberPart::Value).then_some(member);
     member.into_iter().chain((part != MemberPart::Member).then_some(value))
@@ -162,7 +166,7 @@ fn array<'p>(pairs: impl IntoIterator<Item = (&'p [u8], &'p [u8])>, part: Member
     Reply::Array(parts.map(|bytes| Reply::Bytes(Bytes::copy_from_slice(bytes))).collect())
 }
 
-/// The items of one array reply, as long as it is not too large.
+/// The items of one array reply, with a running total to enforce the size limit.
 #[derive(Default)]
 struct Replies {
     all: Vec<Reply>,
@@ -170,14 +174,14 @@ struct Replies {
 }
 
 impl Replies {
-    /// Adds an item; returns false once the reply is too large.
+    /// Adds an item. Returns false once the reply is too large.
     fn push(&mut self, reply: Reply) -> bool {
         self.bytes += reply.value_bytes();
         self.all.push(reply);
         self.bytes <= REPLY_BYTES_MAX
     }
 
-    /// Adds the wanted part of a member.
+    /// Adds the requested parts of a member.
     fn push_part(&mut self, element: &[u8], stored: &[u8], part: MemberPart) -> bool {
         let (member, value) = decode(element, stored);
         parts((&*member, value), part)
@@ -185,7 +189,7 @@ impl Replies {
     }
 }
 
-/// An array of every member.
+/// Returns an array of all members.
 pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     let mut replies = Replies::default();
     let mut fits = true;

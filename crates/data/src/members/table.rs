@@ -1,5 +1,5 @@
-//! A hash or set while it is changed, in its record or in rows, and how it goes from one layout to
-//! the other.
+//! Modifies a hash or set that is either packed into its record or stored as rows, and converts
+//! between the two layouts.
 
 use bytes::Bytes;
 
@@ -12,18 +12,18 @@ use crate::members::packed::{self, Packed};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// A scan passes the tombstones of removed rows. With so many for each row that is left, the rows
-/// move to a new namespace.
+/// Scans have to skip the tombstones of removed rows. Once there are this many tombstones per
+/// remaining row, the rows are moved to a new namespace.
 const TOMBSTONES_PER_ROW: u64 = 4;
 const TOMBSTONES_MIN: u64 = 64;
-/// The most that one write moves. The tombstones of larger collections are left to the engine's
-/// compactions.
+/// The maximum amount of data that one write moves. The tombstones of larger collections are left
+/// to the engine's compactions.
 const MOVED_ROWS_MAX: u64 = 2_048;
 const MOVED_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) struct MemberTable<'o> {
     pub rows: ExpiringHash<'o>,
-    /// All members, if they are in the record.
+    /// All members, if they are packed into the record.
     pub packed: Option<Packed>,
 }
 
@@ -40,7 +40,7 @@ impl<'o> MemberTable<'o> {
         }
     }
 
-    /// Returns whether the member is new.
+    /// Inserts or replaces a member. Returns whether the member is new.
     pub fn put(&mut self, member: &[u8], value: Bytes) -> Result<bool> {
         if member.len() + value.len() > packed::BYTES_MAX {
             self.unpack();
@@ -56,7 +56,7 @@ impl<'o> MemberTable<'o> {
         Ok(is_new)
     }
 
-    /// As [`MemberTable::put`], but changes nothing if the member is there.
+    /// Works like [`MemberTable::put`], but changes nothing if the member exists.
     pub fn put_if_absent(&mut self, member: &[u8], value: Bytes) -> Result<bool> {
         if let Some(packed) = &self.packed {
             return Ok(packed.get(member).is_none() && self.put(member, value)?);
@@ -69,17 +69,17 @@ impl<'o> MemberTable<'o> {
         Ok(is_new)
     }
 
-    /// Returns whether the member was there.
+    /// Removes a member. Returns whether the member existed.
     pub fn remove(&mut self, member: &[u8]) -> Result<bool> {
-        let was_there = match &mut self.packed {
+        let existed = match &mut self.packed {
             Some(packed) => packed.remove(member),
             None => self.rows.collection.remove(element_of(member))?.is_some(),
         };
-        self.rows.collection.is_changed |= was_there;
-        Ok(was_there)
+        self.rows.collection.is_changed |= existed;
+        Ok(existed)
     }
 
-    /// Gives each member a row.
+    /// Moves each packed member into its own row.
     pub fn unpack(&mut self) {
         let Some(packed) = self.packed.take() else { return };
         let collection = &mut self.rows.collection;
@@ -89,7 +89,7 @@ impl<'o> MemberTable<'o> {
         }
     }
 
-    /// As [`ExpiringHash::finish`].
+    /// Updates the record, and returns the same count as [`ExpiringHash::finish`].
     pub fn finish(mut self) -> Result<usize> {
         let collection = &mut self.rows.collection;
         match self.packed {
@@ -104,13 +104,15 @@ impl<'o> MemberTable<'o> {
     }
 }
 
-/// Packs rows that are few, and moves them away from tombstones that are many.
+/// Packs the rows into the record if there are few of them, or moves them to a new namespace if
+/// there are many tombstones.
 fn compact(collection: &mut Collection<'_>) -> Result<()> {
     let Extent { count, bytes, first: tombstones } = collection.extent;
-    // Half of the limits, so that a collection near them does not change its layout with every
+    // Use half of the limits, so that a collection near the limits does not switch layouts on every
     // write.
     let is_small = count <= packed::MEMBERS_MAX as u64 / 2 && bytes <= packed::BYTES_MAX as u64 / 2;
     let is_movable = count <= MOVED_ROWS_MAX && bytes <= MOVED_BYTES_MAX;
+
     if is_small && collection.field_expiries.is_none() {
         let mut packed = Packed::decode(Bytes::new())?;
         for (element, stored) in collection.take_all()? {
@@ -119,7 +121,7 @@ fn compact(collection: &mut Collection<'_>) -> Result<()> {
         }
         collection.set_blocks(packed.into_bytes());
     } else if is_movable && tombstones > TOMBSTONES_MIN + TOMBSTONES_PER_ROW * count {
-        // The first element of a collection begins a new namespace.
+        // Inserting the first element into the emptied collection starts a new namespace.
         for (element, value) in collection.take_all()? {
             collection.insert_new(element, value);
         }

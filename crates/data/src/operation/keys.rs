@@ -1,5 +1,5 @@
-//! The keys that an operation names. Locks and transactions rely on these being all that it
-//! touches.
+//! Lists the keys that an operation names. Locks and transactions rely on an operation touching no
+//! other keys.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::list::operation::ListWrite;
 use crate::operation::{DatabaseWrite, Read, Write};
 
 impl Read {
-    /// Its keys; none if it reads the whole partition.
+    /// Returns the keys that this read names, or an empty slice if it reads the whole partition.
     pub fn keys(&self) -> &[Bytes] {
         match self {
             Read::Database(read) => read.keys(),
@@ -37,8 +37,8 @@ impl Read {
 }
 
 impl Write {
-    /// The keys that `writes` name in order to change them, once for each write; `None` if one
-    /// changes the whole partition.
+    /// Returns the keys that `writes` modify, with a key repeated for each write that names it.
+    /// Returns `None` if any write modifies the whole partition.
     pub fn written_keys(writes: &[Write]) -> Option<Vec<Bytes>> {
         let mut keys = Vec::new();
         for write in writes {
@@ -57,14 +57,15 @@ impl Write {
         Some(keys)
     }
 
-    /// Its keys; none if it is about the whole partition, or a step of a transaction.
+    /// Returns the keys that this write names. The list is empty if the write applies to the whole
+    /// partition or is a step of a transaction.
     pub fn keys(&self) -> Vec<Bytes> {
         let mut keys = Vec::new();
         self.each_key(&mut |key| keys.push(key.clone()));
         keys
     }
 
-    /// Visits its [keys](Write::keys).
+    /// Calls `visit` with each of the write's [keys](Write::keys).
     pub fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
         match self {
             Write::Database(write) => write.keys().iter().for_each(visit),

@@ -1,9 +1,9 @@
-//! The reads and writes of a partition and their replies, typed, with a versioned binary form.
+//! The typed reads and writes of a partition and their replies, with a versioned binary encoding.
 //!
-//! Operations carry no clock: a relative time to live stays relative until apply adds the command's
-//! timestamp. Everything here is persisted in logs and sent between nodes: numbers of variants are
-//! never reused, and fields keep their order. The module `codec` says how a declaration becomes
-//! bytes.
+//! Operations do not carry the current time: a relative time to live stays relative until the
+//! command's timestamp is added to it when it is applied. Everything in this module is persisted in
+//! logs and sent between nodes, so variant numbers are never reused and fields keep their order.
+//! The `codec` module describes how a declaration is encoded.
 
 mod keys;
 mod read;

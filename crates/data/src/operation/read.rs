@@ -1,4 +1,4 @@
-//! Reads of a partition.
+//! The read operations that a partition serves.
 
 use bytes::Bytes;
 
@@ -17,7 +17,8 @@ use crate::string::content::BitmapRead;
 use crate::topic::operation::TopicRead;
 use crate::transaction::operation::TransactionRead;
 
-/// The unit of a time to live or an expiry in a reply. Seconds are rounded to the nearest.
+/// The unit of a time to live or an expiry time in a reply. Seconds are rounded to the nearest
+/// whole second.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TtlUnit {
@@ -27,107 +28,109 @@ pub enum TtlUnit {
     Milliseconds = 1,
 }
 
-/// A read of a partition. Reads of a string's value are refused if the key holds another data type.
-/// Where a variant has a `read`, that defines the reply.
+/// A read operation on a partition. Reading a string's value fails if the key holds another data
+/// type. If a variant has a `read` field, that field defines the reply.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// Returns `Bytes`: the value, or `Nil`.
     Get { key: Bytes } = 1,
-    /// Returns an `Array` of the value and the time to live as `Int` milliseconds (`Nil` without an
-    /// expiry), or `Nil`.
+    /// Returns an `Array` of the value and its time to live in milliseconds (an `Int`, or `Nil` if
+    /// the key has no expiry). Returns `Nil` if the key is absent.
     GetWithTtl { key: Bytes } = 2,
-    /// Returns an `Array` with a value or `Nil` for each key; `Nil` also for other data types than
-    /// strings.
+    /// Returns an `Array` with the value of each key, or `Nil` for a key that is absent or does not
+    /// hold a string.
     GetMany { keys: Vec<Bytes> } = 3,
-    /// Returns `Int`: how many exist; a repeated key counts each time.
+    /// Returns `Int`: the number of keys that exist. A repeated key is counted each time.
     Exists { keys: Vec<Bytes> } = 4,
-    /// Returns `Int`: the length of the value, 0 if absent.
+    /// Returns `Int`: the length of the value, or 0 if the key is absent.
     Length { key: Bytes } = 5,
-    /// Returns `Bytes`: the part from `start` to `end`, both included and negative ones counted
-    /// from the end, as in GETRANGE; it may be empty.
+    /// Returns `Bytes`: the substring from `start` to `end` inclusive, which may be empty. Negative
+    /// offsets count from the end, as in GETRANGE.
     GetRange { key: Bytes, start: i64, end: i64 } = 6,
-    /// Returns `Int`: the remaining time to live, or if `absolute` the expiry since the Unix epoch;
-    /// -2 if the key is absent, -1 if it has no expiry.
+    /// Returns `Int`: the remaining time to live or, if `absolute` is set, the expiry time since
+    /// the Unix epoch. Returns -2 if the key is absent and -1 if it has no expiry.
     Ttl { key: Bytes, unit: TtlUnit, absolute: bool } = 7,
-    /// Returns `Type`.
+    /// Returns `Type`: the key's data type.
     Type { key: Bytes } = 8,
-    /// Returns `Int`: a hash of the key's record, by which
-    /// [`Write::IfUnchanged`](super::Write::IfUnchanged) notices a change. That of an absent key is
-    /// 0 below feature level 3; from there on it changes with each removal of the key.
+    /// Returns `Int`: the key's version, a hash of its record that
+    /// [`Write::IfUnchanged`](super::Write::IfUnchanged) uses to detect changes. Below feature
+    /// level 3, the version of an absent key is 0. At level 3 and above, it changes each time the
+    /// key is removed.
     Mark { key: Bytes } = 18,
-    /// Returns `Int`: the number of keys of database 0.
+    /// Returns `Int`: the number of keys in database 0.
     Count = 9,
-    /// Returns `Keys`: the matching keys of database 0 from a hash `position` on. They are ordered
-    /// by hash, so that a scan returns every key that exists all the while exactly once, whatever
-    /// is written meanwhile.
+    /// Returns `Keys`: the matching keys in database 0, starting at the hash `position`. Keys are
+    /// ordered by hash, so a key that exists throughout the scan is returned exactly once,
+    /// regardless of concurrent writes.
     ScanByHash {
-        /// Where the page begins; 0 for the first.
+        /// The position at which the page starts, or 0 for the first page.
         position: u64,
-        /// How many keys to examine before the page ends, clamped to 1 to
+        /// The number of keys to examine for this page, clamped between 1 and
         /// [`crate::operation::SCAN_COUNT_MAX`].
         count: u32,
-        /// A glob pattern as in Redis.
+        /// A Redis-style glob pattern that the keys must match.
         pattern: Option<Bytes>,
-        /// Only keys of this data type.
+        /// The data type that the keys must have.
         kind: Option<Kind>,
     } = 10 | 12,
     /// Returns `Pairs`: the strings with `from <= key < to` in ascending order, with their values.
     ScanRange {
         from: Bytes,
-        /// The end of the range, excluded; `None`: to the last key.
+        /// The exclusive end of the range, or `None` to scan through the last key.
         to: Option<Bytes>,
-        /// The most pairs, clamped to 1 to [`crate::operation::SCAN_COUNT_MAX`].
+        /// The maximum number of pairs, clamped between 1 and [`crate::operation::SCAN_COUNT_MAX`].
         limit: u32,
     } = 11,
-    /// A read of the bits of a string.
+    /// Reads the bits of a string.
     Bitmap { key: Bytes, read: BitmapRead } = 22,
-    /// A read of the hash or the set at a key.
+    /// Reads the hash or set at a key.
     Members {
         key: Bytes,
         #[wire(HashOrSet)]
         kind: Kind,
         read: MembersRead,
     } = 13,
-    /// A read of the sorted set at a key.
+    /// Reads the sorted set at a key.
     SortedSet { key: Bytes, read: SortedSetRead } = 21,
-    /// A read of the queue at a key.
+    /// Reads the queue at a key.
     Queue { key: Bytes, read: QueueRead } = 15,
-    /// Returns `Int`: in how many milliseconds `what` may be available, 0 for now; `Nil`: not
-    /// before something is added. A node may wait for `ms` milliseconds before it replies.
+    /// Returns `Int`: the number of milliseconds until `what` may be available, or 0 if it is
+    /// available already. Returns `Nil` if it cannot become available until something is added. A
+    /// node may wait up to `ms` milliseconds before replying.
     Await { key: Bytes, what: WaitFor, ms: u32 } = 16,
-    /// A read of the list at a key.
+    /// Reads the list at a key.
     List { key: Bytes, read: ListRead } = 14,
-    /// A read of the stream at a key.
+    /// Reads the stream at a key.
     Stream { key: Bytes, read: StreamRead } = 17,
-    /// A read of the topic at a key.
+    /// Reads the topic at a key.
     Topic { key: Bytes, read: TopicRead } = 19,
-    /// A read of what databases hold.
+    /// Reads information about the contents of databases.
     Database(DatabaseRead) = 25,
-    /// A read for the coordinator of a transaction.
+    /// A read issued by a transaction's coordinator.
     Transaction(TransactionRead) = 20,
-    /// A request of a blocked client to the leader.
+    /// A blocked client's request to the leader.
     Waiter(Box<WaiterRequest>) = 29,
-    /// Returns [`Changes`](crate::event::Changes). The state machine knows only the index; the
-    /// leader adds the keys.
+    /// Returns [`Changes`](crate::event::Changes). The state machine only knows the index, so the
+    /// leader fills in the keys.
     Changes(ChangesRequest) = 40,
 }
 
 impl Read {
-    /// The binary form of a list of reads.
+    /// Encodes a list of reads.
     pub fn encode_all(reads: &[Read]) -> Bytes {
         codec::encode_all(reads)
     }
 
-    /// The inverse of [`Read::encode_all`].
+    /// Decodes the output of [`Read::encode_all`].
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    /// Returns [`Malformed`] if the input is not a valid encoding or uses a newer version.
     pub fn decode_all(bytes: Bytes) -> Result<Vec<Read>, Malformed> {
         codec::decode_all(bytes)
     }
 
-    /// Whether it only reads keys that it names.
+    /// Returns whether this read only accesses the keys that it names.
     pub fn names_its_keys(&self) -> bool {
         if let Read::Database(read) = self {
             return !read.keys().is_empty();
@@ -144,10 +147,10 @@ impl Read {
         )
     }
 
-    /// Checks the limits that do not depend on state.
+    /// Checks the limits that do not depend on the partition's state.
     ///
     /// # Errors
-    /// The refusal that the partition would return.
+    /// Returns the error that the partition would reject this read with.
     pub fn check(&self) -> Result<(), Refusal> {
         if matches!(self, Read::Members { kind, .. } if !kind.has_members()) {
             return Err(Refusal::WrongType);

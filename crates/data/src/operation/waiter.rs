@@ -1,5 +1,5 @@
-//! What blocking commands wait for, and what the node of a blocked client tells the leader of its
-//! key. No part of it is stored (ADR-0038).
+//! Defines what blocking commands wait for, and the requests that a blocked client's node sends to
+//! the key's leader. None of this is persisted (docs/internals/execution.md).
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::keys::Kind;
 use crate::stream::operation::EntryId;
 use flin_storage::ids::{NodeId, Timestamp};
 
-/// What a client waits for at a key.
+/// The kind of item that a client is waiting for at a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitFor {
     /// A value in a list.
@@ -17,20 +17,20 @@ pub enum WaitFor {
     Member,
     /// A message in a queue.
     Message,
-    /// An entry of a stream after this one.
+    /// A stream entry with an id greater than `after`.
     Entry {
-        /// The last entry that the client knows.
+        /// The last entry that the client has seen.
         after: EntryId,
     },
-    /// An entry of a stream that was not yet delivered to a consumer group.
+    /// A stream entry that has not been delivered to a consumer group yet.
     Delivery {
-        /// The name of the group.
+        /// The name of the consumer group.
         group: Bytes,
     },
 }
 
 impl WaitFor {
-    /// The data type that the key must have.
+    /// Returns the data type that the key must have.
     pub fn kind(&self) -> Kind {
         match self {
             WaitFor::Value => Kind::List,
@@ -40,14 +40,15 @@ impl WaitFor {
         }
     }
 
-    /// Whether a client goes on waiting while the key holds another data type. The consumers of a
-    /// group or a queue do not.
+    /// Returns whether a client keeps waiting while the key holds another data type. Consumers of a
+    /// consumer group or a queue stop waiting.
     pub fn outlasts_other_types(&self) -> bool {
         !matches!(self, WaitFor::Message | WaitFor::Delivery { .. })
     }
 }
 
-/// The form begins with the data type. For a stream, a flag then tells the two variants apart.
+/// The encoding starts with the data type. For a stream, it is followed by a flag that
+/// distinguishes the two variants.
 impl Wire for WaitFor {
     fn put(&self, out: &mut impl Encoder) {
         self.kind().put(out);
@@ -74,55 +75,57 @@ impl Wire for WaitFor {
     }
 }
 
-/// A blocked client. The one that has waited longest has the least id.
+/// The id of a blocked client. The client that has waited longest has the smallest id.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaiterId {
-    /// When it began to wait, by the clock of its node.
+    /// The time at which the client started waiting, according to its node's clock.
     pub since: Timestamp,
-    /// The node that it is connected to.
+    /// The node that the client is connected to.
     pub node: NodeId,
-    /// Counts the waiters of that node. Its highest bit is [`WaiterId::takes_several`], because
-    /// leaders of 0.3.0 accept no further field.
+    /// The waiter's sequence number on that node. The highest bit stores
+    /// [`WaiterId::takes_several`], because leaders running 0.3.0 do not accept an additional
+    /// field.
     pub sequence: u64,
 }
 
 impl WaiterId {
-    /// The waiter of `node` with this `number`.
+    /// Creates the id of the waiter with sequence number `number` on `node`.
     pub fn new(since: Timestamp, node: NodeId, number: u64, takes_several: bool) -> Self {
         WaiterId { since, node, sequence: number | u64::from(takes_several) << 63 }
     }
 
-    /// Whether it may take several items in one turn.
+    /// Returns whether the waiter may take several items in one turn.
     pub fn takes_several(self) -> bool {
         self.sequence >> 63 == 1
     }
 }
 
-/// A request to the wait queue of a key.
+/// A request to a key's wait queue.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaiterRequest {
-    /// The key.
+    /// The key that the client is blocked on.
     pub key: Bytes,
-    /// The client.
+    /// The blocked client.
     pub id: WaiterId,
-    /// What it waits for.
+    /// The kind of item that the client is waiting for.
     pub what: WaitFor,
-    /// What it does.
+    /// The action to perform.
     pub step: WaiterStep,
 }
 
-/// What a client does in a wait queue.
+/// An action that a client performs on a wait queue.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaiterStep {
-    /// Joins it, or stays in it. Returns `Int` 0 once there is something to take, else `Nil`. The
-    /// leader may wait for `ms` milliseconds before it replies.
+    /// Joins the wait queue, or stays in it. Returns `Int` 0 once there is something to take, and
+    /// `Nil` otherwise. The leader may wait up to `ms` milliseconds before replying.
     Wait { ms: u32 } = 0,
-    /// Leaves it, and says whether it has taken something from this key. The reply means nothing.
+    /// Leaves the wait queue and reports whether the client took something from this key. The reply
+    /// carries no information.
     Leave { has_taken: bool } = 1,
-    /// Does not join it, but waits until the waiters have used the turns that they have now. The
-    /// reply means nothing.
+    /// Waits until the current waiters have used the turns they were already given, without joining
+    /// the wait queue. The reply carries no information.
     Yield = 2,
 }

@@ -1,4 +1,4 @@
-//! Writes of a partition.
+//! The write operations that a partition applies.
 
 use bytes::Bytes;
 
@@ -19,14 +19,14 @@ use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
 use crate::transaction::table::TransactionId;
 
-/// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value
-/// of a string are refused if the key holds another data type. Where a variant has a `write`, that
-/// defines the reply.
+/// A write operation on a partition. All writes treat expired keys as absent. A write that depends
+/// on a string's value is rejected if the key holds another data type. If a variant has a `write`
+/// field, that field defines the reply.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Sets a key. Returns `Ok`, or `Nil` if the condition did not hold; with `return_old` always
-    /// the old value, or `Nil` if there was none.
+    /// Sets a key. Returns `Ok`, or `Nil` if the condition was not met. With `return_old`, always
+    /// returns the old value instead, or `Nil` if there was none.
     Set {
         key: Bytes,
         value: Bytes,
@@ -36,92 +36,94 @@ pub enum Write {
         #[wire(joined)]
         return_old: bool,
     } = 1,
-    /// Sets all of the keys or none, without an expiry; the last pair of a key counts. Returns
-    /// `Ok`.
+    /// Sets all of the keys atomically, without an expiry. If a key is repeated, its last value
+    /// wins. Returns `Ok`.
     SetMany { pairs: Vec<(Bytes, Bytes)> } = 2,
     /// Removes a key. Returns its value, or `Nil`.
     GetDel { key: Bytes } = 3,
-    /// Changes the expiry of a key. Returns its value, or `Nil`. [`Expiry::None`] removes the
-    /// expiry, [`Expiry::Keep`] changes nothing.
+    /// Changes a key's expiry. Returns its value, or `Nil`. [`Expiry::None`] removes the expiry,
+    /// and [`Expiry::Keep`] leaves it unchanged.
     GetEx { key: Bytes, expiry: Expiry } = 4,
-    /// Removes keys. Returns `Int`: how many existed.
+    /// Removes keys. Returns `Int`: the number of keys that existed.
     Delete { keys: Vec<Bytes> } = 5,
-    /// Adds to a decimal counter, which begins at zero, and keeps its expiry. Returns `Int`: the
-    /// sum.
+    /// Adds to a decimal counter, preserving its expiry. A missing counter starts at zero. Returns
+    /// `Int`: the new value.
     Increment { key: Bytes, by: i64 } = 6,
-    /// Appends to a value, which begins empty, and keeps its expiry. Returns `Int`: the length.
+    /// Appends to a value, preserving its expiry. A missing value starts out empty. Returns `Int`:
+    /// the new length.
     Append { key: Bytes, value: Bytes } = 7,
-    /// Overwrites a part of a value, padded with zero bytes, and keeps its expiry. Returns `Int`:
-    /// the length. An empty `value` changes nothing, and `offset` must not be negative.
+    /// Overwrites part of a value, padding it with zero bytes if necessary and preserving its
+    /// expiry. Returns `Int`: the new length. An empty `value` changes nothing, and `offset` must
+    /// not be negative.
     SetRange { key: Bytes, offset: i64, value: Bytes } = 8,
-    /// Sets the expiry of a key. Returns `Int`: 1, or 0 if the key is absent or the condition did
-    /// not hold.
+    /// Sets a key's expiry. Returns `Int`: 1, or 0 if the key is absent or the condition was not
+    /// met.
     Expire { key: Bytes, at: ExpireTime, condition: ExpireCondition } = 9,
-    /// Removes the expiry of a key. Returns `Int`: 1 if there was one, else 0.
+    /// Removes a key's expiry. Returns `Int`: 1 if the key had an expiry, and 0 otherwise.
     Persist { key: Bytes } = 10,
-    /// Gives a value and its expiry another key in the same partition, in place of whatever that
-    /// holds. Neither may be a queue or a topic. Returns `Ok`.
+    /// Moves a value and its expiry to another key in the same partition, overwriting that key.
+    /// Neither key may hold a queue or a topic. Returns `Ok`.
     Rename { key: Bytes, to: Bytes } = 41,
-    /// Replaces the value and removes the expiry, but only if the value is the expected one.
-    /// Returns `Ok`, or the actual value: `Bytes` or `Nil`.
+    /// Replaces the value and removes the expiry, but only if the current value equals `expected`.
+    /// Returns `Ok` on success, and otherwise the current value (`Bytes` or `Nil`).
     CompareAndSet {
         key: Bytes,
-        /// The value that the key must have; `None`: the key must be absent.
+        /// The value that the key must have, or `None` if the key must be absent.
         expected: Option<Bytes>,
-        /// The new value; `None` removes the key.
+        /// The new value, or `None` to remove the key.
         value: Option<Bytes>,
     } = 11,
-    /// A batch of writes that are applied one after the other, with no other write in between.
-    /// Returns an `Array` of their replies; a refused write does not undo the others. A batch
-    /// cannot contain another batch.
+    /// A batch of writes that are applied in order, with no other write in between. Returns an
+    /// `Array` of their replies. A rejected write does not roll back the rest of the batch. Batches
+    /// cannot be nested.
     Atomic(#[wire(Nested)] Vec<Write>) = 12,
-    /// As `Atomic`, but only if none of the keys has changed; otherwise returns `Nil` and does
-    /// nothing.
+    /// Like `Atomic`, but only applies the writes if none of the keys has changed. Otherwise it
+    /// does nothing and returns `Nil`.
     IfUnchanged {
-        /// Keys with the replies to [`Read::Mark`].
+        /// The keys to check, each with the version that [`Read::Mark`] returned.
         marks: Vec<(Bytes, u64)>,
         #[wire(Nested)]
         writes: Vec<Write>,
     } = 19,
-    /// A read inside a transaction, which sees the writes before it. It must name its keys.
+    /// A read inside a transaction, which sees the preceding writes. The read must name its keys.
     Ask(Read) = 20,
     /// A write that depends on the content of a string.
     String { key: Bytes, write: StringWrite } = 24,
-    /// A write of the hash or the set at a key.
+    /// Modifies the hash or set at a key.
     Members {
         key: Bytes,
         #[wire(HashOrSet)]
         kind: Kind,
         write: MembersWrite,
     } = 15,
-    /// A write of the list at a key.
+    /// Modifies the list at a key.
     List { key: Bytes, write: ListWrite } = 16,
-    /// A write of the sorted set at a key.
+    /// Modifies the sorted set at a key.
     SortedSet { key: Bytes, write: SortedSetWrite } = 23,
-    /// A write of the queue at a key.
+    /// Modifies the queue at a key.
     Queue { key: Bytes, write: QueueWrite } = 17,
-    /// A write of the stream at a key.
+    /// Modifies the stream at a key.
     Stream { key: Bytes, write: StreamWrite } = 18,
-    /// A write of the topic at a key.
+    /// Modifies the topic at a key.
     Topic { key: Bytes, write: TopicWrite } = 21,
-    /// A step of a transaction's commit.
+    /// A step in committing a transaction.
     Transaction { id: TransactionId, write: TransactionWrite } = 22,
-    /// A step of a restore. `id` identifies the restored data, and is not 0.
+    /// A step of a restore. `id` identifies the restored data and is never 0.
     Restore { id: u64, write: RestoreWrite } = 40,
-    /// A write of whole databases.
+    /// A write that applies to entire databases.
     Database(DatabaseWrite) = 27,
     /// Removes every key. Returns `Ok`.
     Flush = 13,
-    /// Removes at most `limit` expired keys, the earliest first, and fires about as many timers.
-    /// Returns `Int`: how many keys.
+    /// Removes up to `limit` expired keys in order of expiry, and fires up to roughly the same
+    /// number of timers. Returns `Int`: the number of keys removed.
     ExpireDue { limit: u32 } = 14,
-    /// Brings some more queues and streams from before feature level 4 into the index of timers.
+    /// Adds the next batch of queues and streams that predate feature level 4 to the timer index.
     /// Returns `Ok`.
     IndexTimers = 42,
 }
 
 impl Write {
-    /// Sets `key` to `value` unconditionally and without an expiry.
+    /// Creates a write that sets `key` to `value` unconditionally and without an expiry.
     pub fn set(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Write::Set {
             key: key.into(),
@@ -132,25 +134,26 @@ impl Write {
         }
     }
 
-    /// The binary form of a list of writes.
+    /// Encodes a list of writes.
     pub fn encode_all(writes: &[Write]) -> Bytes {
         codec::encode_all(writes)
     }
 
-    /// The inverse of [`Write::encode_all`].
+    /// Decodes the output of [`Write::encode_all`].
     ///
     /// # Errors
-    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    /// Returns [`Malformed`] if the input is not a valid encoding or uses a newer version.
     pub fn decode_all(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
         codec::decode_all(bytes)
     }
 
-    /// How many bytes this write takes in a command, for limits on what is proposed.
+    /// Returns the encoded size of this write within a command, which is used to limit the size of
+    /// proposals.
     pub fn size_bytes(&self) -> usize {
         self.encoded_len()
     }
 
-    /// The key that has to hold a string, because this write depends on its value.
+    /// Returns the key that must hold a string because this write depends on its value, if any.
     pub(crate) fn string_key(&self) -> Option<&Bytes> {
         match self {
             Write::Set { key, return_old: true, .. }
@@ -165,8 +168,8 @@ impl Write {
         }
     }
 
-    /// Calls `note` with each key at which waiting clients may find something after this write, and
-    /// with how many of them can be served.
+    /// Calls `note` with each key where this write may provide items for blocked clients, along
+    /// with the number of clients that can be served.
     pub fn each_filled(&self, note: &mut dyn FnMut(&Bytes, usize)) {
         match self {
             Write::List { key, write: ListWrite::Push { values, .. } } => note(key, values.len()),
@@ -185,7 +188,8 @@ impl Write {
                 note(key, members.len())
             }
             Write::SortedSet { key, write: SortedSetWrite::Increment { .. } } => note(key, 1),
-            // Every waiting reader gets a new entry, and any consumer of a group may be the next.
+            // Every blocked reader receives a new entry, and any consumer in a consumer group may
+            // be next in line.
             Write::Stream { key, write } if write.fills() => note(key, usize::MAX),
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().for_each(|write| write.each_filled(note));
@@ -194,8 +198,8 @@ impl Write {
         }
     }
 
-    /// Whether the partition may need more disk space after this write. Such writes are refused
-    /// while a disk is nearly full; all others free space.
+    /// Returns whether this write may increase the partition's disk usage. Such writes are rejected
+    /// while a disk is nearly full. All other writes free up space.
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) | Write::Rename { .. } => false,
@@ -230,11 +234,11 @@ impl Write {
         }
     }
 
-    /// Checks the limits that do not depend on state. Callers can check a write before they propose
-    /// it, so that one that is certain to be refused does not reach the log.
+    /// Checks the limits that do not depend on the partition's state. Callers can check a write
+    /// before proposing it, which keeps writes that are certain to be rejected out of the log.
     ///
     /// # Errors
-    /// The refusal that apply would return.
+    /// Returns the error that applying this write would fail with.
     pub fn check(&self) -> Result<(), Refusal> {
         match self {
             Write::Database(write) => write.keys().iter().try_for_each(check_key),
@@ -274,7 +278,7 @@ impl Write {
         }
     }
 
-    /// Whether only entries from feature level 4 on may have it.
+    /// Returns whether this write is only allowed in log entries of feature level 4 or higher.
     pub fn is_of_level_4(&self) -> bool {
         match self {
             Write::Queue { write, .. } => write.is_of_level_4(),
@@ -287,7 +291,7 @@ impl Write {
         }
     }
 
-    /// Whether it contains other writes.
+    /// Returns whether this write contains other writes.
     pub(crate) fn is_batch(&self) -> bool {
         matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. })
     }
@@ -298,7 +302,7 @@ impl Write {
 }
 
 impl Nesting for Write {
-    /// A batch inside a batch is refused, whatever it holds.
+    /// A nested batch is rejected regardless of its contents.
     fn stand_in(&self) -> Option<Write> {
         let has_list = matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. });
         has_list.then(|| Write::Delete { keys: Vec::new() })

@@ -1,4 +1,4 @@
-//! Writes of queues. Each one first fires the timers that are due.
+//! Applies writes to queues. Every write first fires the timers that are due.
 
 mod dead_messages;
 mod groups;
@@ -27,18 +27,19 @@ use crate::timers::record::indexed_time;
 use crate::topic::operation::split_shard;
 use flin_storage::engine::{EngineError, Result};
 
-/// The most timers that fire before one write; the others fire before the next ones.
+/// The maximum number of timers that fire before a write. Any remaining timers fire before
+/// subsequent writes.
 const TIMERS_MAX: usize = 1_000;
 
 struct Queue<'o> {
     elements: Collection<'o>,
     state: QueueState,
     now: u64,
-    /// How many more timers may fire, or messages beyond the limit be dropped.
+    /// The number of timers that may still fire, or of excess messages that may still be dropped.
     budget: usize,
-    /// The FIFO groups whose active message has left.
+    /// The FIFO groups that have lost their active message.
     vacated: Vec<u64>,
-    /// How many blocked messages have become active.
+    /// The number of blocked messages that have become active.
     unblocked: usize,
 }
 
@@ -48,7 +49,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: QueueWri
     Ok(updated.ok_or(Refusal::WrongType)?.0)
 }
 
-/// Fires at most `limit` timers of the queue at `key`, and returns how many.
+/// Fires up to `limit` timers of the queue at `key`, and returns the number that fired.
 pub(crate) fn fire_timers(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -59,8 +60,8 @@ pub(crate) fn fire_timers(
     Ok(fired)
 }
 
-/// Lets `change` work on the queue at `key`, and returns also how much of the `budget` is spent.
-/// `None` if the key holds another data type.
+/// Runs `change` on the queue at `key`. Returns its result and the amount of `budget` that was
+/// spent, or `None` if the key holds another data type.
 fn update<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -72,6 +73,7 @@ fn update<T>(
     let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
         return Ok(None);
     };
+
     let mut state = QueueState::decode(&elements.metadata)?;
     state.is_format_4 |= allows_format_4;
     let mut queue = Queue { elements, state, now, budget, vacated: Vec::new(), unblocked: 0 };
@@ -88,15 +90,17 @@ fn update<T>(
     if is_empty && state.is_format_4 {
         state.next_timer = u64::MAX;
     }
+
     elements.metadata = state.encode(is_empty);
     elements.finish();
+
     context.note_timer(indexed_time(state.next_timer).filter(|_| state.is_format_4));
     context.command.effects.filled.extend((unblocked > 0).then(|| (key.clone(), unblocked)));
     Ok(Some((result, budget - left)))
 }
 
 impl Queue<'_> {
-    /// Removes a message unless it is leased, and returns whether it has.
+    /// Removes a message unless it is leased. Returns whether the message was removed.
     fn remove(&mut self, id: u64, status: Status) -> Result<bool> {
         match status.state {
             MessageState::Leased => return Ok(false),
@@ -111,8 +115,8 @@ impl Queue<'_> {
         self.remove_message(id, status).map(|()| true)
     }
 
-    /// Removes the body, the status and the expiry of a message that is not ready, delayed or
-    /// leased any more.
+    /// Removes a message's body, status and expiry timer. The caller must already have taken the
+    /// message out of the ready, delayed or leased messages.
     fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
         self.vacate(old);
         self.state.grouped = self.state.grouped.saturating_sub((old.group != 0).into());
@@ -133,7 +137,7 @@ impl Queue<'_> {
         }
     }
 
-    /// Makes a message ready, or removes it if its time to live is over.
+    /// Makes a message ready, or removes it if it has expired.
     fn make_ready(&mut self, id: u64, old: Status) -> Result<()> {
         if old.has_expired(self.now) {
             return self.remove_message(id, old);
@@ -143,7 +147,7 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Counts a message as leased or delayed, and sets the timer that ends it.
+    /// Counts a message as leased or delayed, and sets the timer that ends the lease or delay.
     fn begin_wait(&mut self, id: u64, state: MessageState, until: u64) {
         match state {
             MessageState::Leased => self.state.leased += 1,
@@ -152,10 +156,12 @@ impl Queue<'_> {
         self.set_timer(until, &Timer::EndWait(id), Bytes::copy_from_slice(&[state as u8]));
     }
 
-    /// Returns a leased message to the queue: ready at once or after a delay, or dead if it has no
-    /// attempt left.
+    /// Returns a leased message to the queue. The message becomes ready, either immediately or
+    /// after a delay, or becomes a dead letter if it has no attempts left.
     fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
         let configured_ms = self.state.settings.retry_delay_ms(old.counted_deliveries());
+
+        // Detect a message that would expire during the configured retry delay.
         let is_too_late =
             delay_ms == 0 && (1..=configured_ms).contains(&old.expires.saturating_sub(self.now));
         if self.is_last_delivery(old) || is_too_late {
@@ -165,10 +171,12 @@ impl Queue<'_> {
             self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
             return Ok(());
         }
+
         let delay_ms = if delay_ms == 0 { configured_ms } else { delay_ms };
         if delay_ms == 0 || old.has_expired(self.now) {
             return self.make_ready(id, old);
         }
+
         let until = self.now.saturating_add(delay_ms);
         let state = MessageState::Delayed;
         self.set_status(id, Some(old), Status { state, until, ..old });
@@ -181,17 +189,21 @@ impl Queue<'_> {
         limit > 0 && u64::from(status.counted_deliveries()) >= limit
     }
 
-    /// Why the queue at `key` cannot do `write`, as far as that is known before it begins.
+    /// Returns the reason to reject `write` on the queue at `key`, if one is known before the write
+    /// starts.
     fn refusal(&self, key: &Bytes, write: &QueueWrite) -> Result<Option<Refusal>> {
         let settings = self.state.settings;
         match *write {
             QueueWrite::Push { ref messages, delay_ms, ttl_ms, to_shard, .. } => {
-                let own = || if to_shard { split_shard(key).map(|it| it.1) } else { Some(0) };
-                let is_misplaced =
-                    |it: &Message| it.group.is_some() && it.shard(settings.shards()) != own();
+                let own_shard =
+                    || if to_shard { split_shard(key).map(|parts| parts.1) } else { Some(0) };
+                let is_misplaced = |message: &Message| {
+                    message.group.is_some() && message.shard(settings.shards()) != own_shard()
+                };
                 if (to_shard && settings.shards() == 1) || messages.iter().any(is_misplaced) {
                     return Ok(Some(Refusal::NoShard));
                 }
+
                 let ttl_ms = ttl_ms.unwrap_or(settings.get(QueueSetting::RetentionMs));
                 let outlasts = self.state.is_format_4 && (1..=delay_ms).contains(&ttl_ms);
                 Ok(outlasts.then_some(Refusal::DelayOutlastsTtl))
@@ -223,7 +235,8 @@ impl Queue<'_> {
                 let mut pushed = Vec::with_capacity(messages.len());
                 for message in messages {
                     pushed.push(match self.push(message, priority, delay_ms, ttl_ms, ids) {
-                        // Once a message is pushed, the reply has to contain its id.
+                        // Once any message has been pushed, the reply must include its id, so
+                        // report later errors per message.
                         Err(WriteError::Refused(refusal)) if !pushed.is_empty() => refusal.into(),
                         id => Reply::Int(id? as i64),
                     });
@@ -267,8 +280,8 @@ impl Queue<'_> {
                 Reply::of_count(removed)
             }
             QueueWrite::Delete => {
-                // A queue without settings whose last messages have just expired does not exist any
-                // more.
+                // A queue with default settings no longer exists if its last messages have just
+                // expired.
                 let has_settings = self.state.settings != QueueSettings::default();
                 let existed = self.elements.extent.count > 0 || has_settings;
                 self.elements.clear();
@@ -282,7 +295,7 @@ impl Queue<'_> {
     fn configure(&mut self, settings: Vec<(QueueSetting, u64)>) -> WriteResult {
         let shards = self.state.settings.get(QueueSetting::Shards);
         let expires = self.elements.record().is_some_and(|record| record.expires.is_some());
-        for (_, wanted) in settings.iter().filter(|(it, _)| *it == QueueSetting::Shards) {
+        for (_, wanted) in settings.iter().filter(|(setting, _)| *setting == QueueSetting::Shards) {
             if *wanted < shards {
                 return Err(Refusal::FewerShards.into());
             }
@@ -290,6 +303,7 @@ impl Queue<'_> {
                 return Err(Refusal::SpreadQueue.into());
             }
         }
+
         for (setting, value) in settings {
             self.state.settings.set(setting, value);
         }
@@ -309,10 +323,12 @@ impl Queue<'_> {
         {
             return Ok(id);
         }
+
         let limit = self.state.settings.get(QueueSetting::MaxLength);
         if limit > 0 && self.state.live_count() >= limit && !self.drop_oldest()? {
             return Err(Refusal::QueueFull.into());
         }
+
         let id = ids.next().ok_or(Refusal::BatchTooLarge)?;
         let encoded = encode_body(&message);
         let ttl_ms = ttl_ms.unwrap_or(self.state.settings.get(QueueSetting::RetentionMs));
@@ -327,6 +343,7 @@ impl Queue<'_> {
             bytes: encoded.len() as u64,
             group: message.group_number(),
         };
+
         self.state.grouped += u64::from(new.group != 0);
         self.elements.insert_new(body(id), encoded);
         if expires > 0 {
@@ -339,7 +356,8 @@ impl Queue<'_> {
         Ok(id)
     }
 
-    /// The message that was pushed with this deduplication id, as long as it is remembered.
+    /// Returns the id of the message that was pushed with this deduplication id, if the queue still
+    /// remembers it.
     fn message_pushed_with(&mut self, id: &Bytes) -> Result<Option<u64>> {
         let Some(value) = self.elements.get(&deduplication(id))? else { return Ok(None) };
         let Some((until, id)) = value.split_first_chunk::<8>() else { return Ok(None) };
@@ -362,12 +380,14 @@ impl Queue<'_> {
         let visible_ms = visible_ms.unwrap_or(self.state.settings.get(QueueSetting::VisibilityMs));
         let mut leased = Vec::new();
         let mut bytes = 0;
+
         self.refill_head()?;
         for (rank, id) in next_ready(&self.elements, &self.state, count)? {
             // Messages that do not fit into the reply stay ready.
             if bytes > RUN_REPLY_BYTES {
                 break;
             }
+
             let missing = || EngineError::new("lease a message", "its status is missing");
             let old = load_status(&self.elements, id)?.ok_or_else(missing)?;
             self.remove_first_ready(rank, id);
@@ -375,6 +395,7 @@ impl Queue<'_> {
                 self.remove_message(id, old)?;
                 continue;
             }
+
             let until = self.now.saturating_add(visible_ms);
             let deliveries = old.deliveries.saturating_add(1);
             let state = MessageState::Leased;
@@ -383,6 +404,8 @@ impl Queue<'_> {
             let reply = message_reply(&self.elements, id, new, receipt)?;
             bytes += reply.value_bytes();
             leased.push(reply);
+
+            // Without a lease duration, the message is acknowledged immediately.
             if visible_ms == 0 {
                 self.remove_message(id, old)?;
             } else {
@@ -393,7 +416,8 @@ impl Queue<'_> {
         Ok(Reply::Array(leased))
     }
 
-    /// The status of the message whose `receipt` is still valid.
+    /// Returns the status of the message that `receipt` refers to, or `None` if the receipt is no
+    /// longer valid.
     fn leased(&self, receipt: &Receipt) -> Result<Option<Status>> {
         Ok(load_status(&self.elements, receipt.id)?.filter(|status| {
             let is_leased = status.state == MessageState::Leased && status.until > self.now;
@@ -401,8 +425,8 @@ impl Queue<'_> {
         }))
     }
 
-    /// Ends the lease of each message whose receipt is still valid, and calls `act` with it.
-    /// Returns how many there were.
+    /// Ends the lease of each message whose receipt is still valid, and calls `act` with the
+    /// message. Returns the number of valid receipts.
     fn for_each_leased(
         &mut self,
         receipts: &[Receipt],

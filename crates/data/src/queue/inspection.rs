@@ -1,78 +1,80 @@
-//! Reads of a queue for people: pages of the messages in any state, one message, and why messages
-//! are dead.
+//! Queue reads for administrators: listing the messages in a given state, viewing a single message,
+//! and summarizing the reasons for dead letters.
 //!
-//! Each does a bounded amount of work, however many and large the messages are.
+//! Each read does a bounded amount of work, regardless of the number and size of the messages.
 
 use bytes::Bytes;
 
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_name};
 
-/// The state of a message. The numbers are persisted.
+/// The state of a message. The discriminants are persisted.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum MessageState {
-    /// It can be leased.
+    /// The message can be leased.
     Ready = 0,
-    /// It becomes ready later.
+    /// The message will become ready later.
     Delayed = 1,
-    /// A consumer has it.
+    /// The message is leased to a consumer.
     Leased = 2,
-    /// It was delivered too often.
+    /// The message was delivered too many times and is a dead letter.
     Dead = 3,
-    /// It waits for an earlier message of its FIFO group. Clients see it as delayed.
+    /// The message is waiting for an earlier message in its FIFO group. Clients see it as delayed.
     Blocked = 4,
 }
 
-/// A place among the messages of one state. Ready ones are ordered by priority, delayed and leased
-/// ones by the end of their wait, and dead ones by id alone. Blocked ones follow the delayed ones,
-/// group by group.
+/// A position among the messages in one state. Ready messages are ordered by priority, delayed and
+/// leased messages by the time their delay or lease ends, and dead letters by id alone. Blocked
+/// messages follow the delayed messages, ordered by FIFO group.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessagePosition {
-    /// The rank of the priority, the time, or the group.
+    /// The primary sort key: the priority's rank, the time, or the FIFO group, depending on the
+    /// state.
     pub order: u64,
     /// The id of the message.
     pub id: u64,
 }
 
-/// A read of a queue for people. A message whose delay or lease has ended counts as ready, and is
-/// listed after the others.
+/// A queue read for administrators. A message whose delay or lease has ended counts as ready, and
+/// is listed after the other ready messages.
 ///
-/// A *description* is an `Array` of a message's id, state, priority, deliveries, the end of its
-/// delay or lease, its expiry and its size (all `Int`), its reason (`Bytes`, or `Nil` unless it is
-/// dead), its payload (`Bytes` or `Nil`) and its headers (`Array`).
+/// A *description* is an `Array` of a message's id, state, priority, delivery count, the end of its
+/// delay or lease, its expiry and its size (all `Int`), its reason (`Bytes` for a dead letter,
+/// otherwise `Nil`), its payload (`Bytes` or `Nil`) and its headers (`Array`).
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inspection {
-    /// Returns an `Array` of the position of the next page (an `Array` of two `Int`s, or `Nil`) and
-    /// an `Array` of descriptions. They have no headers and only the beginnings of reason and
-    /// payload; large payloads are left out. A page can be empty even if more pages follow.
+    /// Returns an `Array` of the next page's position (an `Array` of two `Int`s, or `Nil`) and an
+    /// `Array` of descriptions. The descriptions omit headers and large payloads, and truncate the
+    /// reason and payload. A page can be empty even if more pages follow.
     List {
-        /// Only messages in this state.
+        /// The state of the messages to list.
         state: MessageState,
-        /// The first position.
+        /// The position at which the page starts.
         from: MessagePosition,
-        /// The most messages.
+        /// The maximum number of messages.
         count: u32,
-        /// Only dead messages whose reason contains this.
+        /// A substring that a dead letter's reason must contain.
         reason: Bytes,
     } = 1,
-    /// Returns the whole description of a message, or `Nil`.
+    /// Returns the full description of a message, or `Nil`.
     Message { id: u64 } = 2,
-    /// Counts among the oldest dead messages. Returns an `Array` of whether that were all of them
-    /// and how many match (`Int`s), and an `Array` of some of their reasons, each an `Array` of its
-    /// beginning (`Bytes`) and its count (`Int`). Only reasons that contain `containing` match.
+    /// Counts the oldest dead letters whose reason contains `containing`. Returns an `Array` of
+    /// three items: whether all dead letters were examined (`Int`), the number of matches (`Int`),
+    /// and an `Array` of some of the matching reasons. Each reason is an `Array` of its truncated
+    /// text (`Bytes`) and its count (`Int`).
     Reasons { containing: Bytes } = 3,
 }
 
 impl MessageState {
-    /// Every state that clients see, by number.
+    /// All states that are visible to clients, in discriminant order.
     pub const ALL: [MessageState; 4] =
         [MessageState::Ready, MessageState::Delayed, MessageState::Leased, MessageState::Dead];
 
-    /// Its name in lower case.
+    /// Returns the state's name in lowercase.
     pub const fn as_str(self) -> &'static str {
         match self {
             MessageState::Ready => "ready",

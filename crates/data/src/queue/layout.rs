@@ -1,4 +1,4 @@
-//! The elements of a queue.
+//! Defines how a queue is stored as elements.
 //!
 //! ```text
 //! B group id           -> nothing: the message is blocked
@@ -22,30 +22,31 @@ use crate::queue::state::QueueState;
 use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Result};
 
-/// The most dead messages that one operation examines.
+/// The maximum number of dead letters that one operation examines.
 pub(super) const DEAD_EXAMINED_MAX: u32 = 10_000;
 
-/// Everything about a message that changes while it is in a queue.
+/// The metadata of a message, including everything that changes while it is in a queue.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Status {
     pub priority: u8,
     pub state: MessageState,
     pub deliveries: u32,
-    /// The deliveries before the last redrive, which do not count towards the limit.
+    /// The number of deliveries before the last redrive. They do not count towards the delivery
+    /// limit.
     pub forgiven: u32,
-    /// Until when the message is delayed or leased.
+    /// The time at which the message's delay or lease ends.
     pub until: u64,
-    /// When it is removed; 0: never.
+    /// The time at which the message expires, or 0 if it never does.
     pub expires: u64,
-    /// The length of its body: headers and payload.
+    /// The size of the message's body, which consists of the headers and the payload.
     pub bytes: u64,
-    /// The [number](Message::group_number) of its FIFO group.
+    /// The [number](Message::group_number) of the message's FIFO group.
     #[wire(UnlessZero)]
     pub group: u64,
 }
 
-/// The form of a last field that earlier formats lack.
+/// The encoding of a trailing field that older formats lack. A zero value is omitted.
 struct UnlessZero;
 
 impl UnlessZero {
@@ -64,9 +65,9 @@ impl UnlessZero {
 #[wire]
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FifoGroup {
-    /// How many of its messages are blocked.
+    /// The number of blocked messages in the group.
     pub blocked: u64,
-    /// None of these has a smaller id.
+    /// A lower bound on the ids of the blocked messages.
     pub first: u64,
 }
 
@@ -79,7 +80,7 @@ impl Status {
         self.expires > 0 && self.expires <= now
     }
 
-    /// The deliveries since the last redrive.
+    /// Returns the number of deliveries since the last redrive.
     pub fn counted_deliveries(self) -> u32 {
         self.deliveries.saturating_sub(self.forgiven)
     }
@@ -89,12 +90,12 @@ impl Status {
     }
 }
 
-/// What a timer does when it fires.
+/// The action that a timer performs when it fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     /// Ends the delay or the lease of a message.
     EndWait(u64),
-    /// Removes a message whose time to live is over.
+    /// Removes an expired message.
     Expire(u64),
     /// Forgets a deduplication id.
     Forget(Bytes),
@@ -141,7 +142,7 @@ pub(super) fn timer(time: u64, timer: &Timer) -> Bytes {
     [b"T", &time.to_be_bytes()[..], &[kind], id].concat().into()
 }
 
-/// The inverse of [`timer`]; `None` for every other element.
+/// Parses an element created by [`timer`]. Returns `None` for any other element.
 pub(super) fn parse_timer(element: &[u8]) -> Option<(u64, Timer)> {
     let (time, rest) = element.strip_prefix(b"T")?.split_first_chunk::<8>()?;
     let (kind, rest) = rest.split_first()?;
@@ -155,12 +156,12 @@ pub(super) fn parse_timer(element: &[u8]) -> Option<(u64, Timer)> {
     Some((u64::from_be_bytes(*time), timer))
 }
 
-/// The message id at the end of an element.
+/// Returns the message id at the end of an element.
 pub(super) fn id_of(element: &[u8]) -> u64 {
     element.last_chunk::<8>().map_or(0, |id| u64::from_be_bytes(*id))
 }
 
-/// The persisted form of headers and payload.
+/// Encodes a message's headers and payload for storage.
 pub(super) fn encode_body(message: &Message) -> Bytes {
     let mut out = Vec::with_capacity(message.headers.encoded_len() + message.payload.encoded_len());
     message.headers.append_to(&mut out);
@@ -168,23 +169,23 @@ pub(super) fn encode_body(message: &Message) -> Bytes {
     Bytes::from(out)
 }
 
-/// The headers and the payload of a message.
+/// Loads a message's headers and payload.
 pub(super) fn load_body(queue: &dyn Elements, id: u64) -> Result<(Vec<Bytes>, Bytes)> {
     let body = queue.get(&body(id))?.unwrap_or_default();
     codec::decode(body).map_err(|error| EngineError::new("read a message", error))
 }
 
-/// Whether `part` is in the reason of a dead message. Every reason contains the empty text.
+/// Returns whether a dead letter's reason contains `part`. Every reason contains the empty string.
 pub(super) fn reason_contains(reason: &[u8], part: &[u8]) -> bool {
     part.is_empty() || reason.windows(part.len()).any(|window| window == part)
 }
 
-/// The status of a message; `None` if there is no such message.
+/// Loads a message's status. Returns `None` if the message does not exist.
 pub(super) fn load_status(queue: &dyn Elements, id: u64) -> Result<Option<Status>> {
     queue.get(&status(id))?.map(Status::decode).transpose()
 }
 
-/// The ranks and ids of at most `count` messages that would be leased next.
+/// Returns the ranks and ids of up to `count` messages that would be leased next.
 pub(super) fn next_ready(
     queue: &dyn Elements,
     state: &QueueState,
@@ -202,8 +203,8 @@ pub(super) fn next_ready(
     Ok(found)
 }
 
-/// The ids of the first `count` ready messages of a rank that are not in its head. There are at
-/// least as many.
+/// Returns the ids of a rank's first `count` ready messages that are not in its head. At least
+/// `count` such messages must exist.
 pub(super) fn first_behind_head(
     queue: &dyn Elements,
     state: &QueueState,
@@ -218,7 +219,7 @@ pub(super) fn first_behind_head(
     map_range(queue, (&from, Some(&to)), count, |element, _| id_of(element))
 }
 
-/// A message in a reply; `note` is its receipt, or the reason why it is dead.
+/// Builds the reply for a message. `note` is its receipt or, for a dead letter, its reason.
 pub(super) fn message_reply(
     queue: &dyn Elements,
     id: u64,

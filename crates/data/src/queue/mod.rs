@@ -1,4 +1,4 @@
-//! Queues: messages that are leased, acknowledged or returned.
+//! Implements queues, whose messages are leased and then acknowledged or returned.
 
 pub(crate) mod apply;
 pub(crate) mod inspection;

@@ -1,10 +1,10 @@
-//! The reads and writes of queues.
+//! Defines the read and write operations on queues.
 //!
-//! A message is ready, delayed, leased or dead. A lease belongs to one consumer; if the message is
-//! not acknowledged before it ends, the message is ready again, or dead after too many deliveries.
-//! Ready messages are leased in the order of their priority, the highest first, and within a
-//! priority in the order in which they were pushed. Of a FIFO group, only the first message that is
-//! not dead can be ready or leased (ADR 64).
+//! A message is ready, delayed, leased or dead. A lease belongs to one consumer. If the lease ends
+//! before the message is acknowledged, the message becomes ready again, or becomes a dead letter
+//! after too many deliveries. Ready messages are leased in priority order, highest first, and in
+//! push order within a priority. In a FIFO group, only the first message that is not a dead letter
+//! can be ready or leased (docs/internals/queues.md).
 
 use std::str::FromStr;
 
@@ -16,107 +16,111 @@ use crate::queue::inspection::Inspection;
 use crate::queue::settings::{QUEUE_MS_MAX, QueueSetting};
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
-/// The highest priority; 0 is the lowest and the default.
+/// The highest priority. The lowest priority is 0, which is also the default.
 pub const PRIORITY_MAX: u8 = 9;
 
-/// The most messages that one operation leases, returns or redrives, whatever count it has.
+/// The maximum number of messages that one operation leases, returns or redrives, regardless of the
+/// requested count.
 pub const MESSAGES_MAX: u32 = 1_000;
 
-/// A message as it is pushed.
+/// A message to push to a queue.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Its content.
+    /// The message's content.
     pub payload: Bytes,
-    /// Names and values in turn, for the consumer.
+    /// Alternating header names and values, which are passed on to the consumer.
     pub headers: Vec<Bytes>,
-    /// The deduplication id: while the queue remembers a message that was pushed with the same one,
-    /// this message is not pushed.
+    /// The deduplication id. The message is not pushed if the queue still remembers an earlier
+    /// message with the same deduplication id.
     #[wire(OptionalNames)]
     pub deduplication: Option<Bytes>,
-    /// The name of its FIFO group, whose messages are leased one at a time and in order.
+    /// The name of the message's FIFO group. Messages in a FIFO group are leased one at a time, in
+    /// order.
     #[wire(joined)]
     pub group: Option<Bytes>,
 }
 
-/// Identifies one delivery of a message, so that only the consumer that has it now can acknowledge,
-/// return or extend it.
+/// The identifier of one delivery of a message. It ensures that only the consumer holding the
+/// current lease can acknowledge the message, return it or extend the lease.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{id}-{delivery}")]
 pub struct Receipt {
-    /// The message.
+    /// The id of the message.
     pub id: u64,
-    /// How often the message had been delivered then, this time included.
+    /// The message's delivery count at the time, including this delivery.
     pub delivery: u32,
 }
 
-/// A write of a queue, which is created with its first message, and removed with its last unless it
-/// has settings.
+/// A write operation on a queue. A queue is created with its first message, and is removed with its
+/// last message unless it has custom settings.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueWrite {
-    /// Pushes messages. Returns an `Array` of `Int`, their ids; for a duplicate, the id of the
-    /// first message.
+    /// Pushes messages. Returns an `Array` of their ids (`Int`). For a duplicate, the array
+    /// contains the id of the original message.
     Push {
         messages: Vec<Message>,
-        /// From 0 to [`PRIORITY_MAX`].
+        /// The messages' priority, from 0 to [`PRIORITY_MAX`].
         priority: u8,
-        /// The delay until they are ready, in milliseconds.
+        /// The delay before the messages become ready, in milliseconds.
         delay_ms: u64,
-        /// Their time to live in milliseconds; `None`: as configured.
+        /// The messages' time to live in milliseconds, or `None` to use the queue's setting.
         #[wire(OptionalMs)]
         ttl_ms: Option<u64>,
-        /// Refuse the messages if the queue has only one shard. Otherwise a push to a shard of a
-        /// queue that was deleted meanwhile would create it again.
+        /// Whether to reject the messages if the queue has only one shard. Without this check, a
+        /// push to a shard of a queue that has since been deleted would recreate the shard.
         to_shard: bool,
     } = 1 | 9,
-    /// Leases at most `count` ready messages. Returns an `Array` of them as [`QueueRead::Peek`]
-    /// does; it may be empty.
+    /// Leases up to `count` ready messages. Returns a possibly empty `Array` of messages in the
+    /// same format as [`QueueRead::Peek`].
     Lease {
         count: u32,
-        /// The duration of the lease in milliseconds; `None`: as configured; 0: the messages are
-        /// acknowledged at once.
+        /// The lease duration in milliseconds, or `None` to use the queue's setting. With 0, the
+        /// messages are acknowledged immediately.
         #[wire(OptionalMs)]
         visible_ms: Option<u64>,
     } = 2,
-    /// Removes messages that are done. Returns `Int`: how many receipts were still valid.
+    /// Removes messages that have been processed. Returns `Int`: the number of receipts that were
+    /// still valid.
     Acknowledge { receipts: Vec<Receipt> } = 3,
-    /// Returns leased messages to the queue, where they are ready after `delay_ms`; 0: as
-    /// configured. Those that are dead after this keep the `reason`. Returns `Int`: how many
-    /// receipts were still valid.
+    /// Returns leased messages to the queue, where they become ready after `delay_ms`, or after the
+    /// configured retry delay if `delay_ms` is 0. Messages that become dead letters as a result
+    /// store `reason`. Returns `Int`: the number of receipts that were still valid.
     Return { receipts: Vec<Receipt>, delay_ms: u64, reason: Bytes } = 4,
-    /// Makes leases end in `visible_ms` from now. Returns `Int`: how many receipts were still
-    /// valid.
+    /// Sets leases to end `visible_ms` from now. Returns `Int`: the number of receipts that were
+    /// still valid.
     Extend { receipts: Vec<Receipt>, visible_ms: u64 } = 5,
-    /// Makes dead messages ready again, the oldest first, as if they had never been delivered.
-    /// Returns an `Array` of `Int`: how many, and the id of the last one examined, or 0 if there
-    /// are no more dead messages.
+    /// Makes dead letters ready again, oldest first, as if they had never been delivered. Returns
+    /// an `Array` of two `Int`s: the number of messages redriven, and the id of the last message
+    /// examined (0 if there are no more dead letters).
     Redrive {
-        /// The most messages.
+        /// The maximum number of messages.
         count: u32,
-        /// Only messages with greater ids.
+        /// An exclusive lower bound on the message ids.
         after: u64,
-        /// Only messages whose reason contains this.
+        /// A substring that a dead letter's reason must contain.
         reason: Bytes,
     } = 6,
-    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; below
-    /// feature level 4, -1 if it stays dead, because its time to live is over and it would be
-    /// removed.
+    /// Like [`QueueWrite::Redrive`], but for a single message. Returns `Int`: 1, or 0 if the
+    /// message is not a dead letter. Below feature level 4, an expired message stays a dead letter
+    /// and the result is -1, because redriving the message would remove it.
     RedriveOne { id: u64 } = 11,
-    /// Removes a dead message. Returns `Int`: 1, or 0 if it is not dead.
+    /// Removes a dead letter. Returns `Int`: 1, or 0 if the message is not a dead letter.
     RemoveDead { id: u64 } = 12,
-    /// Removes messages unless they are leased. Returns `Int`: how many.
+    /// Removes messages unless they are leased. Returns `Int`: the number of messages removed.
     Remove { ids: Vec<u64> } = 13,
-    /// Removes every message, but not the settings. Returns `Int`: how many.
+    /// Removes all messages but keeps the settings. Returns `Int`: the number of messages removed.
     Purge = 7,
-    /// Removes the queue with its messages and settings. Returns `Int`: 1, or 0 if there was none.
+    /// Removes the queue along with its messages and settings. Returns `Int`: 1, or 0 if the queue
+    /// did not exist.
     Delete = 10,
-    /// Gives settings new values. Returns `Ok`.
+    /// Changes the given settings. Returns `Ok`.
     Configure { settings: Vec<(QueueSetting, u64)> } = 8,
 }
 
-/// A read of a queue. A missing queue is read as an empty one.
+/// A read operation on a queue. A missing queue is treated as empty.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueRead {
@@ -124,18 +128,19 @@ pub enum QueueRead {
     /// of the id (`Int`), the receipt (`Bytes`, or `Nil` without a lease), the payload (`Bytes`),
     /// the number of deliveries (`Int`) and the headers (`Array`).
     Peek { count: u32 } = 1,
-    /// Returns an `Array` of dead messages, the oldest first, as [`QueueRead::Peek`] does, but with
-    /// the reason in place of the receipt.
+    /// Returns an `Array` of dead letters, oldest first. The format is the same as for
+    /// [`QueueRead::Peek`], but with the reason in place of the receipt.
     Dead { count: u32 } = 2,
-    /// Returns an `Array` of `Int`: how many messages are ready, leased, delayed and dead.
+    /// Returns an `Array` of `Int`: the numbers of ready, leased, delayed and dead-lettered
+    /// messages.
     Lengths = 3,
-    /// Returns an `Array` of `Int`: the value of each [`QueueSetting`], in their order.
+    /// Returns an `Array` of `Int`: the value of each [`QueueSetting`], in declaration order.
     Settings = 4,
-    /// A read for people, which defines the reply.
+    /// A read for administrators. The inspection defines the reply.
     Inspect(Inspection) = 5,
-    /// Returns `Int`: how many messages belong to FIFO groups.
+    /// Returns `Int`: the number of messages that belong to FIFO groups.
     Grouped = 6,
-    /// Returns an `Array` of `Int`: those of these ids that messages have.
+    /// Returns an `Array` of `Int`: the subset of `ids` that refer to existing messages.
     Existing { ids: Vec<u64> } = 7,
 }
 
@@ -152,15 +157,15 @@ impl FromStr for Receipt {
 }
 
 impl Message {
-    /// The one among so many `shards` that has to get it: that of its group, or else the one that
-    /// remembers its deduplication id.
+    /// Returns the shard that must receive this message in a queue with `shards` shards: the shard
+    /// of its FIFO group, or otherwise the shard that remembers its deduplication id.
     pub fn shard(&self, shards: u32) -> Option<u32> {
         let name = self.group.as_ref().or(self.deduplication.as_ref())?;
         Some((xxh3_64(name) % u64::from(shards)) as u32)
     }
 
-    /// The number of its group, which is greater than any time and fits into a reply; 0 without
-    /// one.
+    /// Returns the number that identifies the message's FIFO group, or 0 if it has none. The number
+    /// is greater than any timestamp but still fits in an integer reply.
     pub(super) fn group_number(&self) -> u64 {
         self.group.as_ref().map_or(0, |name| xxh3_64(name) >> 2 | 1 << 62)
     }
@@ -172,8 +177,8 @@ impl Message {
     }
 }
 
-/// The form of the deduplication id and the group of a message: one byte with a bit for each, then
-/// those that it has.
+/// The encoding of a message's deduplication id and FIFO group: one byte with a presence bit for
+/// each, followed by the values that are present.
 struct OptionalNames;
 
 impl OptionalNames {
@@ -189,7 +194,7 @@ impl OptionalNames {
     }
 }
 
-/// The form of an optional time: one more than its milliseconds, or 0 for none.
+/// The encoding of an optional duration: its milliseconds plus one, or 0 for `None`.
 struct OptionalMs;
 
 impl OptionalMs {
@@ -209,8 +214,12 @@ fn check_ms(ms: u64) -> Result<(), Refusal> {
 impl QueueWrite {
     pub(crate) fn is_of_level_4(&self) -> bool {
         match self {
-            QueueWrite::Push { messages, .. } => messages.iter().any(|it| it.group.is_some()),
-            QueueWrite::Configure { settings } => settings.iter().any(|it| it.0.is_of_level_4()),
+            QueueWrite::Push { messages, .. } => {
+                messages.iter().any(|message| message.group.is_some())
+            }
+            QueueWrite::Configure { settings } => {
+                settings.iter().any(|pair| pair.0.is_of_level_4())
+            }
             QueueWrite::Remove { .. } => true,
             _ => false,
         }

@@ -1,4 +1,4 @@
-//! Reads of queues.
+//! Serves reads of queues.
 
 mod inspect;
 
@@ -20,8 +20,8 @@ use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
-/// The lengths of a queue take at most this many timers into account that are due and have not
-/// fired yet.
+/// The maximum number of due but unfired timers that are taken into account when computing a
+/// queue's lengths.
 const DUE_COUNTED_MAX: u64 = 10_000;
 
 pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult {
@@ -45,7 +45,8 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
     })
 }
 
-/// In how many milliseconds a message can be leased; `Nil` if nothing is known to become ready.
+/// Returns the number of milliseconds until a message can be leased, or `Nil` if no message is
+/// known to become ready.
 pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     let state = QueueState::decode(&view.collection(key, Kind::Queue)?.metadata)?;
     Ok(match state.next_timer {
@@ -55,14 +56,14 @@ pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     })
 }
 
-/// The ids of the oldest dead messages, each with the reason.
+/// Returns the ids and reasons of the oldest dead letters.
 fn dead_messages(queue: &dyn Elements, count: u32) -> Result<Vec<(u64, Option<Bytes>)>> {
     map_range(queue, (b"D", Some(b"E")), count.min(MESSAGES_MAX) as usize, |element, reason| {
         (id_of(element), Some(Bytes::copy_from_slice(reason)))
     })
 }
 
-/// An array of messages, as many as one reply can hold.
+/// Builds an array of as many messages as fit in one reply.
 fn messages(
     queue: &dyn Elements,
     messages: impl IntoIterator<Item = (u64, Option<Bytes>)>,
@@ -89,19 +90,20 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
     Ok(Reply::of(QueueLengths { ready, leased, delayed, dead: state.dead }))
 }
 
-/// How many leases and how many delays have ended by `now`, although their timers have not fired
-/// yet.
+/// Counts the leases and the delays that have ended by `now` but whose timers have not fired yet.
 fn ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
     let mut leases = 0;
     let mut delays = 0;
     if now < state.next_timer {
         return Ok((leases, delays));
     }
+
     let from = timer(state.timers_done_until, &Timer::EndWait(0));
     let mut examined = 0;
     queue.visit_prefix(b"T", &from, &mut |element, message_state| match parse_timer(element) {
         Some((time, timer)) if time <= now && examined < DUE_COUNTED_MAX => {
-            // Timers of all kinds count: every message of an idle queue may have expired.
+            // Timers of every kind count towards the limit, because all messages in an idle queue
+            // may have expired.
             examined += 1;
             if let Timer::EndWait(_) = timer {
                 let is_lease = message_state.first() == Some(&(MessageState::Leased as u8));

@@ -1,4 +1,4 @@
-//! The results of operations on queues.
+//! The result types of queue operations.
 
 use bytes::Bytes;
 
@@ -7,24 +7,25 @@ use crate::queue::settings::{QueueSetting, QueueSettings};
 use crate::reply::{Reply, UnexpectedReply};
 use crate::reply_form::{ReplyForm, reply_array};
 
-/// A message that was leased or peeked at, or a dead one.
+/// A leased message, a peeked message, or a dead letter.
 #[derive(Debug, PartialEq)]
 pub struct QueueMessage {
-    /// Its id.
+    /// The message's id.
     pub id: u64,
-    /// The receipt of its lease, or the reason why it is dead.
+    /// The lease's receipt or, for a dead letter, its reason.
     pub note: Option<Bytes>,
-    /// Its content.
+    /// The message's content.
     pub payload: Bytes,
-    /// How often it has been delivered.
+    /// The number of times the message has been delivered.
     pub deliveries: u32,
-    /// Names and values in turn.
+    /// Alternating header names and values.
     pub headers: Vec<Bytes>,
 }
 reply_array! { QueueMessage: id, note, payload, deliveries, headers }
 
 impl QueueMessage {
-    /// The note in the reply of a message, so that it can be changed without copying the rest.
+    /// Returns the note within a message's reply, so that the caller can modify it without copying
+    /// the other fields.
     pub fn note_in(message: &mut Reply) -> Option<&mut Bytes> {
         let Reply::Array(fields) = message else { return None };
         if let Some(Reply::Bytes(note)) = fields.get_mut(1) { Some(note) } else { None }
@@ -36,11 +37,12 @@ impl QueueMessage {
 pub struct QueueLengths {
     /// Messages that can be leased.
     pub ready: u64,
-    /// Messages that a consumer has.
+    /// Messages that are leased to a consumer.
     pub leased: u64,
-    /// Messages that become ready later: after their delay, or in the turn of their FIFO group.
+    /// Messages that will become ready later, either after their delay or when their turn comes in
+    /// their FIFO group.
     pub delayed: u64,
-    /// Messages that were delivered too often.
+    /// Dead letters, which were delivered too many times.
     pub dead: u64,
 }
 reply_array! { QueueLengths: ready, leased, delayed, dead }
@@ -58,35 +60,35 @@ impl QueueLengths {
 /// The result of a redrive.
 #[derive(Debug, PartialEq)]
 pub struct Redriven {
-    /// How many dead messages it has made ready.
+    /// The number of dead letters that were made ready.
     pub count: u64,
-    /// The id of the last message that it has examined; 0 if no more dead messages follow.
+    /// The id of the last message examined, or 0 if there are no more dead letters.
     pub last: u64,
 }
 reply_array! { Redriven: count, last }
 
-/// A message as an inspection shows it.
+/// The description of a message that an inspection returns.
 #[derive(Debug, PartialEq)]
 pub struct MessageDescription {
-    /// Its id.
+    /// The message's id.
     pub id: u64,
-    /// A message whose delay or lease has ended counts as ready.
+    /// The message's state. A message whose delay or lease has ended counts as ready.
     pub state: MessageState,
-    /// Its priority.
+    /// The message's priority.
     pub priority: u32,
-    /// How often it has been delivered.
+    /// The number of times the message has been delivered.
     pub deliveries: u32,
-    /// When its delay or lease ends.
+    /// The time at which the message's delay or lease ends.
     pub until_ms: u64,
-    /// When it is removed; 0: never.
+    /// The time at which the message expires, or 0 if it never does.
     pub expires_ms: u64,
-    /// The size of its headers and payload.
+    /// The combined size of the headers and payload.
     pub bytes: u64,
-    /// Why it is dead. A page has only the beginning.
+    /// The reason the message became a dead letter. It is truncated in a page.
     pub reason: Option<Bytes>,
-    /// Its content. A page has only the beginning, and nothing of a large message.
+    /// The message's content. In a page, it is truncated, and omitted for large messages.
     pub payload: Option<Bytes>,
-    /// Names and values in turn. A page has none.
+    /// Alternating header names and values. They are omitted in a page.
     pub headers: Vec<Bytes>,
 }
 reply_array! {
@@ -97,9 +99,9 @@ reply_array! {
 /// A page of the messages in one state. It can be empty even if more pages follow.
 #[derive(Debug, Default, PartialEq)]
 pub struct MessagePage {
-    /// Where the next page begins; `None`: this was the last page.
+    /// The position of the next page, or `None` if this is the last page.
     pub next: Option<MessagePosition>,
-    /// The messages, in the order of their positions.
+    /// The messages, ordered by position.
     pub messages: Vec<MessageDescription>,
 }
 reply_array! { MessagePage: next, messages }
@@ -112,7 +114,10 @@ impl ReplyForm for MessageState {
 
     fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply> {
         let number = reply.to_integer()?;
-        MessageState::ALL.into_iter().find(|it| *it as i64 == number).ok_or(reply.unexpected())
+        MessageState::ALL
+            .into_iter()
+            .find(|state| *state as i64 == number)
+            .ok_or(reply.unexpected())
     }
 }
 
@@ -121,7 +126,7 @@ impl ReplyForm for QueueSettings {
         Reply::Array(self.to_send().into_iter().map(|(_, value)| Reply::of(value)).collect())
     }
 
-    /// A setting that the sender does not know keeps its default.
+    /// Settings that the sender does not know about keep their defaults.
     fn from_reply(reply: Reply) -> Result<Self, UnexpectedReply> {
         let mut settings = QueueSettings::default();
         for (setting, value) in QueueSetting::ALL.into_iter().zip(reply.into_array()?) {

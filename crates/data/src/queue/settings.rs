@@ -1,4 +1,4 @@
-//! The settings of a queue, and their limits.
+//! Defines queue settings and their limits.
 
 use std::ops::RangeInclusive;
 
@@ -6,13 +6,14 @@ use strum::{EnumCount, IntoStaticStr, VariantArray};
 
 use crate::codec::{Decoder, Malformed, put_varint, wire};
 
-/// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
+/// The maximum time that a message can be delayed, leased or retained, in milliseconds (ten years).
 pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
 
-/// The most shards of a queue. A consumer that waits for a message has to ask all of them.
+/// The maximum number of shards in a queue. A consumer that waits for a message has to query all of
+/// them.
 pub const QUEUE_SHARDS_MAX: u32 = 32;
 
-/// A setting of a queue. The numbers are persisted.
+/// A queue setting. The discriminants are persisted.
 #[wire]
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumCount, IntoStaticStr, VariantArray,
@@ -20,32 +21,34 @@ pub const QUEUE_SHARDS_MAX: u32 = 32;
 #[strum(serialize_all = "kebab-case")]
 #[repr(u8)]
 pub enum QueueSetting {
-    /// The number of deliveries after which an unacknowledged message is dead; 0: any number.
+    /// The number of deliveries after which an unacknowledged message becomes a dead letter, or 0
+    /// for no limit.
     MaxDeliveries = 0,
     /// The default duration of a lease, in milliseconds.
     VisibilityMs = 1,
-    /// The default time to live of a message, in milliseconds; 0: no expiry.
+    /// The default time to live of a message in milliseconds, or 0 for no expiry.
     RetentionMs = 2,
-    /// The most messages, without the dead ones; 0: any number.
+    /// The maximum number of messages, excluding dead letters, or 0 for no limit.
     MaxLength = 3,
-    /// What happens when a message is pushed to a full queue: 0: it is refused; 1: the oldest one
-    /// of the lowest priority is removed.
+    /// The behaviour when a message is pushed to a full queue. With 0, the message is rejected.
+    /// With 1, the oldest message with the lowest priority is dropped.
     DropOldest = 4,
     /// How long deduplication ids are remembered, in milliseconds.
     DeduplicationMs = 5,
-    /// The number of shards, each in a partition of its own. It can only grow, because the messages
-    /// in removed shards would be lost.
+    /// The number of shards, each of which is stored in its own partition. The number can only
+    /// grow, because the messages in removed shards would be lost.
     Shards = 6,
-    /// The delay after the first delivery that failed, in milliseconds. It doubles with each
-    /// further one.
+    /// The delay after the first failed delivery, in milliseconds. The delay doubles with each
+    /// further failure.
     RetryDelayMs = 7,
-    /// The longest such delay, unless the first one is longer.
+    /// The upper limit on the retry delay, in milliseconds. It has no effect on an initial delay
+    /// that is longer.
     RetryDelayMaxMs = 8,
 }
 
-/// The number of settings in the first builds.
+/// The number of settings in the earliest builds.
 const SETTINGS_MIN: usize = 6;
-/// Their number up to feature level 3.
+/// The number of settings up to feature level 3.
 const SETTINGS_OF_LEVEL_3: usize = 7;
 
 /// The settings of a queue.
@@ -53,15 +56,15 @@ const SETTINGS_OF_LEVEL_3: usize = 7;
 pub struct QueueSettings([u64; QueueSetting::COUNT]);
 
 impl QueueSetting {
-    /// Every setting, by number.
+    /// All settings, in discriminant order.
     pub const ALL: [Self; Self::COUNT] = *Self::VARIANTS.first_chunk().expect("it has COUNT items");
 
-    /// Its name in commands.
+    /// Returns the setting's name as used in commands.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
 
-    /// The unit and the allowed values.
+    /// Returns the setting's unit and its range of allowed values.
     pub fn unit_and_range(self) -> (&'static str, RangeInclusive<u64>) {
         match self {
             QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
@@ -76,12 +79,12 @@ impl QueueSetting {
         }
     }
 
-    /// Whether it exists from feature level 4 on.
+    /// Returns whether the setting requires feature level 4.
     pub fn is_of_level_4(self) -> bool {
         self as usize >= SETTINGS_OF_LEVEL_3
     }
 
-    /// Whether this value is allowed.
+    /// Returns whether `value` is allowed for this setting.
     pub(super) fn allows(self, value: u64) -> bool {
         self.unit_and_range().1.contains(&value)
     }
@@ -94,18 +97,18 @@ impl Default for QueueSettings {
 }
 
 impl QueueSettings {
-    /// The value of a setting.
+    /// Returns the value of a setting.
     pub fn get(&self, setting: QueueSetting) -> u64 {
         self.0[setting as usize]
     }
 
-    /// Every setting with its value, by number.
+    /// Returns all settings with their values, in discriminant order.
     pub fn all(&self) -> [(QueueSetting, u64); QueueSetting::COUNT] {
         QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
     }
 
-    /// [`QueueSettings::all`] without those of feature level 4, if they have their defaults. Nodes
-    /// of 0.3.0 refuse them.
+    /// Like [`QueueSettings::all`], but omits the settings of feature level 4 if they all have
+    /// their default values, because nodes running 0.3.0 reject them.
     pub fn to_send(&self) -> Vec<(QueueSetting, u64)> {
         let mut all = self.all().to_vec();
         if self.0[SETTINGS_OF_LEVEL_3..] == QueueSettings::default().0[SETTINGS_OF_LEVEL_3..] {
@@ -114,23 +117,24 @@ impl QueueSettings {
         all
     }
 
-    /// The number of shards, which is at most [`QUEUE_SHARDS_MAX`].
+    /// Returns the number of shards, which is at most [`QUEUE_SHARDS_MAX`].
     pub fn shards(&self) -> u32 {
         self.get(QueueSetting::Shards) as u32
     }
 
-    /// Changes a setting. The caller has checked the value.
+    /// Changes a setting. The caller must have validated the value.
     pub fn set(&mut self, setting: QueueSetting, value: u64) {
         self.0[setting as usize] = value;
     }
 
-    /// The number of messages beyond which the oldest are dropped.
+    /// Returns the length above which the oldest messages are dropped, or `None` if the queue does
+    /// not drop messages.
     pub(super) fn dropping_limit(&self) -> Option<u64> {
         let limit = self.get(QueueSetting::MaxLength);
         (limit > 0 && self.get(QueueSetting::DropOldest) > 0).then_some(limit)
     }
 
-    /// The delay of a message whose delivery has failed so many times.
+    /// Returns the retry delay for a message whose delivery has failed `failures` times.
     pub(super) fn retry_delay_ms(&self, failures: u32) -> u64 {
         let first = self.get(QueueSetting::RetryDelayMs);
         let grown = first.saturating_mul(2_u64.saturating_pow(failures.saturating_sub(1)));
@@ -151,7 +155,8 @@ impl QueueSettings {
         for value in first {
             *value = input.varint()?;
         }
-        // The first builds wrote only these settings.
+
+        // The earliest builds wrote only the settings read above.
         if !input.is_at_end() {
             let error = input.expected("number of settings");
             let count = usize::try_from(input.varint()?).ok().filter(|count| *count <= later.len());

@@ -1,9 +1,9 @@
-//! The metadata of a queue: counts, settings and the first ready messages, kept in its record.
+//! The metadata in a queue's record: the message counts, the settings and the first ready messages.
 //!
-//! Consumed messages leave tombstones behind. So the record knows the smallest id of each priority
-//! that can still be there, and no scan begins before it. It even contains the ids of the first
-//! ready messages: a queue whose consumers keep up has no others, and leasing from it needs no scan
-//! at all.
+//! Consumed messages leave tombstones behind. To skip them, the record stores the smallest id that
+//! can still exist for each priority, and scans start there. The record also stores the ids of the
+//! first ready messages. If consumers keep up, the queue has no other ready messages, so leasing
+//! from it requires no scan at all.
 
 use bytes::Bytes;
 
@@ -13,28 +13,28 @@ use crate::queue::operation::PRIORITY_MAX;
 use crate::queue::settings::{QueueSetting, QueueSettings};
 use flin_storage::engine::{EngineError, Result};
 
-/// One rank for each priority; that of the highest priority is 0.
+/// The number of ranks. Each priority has one rank, and the highest priority has rank 0.
 pub(super) const RANKS: usize = PRIORITY_MAX as usize + 1;
 
-/// The most ready messages of a rank whose ids are in the record.
+/// The maximum number of ready message ids that the record stores for each rank.
 pub(super) const HEAD_MAX: usize = 16;
 
-/// Stands in place of a rank before the fields of format 4.
+/// The marker that precedes the format 4 fields. It appears where a rank would otherwise be.
 const FORMAT_4: u8 = 0xFF;
 
 /// The ready messages of one rank.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReadyMessages {
-    /// How many there are.
+    /// The number of ready messages.
     pub count: u64,
-    /// The ids of the first ones, ascending. All others have an element. Their ids are greater,
-    /// unless this is empty.
+    /// The ids of the first ready messages, in ascending order. Every other ready message is stored
+    /// as an element and, unless the head is empty, has a greater id.
     pub head: Vec<u64>,
-    /// No element has a smaller id.
+    /// A lower bound on the ids that are stored as elements.
     pub first: u64,
 }
 
-/// What a queue keeps in its record, behind the extent.
+/// The state that a queue stores in its record, after the extent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueueState {
     /// The ready messages by rank.
@@ -47,12 +47,12 @@ pub(crate) struct QueueState {
     /// No timer fires before this time.
     pub next_timer: u64,
     pub(super) settings: QueueSettings,
-    /// Whether an entry of feature level 4 has written it. From then on entries of every level
-    /// treat it by the rules of that one.
+    /// Whether a log entry of feature level 4 has written to the queue. Once it has, entries of
+    /// every level apply the rules of level 4 to the queue.
     pub is_format_4: bool,
-    /// How many messages belong to FIFO groups, dead ones included, and how many of these are
-    /// blocked.
+    /// The number of messages that belong to FIFO groups, including dead letters.
     pub(super) grouped: u64,
+    /// The number of messages that are blocked in their FIFO group.
     pub(super) blocked: u64,
 }
 
@@ -74,29 +74,30 @@ impl Default for QueueState {
 }
 
 impl ReadyMessages {
-    /// How many are not in the head.
+    /// Returns the number of ready messages that are not in the head.
     pub fn behind_head(&self) -> u64 {
         self.count.saturating_sub(self.head.len() as u64)
     }
 }
 
 impl QueueState {
-    /// How many messages can be leased.
+    /// Returns the number of messages that can be leased.
     pub(super) fn ready_count(&self) -> u64 {
         self.ready.iter().map(|ready| ready.count).sum()
     }
 
-    /// How many messages are not dead.
+    /// Returns the number of messages, excluding dead letters.
     pub(super) fn live_count(&self) -> u64 {
         self.ready_count() + self.leased + self.delayed + self.blocked
     }
 
-    /// The persisted form; empty for a queue with default settings and without elements, so that
-    /// its record is removed.
+    /// Encodes the state for storage. The result is empty for a queue with default settings and no
+    /// elements, which causes its record to be removed.
     pub(super) fn encode(&self, is_empty: bool) -> Bytes {
         if is_empty && self.settings == QueueSettings::default() {
             return Bytes::new();
         }
+
         let mut out = Vec::with_capacity(64);
         let counts = self.ready.iter().map(|ready| ready.count);
         let firsts = self.ready.iter().map(|ready| ready.first);
@@ -106,14 +107,19 @@ impl QueueState {
             put_varint(&mut out, number);
         }
         self.settings.put(self.is_format_4, &mut out);
-        for (rank, ready) in self.ready.iter().enumerate().filter(|(_, it)| !it.head.is_empty()) {
+
+        // Each head is stored as its rank, its length and its delta-encoded ids.
+        for (rank, ready) in
+            self.ready.iter().enumerate().filter(|(_, ready)| !ready.head.is_empty())
+        {
             out.extend([rank as u8, ready.head.len() as u8]);
-            let mut before = 0;
+            let mut previous = 0;
             for id in &ready.head {
-                put_varint(&mut out, id - before);
-                before = *id;
+                put_varint(&mut out, id - previous);
+                previous = *id;
             }
         }
+
         if self.is_format_4 {
             (FORMAT_4, self.grouped, self.blocked).append_to(&mut out);
         }
@@ -138,12 +144,14 @@ impl QueueState {
         [state.leased, state.delayed, state.dead] = input.take()?;
         [state.timers_done_until, state.next_timer] = input.take()?;
         state.settings = QueueSettings::take(&mut input)?;
+
         while !input.is_at_end() {
             if input.skip(FORMAT_4) {
                 (state.grouped, state.blocked) = input.take()?;
                 state.is_format_4 = true;
                 continue;
             }
+
             let error = input.expected("rank");
             let ready = state.ready.get_mut(usize::from(input.byte()?)).ok_or(error)?;
             let mut id = 0_u64;
@@ -157,8 +165,8 @@ impl QueueState {
     }
 }
 
-/// Whether a record is that of a queue with other shards, which would stay if the key were simply
-/// removed or replaced.
+/// Returns whether a record belongs to a queue with additional shards, which would be left behind
+/// if the key were removed or replaced on its own.
 pub(crate) fn has_several_shards(record: &Record) -> Result<bool> {
     if record.kind != Kind::Queue {
         return Ok(false);
@@ -178,7 +186,7 @@ mod tests {
         state.ready[9] = ReadyMessages { count: 5, head: vec![], first: 1 << 20 };
         state.settings.set(QueueSetting::MaxLength, 7);
         let mut bytes = state.encode(false).to_vec();
-        // The number of settings that were added later, and the one setting.
+        // Drop the count of settings that were added later, and the single such setting.
         bytes.truncate(bytes.len() - 2);
         assert_eq!(QueueState::decode(&bytes.into()).unwrap(), state);
     }

@@ -1,4 +1,4 @@
-//! Collections as reads see them.
+//! Provides read-only access to collections.
 
 use bytes::Bytes;
 
@@ -10,40 +10,43 @@ use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
 
-/// The collection at a key, to be read.
+/// A read-only view of the collection at a key.
 pub(crate) struct StoredCollection<'a> {
     reader: &'a dyn Reader,
     partition: PartitionId,
     key: &'a [u8],
     namespace: Option<Bytes>,
-    /// The changes of a run that has used the key.
+    /// The buffered element changes, if the current run has used the key.
     buffered: Option<&'a ElementChanges>,
     extent: Extent,
     pub layout: Layout,
-    /// What the data type keeps in the record, behind the extent.
+    /// The data type's own metadata, which is stored in the record after the extent.
     pub metadata: Bytes,
 }
 
 impl PartitionView<'_> {
-    /// The collection at `key`, empty if there is none.
+    /// Opens the collection at `key`. A missing collection is treated as empty.
     pub fn collection<'a>(&'a self, key: &'a [u8], kind: Kind) -> ReadResult<StoredCollection<'a>> {
         Ok(self.collection_of(key, self.record_of_kind(key, kind)?)?)
     }
 
-    /// The collection of the `record` at `key`.
+    /// Opens the collection that `record` describes, which is stored at `key`.
     pub fn collection_of<'a>(
         &'a self,
         key: &'a [u8],
         record: Option<Record>,
     ) -> Result<StoredCollection<'a>> {
-        let (namespace, layout) =
-            record.as_ref().map(|it| (it.namespace.clone(), it.layout)).unwrap_or_default();
+        let (namespace, layout) = record
+            .as_ref()
+            .map(|record| (record.namespace.clone(), record.layout))
+            .unwrap_or_default();
         let (extent, metadata) = match record {
             None => Default::default(),
             Some(record) => {
                 Extent::decode(record.value).map_err(|_| unreadable_record(self.partition))?
             }
         };
+
         Ok(StoredCollection {
             reader: self.reader,
             partition: self.partition,
@@ -60,7 +63,7 @@ impl PartitionView<'_> {
 impl StoredCollection<'_> {
     fn merged(&self) -> MergedElements<'_> {
         let StoredCollection { reader, partition, key, extent, .. } = *self;
-        // A key that has expired is empty, but keeps its elements until a write removes it.
+        // An expired key is empty, although its elements remain stored until a write removes it.
         if let Some(changes) = self.buffered.filter(|_| extent.count > 0) {
             return changes.over(reader, partition, key);
         }

@@ -1,8 +1,9 @@
-//! Serves reads of a partition from the engine.
+//! Serves reads of a partition from the storage engine.
 //!
-//! A key that has expired by the partition's own time is absent: every replica agrees on that. If
-//! it has expired only by the reader's clock, the read has no reply yet: the expiry is proposed
-//! first, so that a later leader with a slower clock cannot bring the key back.
+//! A key that has expired according to the partition's own time is absent, and all replicas agree
+//! on that. If a key has only expired according to the reader's clock, the read cannot be answered
+//! yet. The expiry is proposed first, so that a later leader with a slower clock cannot resurrect
+//! the key.
 
 pub(crate) mod collection;
 mod scan;
@@ -31,17 +32,18 @@ use flin_storage::ids::{PartitionId, Timestamp};
 pub enum ReadOutcome<T = Reply> {
     /// The reply.
     Reply(T),
-    /// The read met a key that has expired by `now`. Propose [`crate::operation::Write::ExpireDue`]
-    /// with a timestamp that is not before `now`. When that is applied, read again with the same
-    /// `now`: then there is a reply.
+    /// The read encountered a key that has expired as of `now`. The caller should propose
+    /// [`crate::operation::Write::ExpireDue`] with a timestamp of at least `now`, wait for it to be
+    /// applied, and retry the read with the same `now`. The retry will produce a reply.
     ExpireFirst,
 }
 
-/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `partition`; `state` is
-/// the partition's record there. For a read of several keys `reader` must not change meanwhile.
+/// Serves `read` from the data of `partition` in `reader`. `now` is the reader's clock, and `state`
+/// is the partition's state record in `reader`. If the read covers several keys, `reader` must not
+/// change while it runs.
 ///
 /// # Errors
-/// Those of the engine; the node stops on them.
+/// Returns storage engine errors, which stop the node.
 pub fn read_partition(
     reader: &dyn Reader,
     partition: PartitionId,
@@ -52,11 +54,11 @@ pub fn read_partition(
     outcome(reply_to(&PartitionView::new(reader, partition, state, now), read))
 }
 
-/// Serves all of `reads` at one moment; see [`read_partition`]. Once their replies hold more than
-/// [`RUN_REPLY_BYTES`] of values, the following reads are refused.
+/// Serves all of `reads` at a single point in time (see [`read_partition`]). Once the replies
+/// contain more than [`RUN_REPLY_BYTES`] of values, the remaining reads are rejected.
 ///
 /// # Errors
-/// Those of the engine; the node stops on them.
+/// Returns storage engine errors, which stop the node.
 pub fn read_all(
     reader: &dyn Reader,
     partition: PartitionId,
@@ -77,7 +79,8 @@ pub fn read_all(
     outcome(replies.collect())
 }
 
-/// Serves a read that names its keys at the partition's own time, with the changes in `buffer`.
+/// Serves a read that names its keys. The read runs at the partition's own time and sees the
+/// changes in `buffer`.
 pub(crate) fn read_buffered(
     buffer: &PartitionBuffer<'_>,
     state: &PartitionState,
@@ -86,7 +89,8 @@ pub(crate) fn read_buffered(
     let view = PartitionView::new(buffer.reader, buffer.partition(), state, state.last_time);
     match outcome(reply_to(&PartitionView { buffer: Some(buffer), ..view }, read))? {
         ReadOutcome::Reply(reply) => Ok(reply),
-        // A key that has expired by that time is absent, so there is never one to expire first.
+        // This cannot happen, because a key that has expired by the partition's time is treated as
+        // absent.
         ReadOutcome::ExpireFirst => Ok(Reply::Nil),
     }
 }
@@ -100,7 +104,7 @@ fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
     }
 }
 
-/// The reply to a read, which may be a refusal.
+/// Returns the reply to a read. A rejection is returned as a reply rather than as an error.
 fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult {
     if let Some(refusal) = view.state.role.refusal() {
         return Ok(refusal.into());
@@ -157,7 +161,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
     })
 }
 
-/// The reply to [`Read::Await`].
+/// Returns the reply to [`Read::Await`].
 fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult {
     let is_available = match what {
         WaitFor::Message => return queue::read::wait_ms(view, key),

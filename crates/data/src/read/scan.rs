@@ -1,4 +1,4 @@
-//! Reads of many keys: in hash order, in key order, and counting.
+//! Serves reads that span many keys: scans in hash order, scans in key order, and key counts.
 
 mod browse;
 mod catalog;
@@ -24,18 +24,18 @@ use crate::string::chunks::length_of;
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{PartitionId, Timestamp};
 
-/// A count subtracts at most this many keys that have expired and are not yet removed; if there
-/// are more, they are counted.
+/// The maximum number of expired but not yet removed keys that a key count subtracts. Any expired
+/// keys beyond this limit are included in the count.
 const DUE_COUNTED_MAX: usize = 10_000;
 
-/// From how many keys of a database its statistics are estimated.
+/// The number of keys that are sampled to estimate a database's statistics.
 const SAMPLE_KEYS: u64 = 32;
 
-/// Whether a key of `partition` expires or has a timer between `from` and `now`, so that there is
-/// something for [`crate::operation::Write::ExpireDue`] to remove.
+/// Returns whether any key in `partition` expires or has a timer between `from` and `now`, in which
+/// case [`crate::operation::Write::ExpireDue`] has work to do.
 ///
 /// # Errors
-/// Those of the engine.
+/// Returns storage engine errors.
 pub fn has_due(
     reader: &dyn Reader,
     partition: PartitionId,
@@ -69,7 +69,7 @@ impl PartitionView<'_> {
         })
     }
 
-    /// The number of keys that have not expired.
+    /// Returns the number of keys that have not expired.
     pub(super) fn key_count(&self, database: Database) -> ReadResult<u64> {
         self.refuse_newly_due()?;
         let due = self.due(self.state.due_from, self.state.last_time, DUE_COUNTED_MAX)?;
@@ -77,7 +77,7 @@ impl PartitionView<'_> {
         Ok(self.state.keys_in(database).saturating_sub(due as u64))
     }
 
-    /// See [`DatabaseRead::Statistics`]. The first keys in hash order are a random sample.
+    /// Serves [`DatabaseRead::Statistics`]. The first keys in hash order serve as a random sample.
     fn statistics(&self, database: Database) -> Result<[u64; 3]> {
         let keys = self.state.keys_in(database);
         let mut sampled = 0;
@@ -86,7 +86,9 @@ impl PartitionView<'_> {
         if keys > 0 {
             let (from, to) = hash_range(self.partition, database, 0);
             self.reader.scan(&from, &to, &mut |_, header| {
-                if let Some(expires) = RecordHeader::parse(header).and_then(|(it, _)| it.expires) {
+                if let Some(expires) =
+                    RecordHeader::parse(header).and_then(|(head, _)| head.expires)
+                {
                     expiring += 1;
                     ttl_ms = ttl_ms.saturating_add(self.ttl_ms(expires).unsigned_abs());
                 }
@@ -94,6 +96,7 @@ impl PartitionView<'_> {
                 continue_if(sampled < keys.min(SAMPLE_KEYS))
             })?;
         }
+
         let scaled = |number: u64| number.saturating_mul(keys) / sampled.max(1);
         Ok([keys, scaled(expiring), scaled(ttl_ms)])
     }
@@ -110,6 +113,7 @@ impl PartitionView<'_> {
             return Ok(Reply::Keys(KeyPage::default()));
         };
         self.refuse_newly_due()?;
+
         let (from, to) = hash_range(self.partition, database, position);
         let prefix_bytes = database.key(&Bytes::new()).len();
         self.reader.scan(&from, &to, &mut |engine_key, header| {
@@ -118,8 +122,9 @@ impl PartitionView<'_> {
             };
             page.examine(hash)?;
             page.add_bytes(key.len());
+
             let name = &key[prefix_bytes..];
-            // Earlier builds left the header empty, and knew only strings.
+            // Older builds left the header empty and only supported strings.
             let is_kind = |kind| {
                 RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind) == kind
             };
@@ -130,6 +135,7 @@ impl PartitionView<'_> {
             }
             ControlFlow::Continue(())
         })?;
+
         let mut page = page.finish();
         if !self.due(self.state.due_from, self.state.last_time, 1)?.is_empty() {
             page.keys = self.without_expired(database, page.keys)?;
@@ -144,6 +150,7 @@ impl PartitionView<'_> {
         let mut examined = 0;
         let mut bytes = 0;
         let mut result = Ok(());
+
         self.scan_default_database(from, to, &mut |engine_key, record| {
             let key = user_key_of_data(engine_key);
             if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
@@ -162,7 +169,8 @@ impl PartitionView<'_> {
             continue_if(result.is_ok())
         })?;
         result?;
-        // An engine need not allow the lookups of chunks during a scan.
+
+        // Load the chunks after the scan, because an engine may not support lookups during a scan.
         let pair = |(key, record): (Bytes, Record)| {
             string::read::whole(self, &key, record).map(|value| (key, value))
         };
@@ -170,7 +178,7 @@ impl PartitionView<'_> {
         Ok(Reply::Pairs(PairPage { pairs, next }))
     }
 
-    /// Visits the records with `from <= key < to`, and jumps over those of other databases than 0.
+    /// Visits the records with `from <= key < to`, skipping the records of databases other than 0.
     fn scan_default_database(
         &self,
         from: &[u8],
@@ -180,6 +188,7 @@ impl PartitionView<'_> {
         let data = |key: &[u8]| EngineKey::Data(key).to_bytes(self.partition);
         let to = to.map_or_else(|| space_range(self.partition, Space::Data).1.into(), data);
         let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
+
         let mut from = data(from);
         let mut flow = ControlFlow::Continue(());
         for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
@@ -195,7 +204,8 @@ impl PartitionView<'_> {
         Ok(())
     }
 
-    /// A record with the length of its value; `None` if it is not a string or has expired.
+    /// Parses a record and returns it with the length of its value. Returns `None` if the record is
+    /// not a string or has expired.
     fn string_record(&self, row: &[u8]) -> ReadResult<Option<(Record, usize)>> {
         let record = Record::read(&Bytes::copy_from_slice(row), self.partition)?;
         if record.kind != Kind::String || self.has_expired(record.expires)? {
@@ -215,8 +225,8 @@ impl PartitionView<'_> {
         Ok(existing)
     }
 
-    /// Stops a read of all keys if one of them has expired by the reader's clock but not by the
-    /// partition's time.
+    /// Aborts a read of all keys if any key has expired according to the reader's clock but not
+    /// according to the partition's time.
     fn refuse_newly_due(&self) -> ReadResult<()> {
         match self.state.last_time.0.checked_add(1).map(Timestamp) {
             Some(after) if !self.due(after, self.now, 1)?.is_empty() => Err(ReadError::ExpireFirst),
@@ -224,7 +234,8 @@ impl PartitionView<'_> {
         }
     }
 
-    /// The database of each key that expires from `first` to `last`, at most `limit`.
+    /// Returns the database of each key that expires between `first` and `last`, up to `limit`
+    /// keys.
     fn due(&self, first: Timestamp, last: Timestamp, limit: usize) -> Result<Vec<Database>> {
         let (from, to) = expiry_range(self.partition, first, last);
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! What the reads of every data type get to see of a partition.
+//! The view of a partition that the reads of all data types share.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,11 @@ use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Reader};
 use flin_storage::ids::{PartitionId, Timestamp};
 
-/// Why a read has no reply yet.
+/// The reason a read did not produce a reply.
 #[derive(derive_more::From)]
 pub(crate) enum ReadError {
-    /// A key has expired by the reader's clock, but not by the partition's time.
+    /// A key has expired according to the reader's clock, but not according to the partition's
+    /// time.
     #[from(skip)]
     ExpireFirst,
     Refused(Refusal),
@@ -22,10 +23,11 @@ pub(crate) enum ReadError {
 
 pub(crate) type ReadResult<T = Reply> = Result<T, ReadError>;
 
-/// A partition at one moment.
+/// A view of a partition at a single point in time.
 pub(crate) struct PartitionView<'a> {
     pub reader: &'a dyn Reader,
-    /// The changes that `reader` does not have yet. Only reads that name their keys see them.
+    /// The buffered changes that are not visible through `reader` yet. Only reads that name their
+    /// keys see these changes.
     pub buffer: Option<&'a PartitionBuffer<'a>>,
     pub partition: PartitionId,
     pub state: &'a PartitionState,
@@ -43,7 +45,7 @@ impl<'a> PartitionView<'a> {
         PartitionView { reader, buffer: None, partition, state, now: now.max(state.last_time) }
     }
 
-    /// The record of a key; `None` if there is none or it has expired.
+    /// Returns a key's record, or `None` if the key is absent or has expired.
     pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
         match self.stored(key)? {
             Some(record) if self.has_expired(record.expires)? => Ok(None),
@@ -51,7 +53,7 @@ impl<'a> PartitionView<'a> {
         }
     }
 
-    /// See [`Read::Mark`](crate::operation::Read::Mark).
+    /// Returns a key's version. See [`Read::Mark`](crate::operation::Read::Mark).
     pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
         match self.stored(key)? {
             Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),
@@ -71,7 +73,7 @@ impl<'a> PartitionView<'a> {
         row.map(|row| Record::read(&row, self.partition)).transpose()
     }
 
-    /// As [`PartitionView::record`], but refuses a key that holds another data type.
+    /// Like [`PartitionView::record`], but fails if the key holds another data type.
     pub fn record_of_kind(&self, key: &[u8], kind: Kind) -> ReadResult<Option<Record>> {
         match self.record(key)? {
             Some(record) if record.kind != kind => Err(Refusal::WrongType.into()),
@@ -79,10 +81,10 @@ impl<'a> PartitionView<'a> {
         }
     }
 
-    /// Whether a record with this expiry is absent.
+    /// Returns whether a record with this expiry has expired and should be treated as absent.
     ///
     /// # Errors
-    /// [`ReadError::ExpireFirst`] if the replicas do not agree on that yet.
+    /// Returns [`ReadError::ExpireFirst`] if the replicas do not agree on the answer yet.
     pub fn has_expired(&self, expires: Option<Timestamp>) -> ReadResult<bool> {
         match expires {
             Some(expires) if expires <= self.state.last_time => Ok(true),
@@ -91,7 +93,7 @@ impl<'a> PartitionView<'a> {
         }
     }
 
-    /// The milliseconds until `expires`.
+    /// Returns the number of milliseconds until `expires`.
     pub fn ttl_ms(&self, expires: Timestamp) -> i64 {
         i64::try_from(expires.0.saturating_sub(self.now.0)).unwrap_or(i64::MAX)
     }

@@ -32,8 +32,8 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
     Ok(status(context, id).into_reply())
 }
 
-/// Refuses a `write` that may not be applied. Emptying all databases abandons a restore that is
-/// running, but no standby.
+/// Rejects `write` if the partition's role or a running restore does not allow it. Flushing all
+/// databases abandons a running restore, but not a standby.
 pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResult<()> {
     if matches!(write, Write::Restore { .. }) {
         return Ok(());
@@ -47,7 +47,7 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResul
     if context.state.restore.is_running { Err(Refusal::Restoring.into()) } else { Ok(()) }
 }
 
-/// Forgets the last restore, and removes its rows if it is still running.
+/// Forgets the most recent restore, and removes its rows if it is still running.
 pub(crate) fn abandon(context: &mut ApplyContext<'_>) {
     let restore = &mut context.state.restore;
     if restore.is_running {
@@ -68,7 +68,7 @@ fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {
     }
 }
 
-/// Whether the partition has keys of clients.
+/// Returns whether the partition contains any client keys.
 pub(crate) fn has_keys(context: &ApplyContext<'_>) -> bool {
     context.buffer.key_counts().any(|(database, _)| database != Database::SYSTEM)
 }
@@ -81,7 +81,7 @@ pub(crate) fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
             context.buffer.put_orphan(&element, row.value);
         }
         (Some((_, EngineKey::Data(key))), Some(record)) if record.layout != Layout::Pointer => {
-            // A record that has expired is stored too, so that its elements are removed with it.
+            // Store expired records too, so that their elements are removed along with them.
             context.note_timer(record.expires);
             context.note_record(&record);
             let key = row.key.slice_ref(key);

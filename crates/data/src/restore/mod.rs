@@ -1,9 +1,9 @@
-//! The rows that a backup takes from a partition, and how a restore puts them into another
-//! (ADR-0042).
+//! Defines the rows that a backup reads from a partition, and how a restore writes them to another
+//! partition (docs/internals/backup-design.md).
 //!
-//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`] a partition refuses the writes of
-//! clients, so all that it holds belongs to the restore. The elements of a collection come before
-//! its record: no reader sees a part of a key.
+//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`], a partition rejects client writes,
+//! so all of its data belongs to the restore. A collection's elements are restored before its
+//! record, so readers never see a partially restored key.
 
 pub(crate) mod apply;
 pub(crate) mod operation;
@@ -14,15 +14,17 @@ pub use row::{Row, read_pages};
 
 use crate::codec::wire;
 
-/// The last restore into a partition. It is persisted in the partition's record.
+/// The state of the most recent restore into a partition. It is persisted in the partition's
+/// record.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestoreState {
-    /// Identifies the restored data; 0 if there was no restore, or the partition was emptied since.
+    /// The id of the restored data, or 0 if there has been no restore or the partition has since
+    /// been flushed.
     pub id: u64,
-    /// Whether it has begun and not finished.
+    /// Whether the restore has started but not finished.
     pub is_running: bool,
-    /// Added to the log index where ids and versions are made of it, so that they are greater than
-    /// all restored ones.
+    /// The offset that is added to the log index when deriving ids and versions from it, so that
+    /// new ids and versions are greater than all restored ones.
     pub index_offset: u64,
 }

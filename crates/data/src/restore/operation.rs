@@ -5,35 +5,37 @@ use crate::reply::Reply;
 use crate::restore::row::Row;
 use crate::standby::StandbyWrite;
 
-/// A step of a restore. Each may be repeated, and returns the [`RestoreStatus`] after it.
+/// A step of a restore. Every step is safe to retry and returns the resulting [`RestoreStatus`].
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreWrite {
-    /// Changes nothing.
+    /// Queries the status without changing anything.
     Inquire = 1,
-    /// The same for a backup that may have rows of format 3, so that a cluster below that level
-    /// refuses it at once.
+    /// Like `Inquire`, but for a backup that may contain format 3 rows. A cluster below that
+    /// feature level rejects it immediately.
     InquireFormat3 = 5,
-    /// The same for format 4.
+    /// Like `InquireFormat3`, but for format 4.
     InquireFormat4 = 6,
-    /// Takes a partition that has no keys of clients, or only those of an unfinished restore.
-    /// `index_offset` is at least the greatest index that an id or a version in the rows was made
-    /// of.
+    /// Claims a partition that contains no client keys, or only the keys of an unfinished restore.
+    /// `index_offset` is at least the highest log index from which any id or version in the rows
+    /// was derived.
     Begin { index_offset: u64 } = 2,
     /// Stores records and elements, if this restore is running.
     Rows(Vec<Row>) = 3,
-    /// Opens the partition for the writes of clients, if this restore is running.
+    /// Opens the partition for client writes, if this restore is running.
     Finish = 4,
-    /// A restore that does not end before a promotion. Its steps have their own status.
+    /// A step of a standby, which is a restore that continues until promotion. Standby steps have
+    /// their own status type.
     Standby(StandbyWrite) = 7,
 }
 
-/// A partition, as one restore sees it. The numbers are sent over the network.
+/// The status of a partition from the perspective of one restore. The discriminants are sent over
+/// the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStatus {
     /// The restore can begin.
     Free = 0,
-    /// It has other keys.
+    /// The partition contains keys that do not belong to this restore.
     Occupied = 1,
     /// The restore is running.
     Running = 2,
@@ -44,7 +46,7 @@ pub enum RestoreStatus {
 }
 
 impl RestoreStatus {
-    /// The status in a reply; `None` if it has another form.
+    /// Parses the status from a reply. Returns `None` if the reply is not a status.
     pub fn from_reply(reply: &Reply) -> Option<RestoreStatus> {
         let all = [Self::Free, Self::Occupied, Self::Running, Self::Finished, Self::FinishedEmpty];
         all.into_iter().find(|status| status.into_reply() == *reply)
@@ -56,7 +58,7 @@ impl RestoreStatus {
 }
 
 impl RestoreWrite {
-    /// Whether a disk that is nearly full refuses it.
+    /// Returns whether this step is rejected when a disk is nearly full.
     pub(crate) fn grows(&self) -> bool {
         match self {
             RestoreWrite::Rows(rows) => !rows.is_empty(),

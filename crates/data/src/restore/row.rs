@@ -1,4 +1,4 @@
-//! Rows of the engine, and pages of them. Pages are persisted in backups.
+//! Storage engine rows and pages of rows. Pages are persisted in backups.
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -15,18 +15,18 @@ use crate::limits::PAGE_BYTES_MAX;
 use flin_storage::engine::{self, KeyRange, Reader};
 use flin_storage::ids::PartitionId;
 
-/// A key of the engine with its value.
+/// An engine key and its value.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The whole engine key, with the partition that it was read from.
+    /// The full engine key, including the partition that the row was read from.
     pub key: Bytes,
-    /// Its value.
+    /// The value stored under the key.
     pub value: Bytes,
 }
 
 impl Row {
-    /// The user key, if this is its record or one of its elements.
+    /// Returns the user key if this row is a key's record or one of its elements.
     pub fn user_key(&self) -> Option<&[u8]> {
         match EngineKey::parse(&self.key)?.1 {
             EngineKey::Data(key) | EngineKey::Element(key, _) => Some(key),
@@ -34,27 +34,27 @@ impl Row {
         }
     }
 
-    /// About the bytes that it takes in a page.
+    /// Returns the approximate size of the row in a page.
     pub fn size_bytes(&self) -> usize {
         self.key.len() + self.value.len() + 4
     }
 
-    /// The rows of a page, which share its memory.
+    /// Decodes the rows of a page. The rows share the page's memory.
     ///
     /// # Errors
-    /// [`Malformed`] for anything that [`read_pages`] does not produce.
+    /// Returns [`Malformed`] if the input is not a page that [`read_pages`] could have produced.
     pub fn decode_page(page: Bytes) -> Result<Vec<Row>, Malformed> {
         decode_to_end(page)
     }
 }
 
-/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries,
-/// intents, removals, and the keys. Elements are under their user keys, and come before their
-/// record. A restore builds all indexes anew, and reads these only to know early which keys expire
-/// while it replays the log.
+/// Calls `take` with a partition's rows, in pages of about 1 MiB. The pages contain the expiry
+/// indexes, the intents, the removals and the keys. Elements are stored under their user key and
+/// precede their record. A restore rebuilds all indexes. It only reads the backed-up indexes to
+/// learn in advance which keys expire while it replays the log.
 ///
 /// # Errors
-/// The outer one is that of the engine, the inner one that of `take`.
+/// The outer error comes from the storage engine, and the inner error comes from `take`.
 pub fn read_pages<E>(
     reader: &dyn Reader,
     partition: PartitionId,
@@ -64,8 +64,9 @@ pub fn read_pages<E>(
     for space in [Space::Expiry, Space::Timer, Space::Intent, Space::Removal] {
         pages.add_space(space)?;
     }
-    // Otherwise no record has a namespace, and a running restore has elements that no record leads
-    // to yet.
+
+    // Copy the key spaces verbatim if no record has a namespace, or if a restore is running,
+    // because its elements may not be reachable from a record yet.
     let state = PartitionState::load(reader, partition)?;
     if state.is_some_and(|state| state.is_separate() && !state.restore.is_running) {
         pages.add_keys()?;
@@ -73,6 +74,7 @@ pub fn read_pages<E>(
         pages.add_space(Space::Element)?;
         pages.add_space(Space::Data)?;
     }
+
     let Pages { page, mut take, taken, .. } = pages;
     Ok(taken.and_then(|()| if page.is_empty() { Ok(()) } else { take(page.into()) }))
 }
@@ -87,7 +89,7 @@ struct Pages<'a, T, E> {
 
 impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
     fn add(&mut self, key: &[u8], value: &[u8]) -> ControlFlow<()> {
-        // This is the form of a `Row`, without the copies that making one would take.
+        // Write the encoding of a `Row` directly, to avoid the copies needed to construct one.
         put_bytes(&mut self.page, key);
         put_bytes(&mut self.page, value);
         if self.page.len() >= PAGE_BYTES_MAX && self.taken.is_ok() {
@@ -113,8 +115,8 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
         self.scan(space_range(self.partition, space), Self::add)
     }
 
-    /// An engine need not allow a scan during another one, so records with elements are put aside,
-    /// a page of them at a time.
+    /// Adds all keys with their elements. An engine may not support nested scans, so records that
+    /// have elements are set aside and processed one page at a time.
     fn add_keys(&mut self) -> engine::Result<()> {
         let (start, end) = space_range(self.partition, Space::Data);
         let mut next = Some(start);
@@ -152,7 +154,8 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
     }
 }
 
-/// An extent begins with the number of elements.
+/// Returns whether a record has element rows. The check relies on an extent starting with the
+/// element count.
 fn has_element_rows(record: &[u8]) -> bool {
     RecordHeader::parse(record)
         .is_some_and(|(header, start)| header.has_elements() && record.get(start) != Some(&0))

@@ -1,4 +1,4 @@
-//! Writes of sorted sets.
+//! Applies writes to sorted sets.
 
 use bytes::Bytes;
 

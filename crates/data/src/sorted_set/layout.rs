@@ -1,4 +1,4 @@
-//! The elements of a sorted set. Persisted: keep stable.
+//! Defines how a sorted set is stored as elements. This layout is persisted and must remain stable.
 //!
 //! | element | value |
 //! |---|---|
@@ -20,15 +20,16 @@ const INDEX: u8 = 3;
 pub(super) const SCORE_BYTES: usize = 8;
 const HASH_BYTES: usize = HASH_BITS as usize / 8;
 
-/// The longest member that is its own key.
+/// The maximum length of a member that serves as its own key.
 const SHORT_BYTES_MAX: usize = 128;
-/// The first byte of the key of a longer member.
+/// The first byte of a long member's key.
 const LONG: u8 = 255;
 const PREFIX_BYTES: usize = 32;
 const LONG_KEY_BYTES: usize = 1 + PREFIX_BYTES + 4 + 32;
 
-/// Identifies a member: its length and the member itself, or [`LONG`] and its prefix, length and
-/// SHA-256.
+/// The key that identifies a member. For a short member, the key is its length followed by the
+/// member itself. For a long member, it is [`LONG`] followed by the member's prefix, length and
+/// SHA-256 hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MemberKey<'a>(pub &'a [u8]);
 
@@ -48,12 +49,12 @@ impl<'a> MemberKey<'a> {
         [&[LONG][..], &member[..PREFIX_BYTES], &length, &Sha256::digest(member)[..]].concat()
     }
 
-    /// The key at the beginning of `bytes`.
+    /// Parses the key at the start of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         bytes.get(..MemberKey::size_bytes(*bytes.first()?)).map(MemberKey)
     }
 
-    /// The length of a key with this `first` byte.
+    /// Returns the length of a key, given its `first` byte.
     pub fn size_bytes(first: u8) -> usize {
         if first == LONG { LONG_KEY_BYTES } else { 1 + usize::from(first) }
     }
@@ -62,12 +63,12 @@ impl<'a> MemberKey<'a> {
         self.0[0] == LONG
     }
 
-    /// The beginning of a long member, or all of a short one.
+    /// Returns the prefix of a long member, or the whole of a short member.
     pub fn prefix(self) -> &'a [u8] {
         if self.is_long() { &self.0[1..=PREFIX_BYTES] } else { &self.0[1..] }
     }
 
-    /// The length of the member.
+    /// Returns the length of the member.
     pub fn member_bytes(self) -> usize {
         if self.is_long() {
             (&self.0[1 + PREFIX_BYTES..]).get_u32() as usize
@@ -101,12 +102,12 @@ impl<'a> Entry<'a> {
         out.put_slice(self.key.0);
     }
 
-    /// The entry at the beginning of `bytes`.
+    /// Parses the entry at the start of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         Some(Entry { score: parse_score(bytes)?, key: MemberKey::parse(&bytes[SCORE_BYTES..])? })
     }
 
-    /// The hash and the entry in an element of the index.
+    /// Parses the hash and the entry from an index element.
     pub fn parse_index(element: &'a [u8], value: &[u8]) -> Option<(u64, Self)> {
         let key = MemberKey::parse(element.get(1 + HASH_BYTES..)?)?;
         Some((hash_of(key.0), Entry { score: parse_score(value)?, key }))
@@ -121,7 +122,7 @@ pub(super) fn parse_score(bytes: &[u8]) -> Option<Score> {
     Some(Score(i64::from_be_bytes(*bytes.first_chunk()?)))
 }
 
-/// Where the elements of the index begin that have this hash or a greater one.
+/// Returns the start of the range of index elements whose hash is at least `hash`.
 pub(super) fn index_start(hash: u64) -> [u8; 1 + HASH_BYTES] {
     let mut start = [INDEX; 1 + HASH_BYTES];
     (&mut start[1..]).put_uint(hash, HASH_BYTES);
@@ -132,7 +133,7 @@ pub(super) fn node_element(id: u64) -> Bytes {
     [&[NODE][..], &id.to_be_bytes()].concat().into()
 }
 
-/// The error for elements that no build has written.
+/// Returns the error for elements that no build of Flin could have written.
 pub(super) fn corrupt() -> EngineError {
     EngineError::new("read a sorted set", "its elements are inconsistent")
 }

@@ -1,4 +1,5 @@
-//! Sorted sets: members in the order of their scores, as a counted B+ tree (ADR 36).
+//! Implements sorted sets, which keep their members ordered by score in a counted B+ tree
+//! (docs/internals/storage.md).
 
 pub(crate) mod apply;
 mod layout;

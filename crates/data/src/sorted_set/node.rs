@@ -1,8 +1,8 @@
-//! A node of the tree, which is searched and changed in its persisted form: its height, then its
-//! slots.
+//! A tree node, which is searched and modified directly in its persisted form. That form consists
+//! of the node's height followed by its slots.
 //!
-//! A slot of a leaf is an [`Entry`]. A slot of a branch is the first entry of a [`Child`], its id
-//! and its count.
+//! A leaf's slot is an [`Entry`]. A branch's slot contains the first entry of a [`Child`], followed
+//! by the child's id and count.
 
 use std::ops::Range;
 use std::vec::Drain;
@@ -12,29 +12,29 @@ use bytes::{BufMut, Bytes};
 use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt};
 use flin_storage::engine::Result;
 
-/// A larger node is split. Every write rewrites one node of each level.
+/// The size above which a node is split. Every write rewrites one node on each level.
 const BYTES_MAX: usize = 2048;
-/// A smaller node is merged with a sibling. Several of the largest slots fit, so that one removal
-/// never empties a node.
+/// The size below which a node is merged with a sibling. It is several times the largest slot size,
+/// so a single removal never empties a node.
 const BYTES_MIN: usize = BYTES_MAX / 4;
-/// The width of a child's id, and of its count.
+/// The encoded width of a child's id and of its count.
 const NUMBER_BYTES: usize = 6;
-/// Room for another slot, so that a decoded node need not grow.
+/// The spare capacity for one more slot, so that inserting into a decoded node does not reallocate.
 const SPARE_BYTES: usize = 160;
 
 #[derive(Clone, Default)]
 pub(super) struct Node {
-    /// 0 for a leaf.
+    /// The node's height in the tree, which is 0 for a leaf.
     pub height: u8,
     slots: Vec<u8>,
-    /// Where each slot begins.
+    /// The offset at which each slot starts.
     offsets: Vec<usize>,
 }
 
-/// What a branch knows of a child.
+/// A branch's reference to one of its children.
 pub(super) struct Child {
     pub id: u64,
-    /// The number of entries in its leaves.
+    /// The number of entries in the child's subtree.
     pub count: u64,
 }
 
@@ -44,7 +44,8 @@ impl Node {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Node> {
-        // Copy first: the search for the slots would wait for memory at each one.
+        // Copy the bytes first, because otherwise the search for slots would stall on memory at
+        // each slot.
         let (&height, stored) = bytes.split_first().ok_or_else(corrupt)?;
         let mut slots = Vec::with_capacity(stored.len() + SPARE_BYTES);
         slots.extend_from_slice(stored);
@@ -62,7 +63,7 @@ impl Node {
         Ok(Node { height, slots, offsets })
     }
 
-    /// Its persisted form, behind `head`.
+    /// Encodes the node for storage, prefixed with `head`.
     pub fn encode(&self, head: &[u8]) -> Bytes {
         [head, &[self.height], &self.slots].concat().into()
     }
@@ -92,13 +93,14 @@ impl Node {
         Child { id: self.number_before(end - NUMBER_BYTES), count: self.number_before(end) }
     }
 
-    /// The number that ends at this offset. It is read as eight bytes, since an entry precedes it.
+    /// Returns the number that ends at offset `end`. Reading a full eight bytes is safe because an
+    /// entry always precedes the number.
     fn number_before(&self, end: usize) -> u64 {
         let bytes = self.slots[..end].last_chunk().expect("an entry has more than two bytes");
         u64::from_be_bytes(*bytes) & ((1 << (8 * NUMBER_BYTES)) - 1)
     }
 
-    /// The number of entries in the leaves of this subtree.
+    /// Returns the number of entries in the leaves of this subtree.
     pub fn count(&self) -> u64 {
         self.count_before(self.slot_count())
     }
@@ -111,8 +113,8 @@ impl Node {
         }
     }
 
-    /// The slot of the child that has `rank`, or else of the last one, and the rank within that
-    /// child.
+    /// Returns the slot of the child that contains `rank`, along with the rank relative to that
+    /// child. Falls back to the last child if `rank` is out of range.
     pub fn locate(&self, mut rank: u64) -> (usize, u64) {
         let mut slot = 0;
         while slot + 1 < self.slot_count()
@@ -123,7 +125,7 @@ impl Node {
         (slot, rank)
     }
 
-    /// The first slot whose entry is not `is_before`, by binary search.
+    /// Finds the first slot whose entry does not satisfy `is_before`, using binary search.
     pub fn partition_point(&self, is_before: impl Fn(Entry<'_>) -> Result<bool>) -> Result<usize> {
         let mut slots: Range<usize> = 0..self.slot_count();
         while !slots.is_empty() {
@@ -145,7 +147,8 @@ impl Node {
         self.insert(slot, child.entry(0), &numbers);
     }
 
-    /// Inserts a slot with `entry`, and in a branch with the `numbers` of its child.
+    /// Inserts a slot containing `entry`. In a branch, `numbers` holds the child's encoded id and
+    /// count.
     pub fn insert(&mut self, slot: usize, entry: Entry<'_>, numbers: &[u8]) {
         let start = self.offset(slot);
         let end = self.slots.len();
@@ -160,7 +163,7 @@ impl Node {
         self.offsets.insert(slot, start);
     }
 
-    /// Removes a slot. Its bytes can be read until the result is dropped.
+    /// Removes a slot. The slot's bytes remain readable until the result is dropped.
     pub fn remove(&mut self, slot: usize) -> Drain<'_, u8> {
         let range = self.offset(slot)..self.offset(slot + 1);
         self.offsets.remove(slot);

@@ -1,5 +1,6 @@
-//! The reads and writes of sorted sets. [`scored_members`](super::score::scored_members) and
-//! [`Score::from_reply`] read their replies.
+//! Defines the read and write operations on sorted sets. Use
+//! [`scored_members`](super::score::scored_members) and [`Score::from_reply`] to parse their
+//! replies.
 
 use bytes::Bytes;
 
@@ -8,40 +9,41 @@ use crate::refusal::{Refusal, check_pattern, check_value};
 use crate::sorted_set::score::Score;
 use flin_storage::merge::Direction;
 
-/// A write of a sorted set, which is created with its first member and removed with its last.
+/// A write operation on a sorted set. A sorted set is created with its first member and removed
+/// with its last.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SortedSetWrite {
-    /// Sets the scores that the condition allows. Returns an `Array` of two `Int`: how many members
-    /// are new, and how many scores changed.
+    /// Sets the score of each member for which the condition is met. Returns an `Array` of two
+    /// `Int`s: the number of members added and the number of scores changed.
     Add { members: Vec<(Bytes, Score)>, condition: AddCondition } = 1,
-    /// Adds to a score, which begins at zero. Returns the sum, or `Nil` if the condition did not
-    /// hold.
+    /// Adds to a member's score, which starts at zero. Returns the new score, or `Nil` if the
+    /// condition was not met.
     Increment { member: Bytes, by: Score, condition: AddCondition } = 2,
-    /// Removes members. Returns `Int`: how many existed.
+    /// Removes members. Returns `Int`: the number of members that existed.
     Remove { members: Vec<Bytes> } = 3,
-    /// Removes a range. Returns `Int`: the number of its members.
+    /// Removes a range of members. Returns `Int`: the number of members removed.
     RemoveRange { range: SortedRange } = 4,
-    /// Removes the first `count` members; ascending begins with the lowest score. Returns them as
-    /// scored members.
+    /// Removes the first `count` members in `direction` and returns them as scored members.
+    /// Ascending order starts with the lowest score.
     Pop { count: u32, direction: Direction } = 5,
 }
 
-/// When a score is set. The default is always.
+/// The condition under which a score is set. By default, the score is always set.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AddCondition {
-    /// Only if the member is new.
+    /// Only sets the score if the member is new.
     pub if_absent: bool,
-    /// Only if the member exists.
+    /// Only sets the score if the member exists.
     pub if_present: bool,
-    /// An existing score is replaced only by a greater one.
+    /// Only replaces an existing score with a higher one.
     pub if_greater: bool,
-    /// An existing score is replaced only by a lesser one.
+    /// Only replaces an existing score with a lower one.
     pub if_less: bool,
 }
 
-/// A read of a sorted set. A missing one is read as an empty one.
+/// A read operation on a sorted set. A missing sorted set is treated as empty.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SortedSetRead {
@@ -49,22 +51,24 @@ pub enum SortedSetRead {
     Count { range: SortedRange } = 1,
     /// Returns an `Array` with a score or `Nil` for each member.
     Scores { members: Vec<Bytes> } = 2,
-    /// Returns an `Array` of a member's rank, counted in `direction`, and its score; or `Nil`.
+    /// Returns an `Array` of a member's rank (counted in `direction`) and its score, or `Nil` if
+    /// the member does not exist.
     Rank { member: Bytes, direction: Direction } = 3,
-    /// Returns the scored members of a range in `direction`. It skips the first `offset` of them,
-    /// and returns at most `limit`.
+    /// Returns the scored members in a range, ordered by `direction`. Skips the first `offset`
+    /// members and returns at most `limit`.
     Range { range: SortedRange, direction: Direction, offset: u64, limit: u64 } = 4,
-    /// Returns at most `count` different scored members at random. If `count` is negative, it
-    /// returns exactly as many as the absolute value, and some may be repeated.
+    /// Returns up to `count` distinct scored members, chosen at random. If `count` is negative,
+    /// returns exactly `-count` members, which may include duplicates.
     Random { count: i64, seed: u64 } = 5,
     /// Returns an `Array` of the next page's position (0 after the last page) and the matching
     /// scored members.
     Scan {
-        /// Where the page begins; 0 for the first.
+        /// The position at which the page starts, or 0 for the first page.
         position: u64,
-        /// How many members to examine before the page ends. A small set is one page.
+        /// The number of members to examine for this page. A small set is always returned in a
+        /// single page.
         count: u32,
-        /// A glob pattern for members, as in Redis.
+        /// A Redis-style glob pattern that the members must match.
         pattern: Option<Bytes>,
     } = 6,
 }
@@ -94,10 +98,10 @@ impl SortedSetWrite {
 }
 
 impl SortedSetRead {
-    /// Returns all scored members in ascending order.
+    /// A read that returns all scored members in ascending order.
     pub const ALL: Self = Self::ascending(SortedRange::ALL);
 
-    /// Returns the scored members of `range` in ascending order.
+    /// Creates a read that returns the scored members in `range` in ascending order.
     pub const fn ascending(range: SortedRange) -> Self {
         Self::Range { range, direction: Direction::Ascending, offset: 0, limit: u64::MAX }
     }
@@ -110,34 +114,35 @@ impl SortedSetRead {
     }
 }
 
-/// Consecutive members of a sorted set.
+/// A range of consecutive members in a sorted set.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SortedRange {
-    /// From one rank to another, both included. The lowest score has rank 0, the highest also -1.
+    /// An inclusive range of ranks. The member with the lowest score has rank 0, and -1 refers to
+    /// the member with the highest score.
     Rank(i64, i64) = 1,
-    /// From a lower boundary of scores to a higher one.
+    /// A range of scores, given as a lower and an upper boundary.
     Score(Boundary<Score>, Boundary<Score>) = 2,
-    /// From a lower boundary of members to a higher one. The result is unspecified unless all
-    /// scores are equal.
+    /// A lexicographic range of members, given as a lower and an upper boundary. The result is
+    /// unspecified unless all scores are equal.
     Lex(Boundary<Bytes>, Boundary<Bytes>) = 3,
 }
 
-/// A place between values.
+/// A position between values.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Boundary<T> {
     /// Before all values.
     Start = 1,
-    /// Just before this one.
+    /// Just before the given value.
     Before(T) = 2,
-    /// Just after this one.
+    /// Just after the given value.
     After(T) = 3,
     /// After all values.
     End = 4,
 }
 
 impl SortedRange {
-    /// Every member.
+    /// The range that covers all members.
     pub const ALL: SortedRange = SortedRange::Rank(0, -1);
 }

@@ -1,4 +1,4 @@
-//! Reads of sorted sets.
+//! Serves reads of sorted sets.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -20,12 +20,12 @@ use crate::sorted_set::set::{Member, SortedSet};
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// A scan reads the tree of a set with at most so many members. Its index may have any number of
-/// tombstones between them.
+/// The maximum size of a set for which a scan reads the tree instead of the index. The index may
+/// contain any number of tombstones between the members.
 const SCANNED_TREE_MEMBERS_MAX: u64 = 512;
 
-/// A set with at most so many members is one page, unless they are long. Programs rely on that in
-/// Redis.
+/// The maximum size of a set that a scan returns in a single page, unless its members are long.
+/// Applications rely on this Redis behaviour.
 const ONE_PAGE_MEMBERS_MAX: u64 = 128;
 
 type Set<'a> = SortedSet<StoredCollection<'a>>;
@@ -52,7 +52,8 @@ pub(crate) fn read(collection: StoredCollection<'_>, read: &SortedSetRead) -> Re
     }
 }
 
-/// At most `limit` of `ranks`, after skipping `offset` of them in `direction`.
+/// Returns the subrange of `ranks` that skips `offset` ranks in `direction` and contains at most
+/// `limit` ranks.
 pub(super) fn window(
     ranks: Range<u64>,
     direction: Direction,
@@ -68,7 +69,8 @@ pub(super) fn window(
     }
 }
 
-/// The scored members at these `ranges` of ranks, unless the reply is too large.
+/// Returns the scored members in the given `ranges` of ranks, or an error reply if the result is
+/// too large.
 pub(super) fn members_at(
     set: &SortedSet<impl Elements>,
     ranges: impl IntoIterator<Item = Range<u64>>,
@@ -109,10 +111,12 @@ fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
     if size == 0 || (!may_repeat && draws >= size) {
         return members_at(set, std::iter::once(0..size), Direction::Descending);
     }
+
     if may_repeat && draws > u64::from(SCAN_COUNT_MAX) {
         return Ok(Refusal::ReplyTooLarge.into());
     }
-    // A Fisher-Yates shuffle of all ranks, of which only those that have moved are kept.
+
+    // Run a Fisher-Yates shuffle over all ranks, storing only the ranks that have moved.
     let mut moved = BTreeMap::new();
     let ranks = (0..draws).map(|draw| {
         let random = xxh3_64_with_seed(&draw.to_be_bytes(), seed);
@@ -144,7 +148,8 @@ fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Res
     Ok(Reply::Array(vec![Reply::of_count(page.next.unwrap_or(0)), Reply::Array(found)]))
 }
 
-/// A page of the index as encoded entries; all entries of a small set, in their order.
+/// Returns a page of the index as encoded entries. For a small set, returns all entries in sorted
+/// order instead.
 fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> {
     let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
     if set.tree.count() <= ONE_PAGE_MEMBERS_MAX || set.tree.inline_leaf().is_some() {
@@ -159,6 +164,7 @@ fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> 
             return Ok(all);
         }
     }
+
     let mut add = |hash, entry: Entry<'_>| {
         page.examine(hash)?;
         page.add_bytes(entry.key.member_bytes());
@@ -175,7 +181,7 @@ fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> 
 
 type VisitByHash<'a> = &'a mut dyn FnMut(u64, Entry<'_>) -> ControlFlow<()>;
 
-/// Visits the entries whose hashes are at least `position`, in the order of those.
+/// Visits the entries whose hash is at least `position`, in hash order.
 fn visit_index(set: &Set<'_>, position: u64, visit: VisitByHash<'_>) -> Result<()> {
     let mut result = Ok(());
     set.tree.elements.visit(&index_start(position), &mut |element, value| {
@@ -188,7 +194,7 @@ fn visit_index(set: &Set<'_>, position: u64, visit: VisitByHash<'_>) -> Result<(
     result
 }
 
-/// As [`visit_index`], but it reads the whole tree instead.
+/// Like [`visit_index`], but reads the whole tree instead of the index.
 fn visit_tree_by_hash(set: &Set<'_>, position: u64, visit: VisitByHash<'_>) -> Result<()> {
     let mut found = Vec::new();
     set.tree.visit(0..set.tree.count(), Direction::Ascending, &mut |Entry { score, key }| {

@@ -1,4 +1,5 @@
-//! A sorted set: keeps the tree in order, and the index and the long members in step with it.
+//! The sorted set itself, which keeps the tree ordered and keeps the index and the long members in
+//! sync with it.
 
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
@@ -14,15 +15,15 @@ use crate::sorted_set::tree::Tree;
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// From this size on, a set that loses all members is cleared at once. That scans the engine, so a
-/// short queue must not do it.
+/// The minimum size at which removing all members clears the set in a single step. Clearing scans
+/// the engine, so a set that is used as a short queue must avoid it.
 const CLEAR_COUNT_MIN: u64 = 1024;
 
 pub(super) struct SortedSet<E> {
     pub tree: Tree<E>,
 }
 
-/// A member of an operation, with its key.
+/// A member that an operation refers to, along with its key.
 pub(super) struct Member<'a> {
     bytes: &'a Bytes,
     key: Vec<u8>,
@@ -52,7 +53,7 @@ impl<E: Elements> SortedSet<E> {
         value.map(|value| parse_score(&value).ok_or_else(corrupt)).transpose()
     }
 
-    /// The rank that `member` has, or would have, with `score`.
+    /// Returns the rank that `member` has, or would have, with `score`.
     pub fn rank(&self, member: &Member<'_>, score: Score) -> Result<u64> {
         self.tree.partition_point(|entry| {
             Ok(entry.score < score
@@ -62,7 +63,7 @@ impl<E: Elements> SortedSet<E> {
         })
     }
 
-    /// The ranks of the members in `range`. The end is not before the start.
+    /// Returns the ranks of the members in `range`. The end is never less than the start.
     pub fn ranks(&self, range: &SortedRange) -> Result<Range<u64>> {
         let (start, end) = match range {
             SortedRange::Rank(start, stop) => {
@@ -107,7 +108,8 @@ impl<E: Elements> SortedSet<E> {
         }
     }
 
-    /// A long member is read only if its prefix does not decide.
+    /// Compares a stored member with `other`. A long member is only loaded if its prefix does not
+    /// settle the comparison.
     fn compare(&self, key: MemberKey<'_>, other: &[u8]) -> Result<Ordering> {
         if key.is_long() && other.starts_with(key.prefix()) {
             return Ok(self.member(key)?[..].cmp(other));
@@ -121,7 +123,7 @@ impl<E: Elements> SortedSet<E> {
 }
 
 impl SortedSet<Collection<'_>> {
-    /// Gives a new `score` to a member that has the score `old`, or is absent.
+    /// Sets a member's `score`. `old` is its current score, or `None` if the member is absent.
     pub fn put(&mut self, member: &Member<'_>, old: Option<Score>, score: Score) -> Result<()> {
         let key = member.key();
         let had_index = self.has_index();
@@ -130,8 +132,10 @@ impl SortedSet<Collection<'_>> {
         } else if key.is_long() {
             self.tree.elements.insert_new(key.long_member_element(), member.bytes.clone());
         }
+
         let entry = Entry { score, key };
         self.tree.insert(self.rank(member, score)?, entry)?;
+
         if had_index && old.is_some() {
             self.tree.elements.replace(key.index_element(), SCORE_BYTES, entry.index_value());
         } else if had_index {

@@ -1,7 +1,7 @@
-//! A counted B+ tree: a sequence of entries that is read and changed by rank, with one point read
-//! for each level.
+//! A counted B+ tree, which stores a sequence of entries that are read and modified by rank. Each
+//! access costs one point read per level.
 //!
-//! The record's metadata are the last id that a node was given, and the root.
+//! The record's metadata consists of the last assigned node id and the root node.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,21 +18,21 @@ use crate::sorted_set::node::Node;
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// The tree during one operation.
+/// A handle to the tree for the duration of one operation.
 pub(super) struct Tree<E> {
     pub elements: E,
     root: Rc<Node>,
     last_id: u64,
-    /// An operation reads and writes each node at most once.
+    /// The node cache, which ensures that an operation reads and writes each node at most once.
     cache: RefCell<BTreeMap<u64, CachedNode>>,
     is_changed: bool,
 }
 
 #[derive(Default)]
 struct CachedNode {
-    /// `None` if it is removed.
+    /// The node, or `None` if it has been removed.
     node: Option<Rc<Node>>,
-    /// The size of its element; `None` if it is new.
+    /// The size of the node's stored element, or `None` if the node is new.
     stored_bytes: Option<usize>,
     is_dirty: bool,
 }
@@ -56,12 +56,12 @@ impl<E: Elements> Tree<E> {
         self.root.count()
     }
 
-    /// The root, if there has never been another node.
+    /// Returns the root if it is the only node that the tree has ever had.
     pub fn inline_leaf(&self) -> Option<&Node> {
         (self.last_id == 0).then_some(&*self.root)
     }
 
-    /// The rank of the first entry that is not `is_before`.
+    /// Returns the rank of the first entry that does not satisfy `is_before`.
     pub fn partition_point(&self, is_before: impl Fn(Entry<'_>) -> Result<bool>) -> Result<u64> {
         let mut node = self.root.clone();
         let mut rank = 0;
@@ -75,7 +75,7 @@ impl<E: Elements> Tree<E> {
         }
     }
 
-    /// Visits the entries of `ranks`, all of which exist.
+    /// Visits the entries in `ranks`, all of which must exist.
     pub fn visit(
         &self,
         mut ranks: Range<u64>,
@@ -95,7 +95,7 @@ impl<E: Elements> Tree<E> {
         Ok(())
     }
 
-    /// The leaf that has `rank`, and all of its ranks.
+    /// Returns the leaf that contains `rank`, along with the range of ranks that it covers.
     fn leaf(&self, rank: u64) -> Result<(Rc<Node>, Range<u64>)> {
         let mut node = self.root.clone();
         let mut first = 0;
@@ -113,11 +113,13 @@ impl<E: Elements> Tree<E> {
             let node = cached.node.clone();
             return node.filter(|node| node.height < parent.height).ok_or_else(corrupt);
         }
+
         let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corrupt)?;
         let node = Rc::new(Node::decode(&bytes)?);
         if node.height != parent.height - 1 || node.count() != child.count {
             return Err(corrupt());
         }
+
         let stored_bytes = Some(bytes.len());
         let cached = CachedNode { node: Some(node.clone()), stored_bytes, is_dirty: false };
         self.cache.borrow_mut().insert(child.id, cached);
@@ -130,7 +132,7 @@ impl Tree<Collection<'_>> {
         self.edit(rank, |leaf, slot| leaf.insert(slot, entry, &[]))
     }
 
-    /// Removes an entry and returns it encoded.
+    /// Removes an entry and returns its encoded form.
     pub fn remove(&mut self, rank: u64) -> Result<Vec<u8>> {
         self.edit(rank, |leaf, slot| {
             (slot < leaf.slot_count()).then(|| leaf.remove(slot).collect())
@@ -138,7 +140,7 @@ impl Tree<Collection<'_>> {
         .ok_or_else(corrupt)
     }
 
-    /// Removes all entries, and all other elements of the collection.
+    /// Removes all entries, along with all other elements of the collection.
     pub fn clear(&mut self) {
         self.elements.clear();
         (self.root, self.last_id, self.cache) = Default::default();
@@ -157,6 +159,7 @@ impl Tree<Collection<'_>> {
                 (None, None) => {}
             }
         }
+
         let mut head = Vec::new();
         put_varint(&mut head, last_id);
         elements.metadata = if root.slot_count() > 0 { root.encode(&head) } else { Bytes::new() };
@@ -167,6 +170,8 @@ impl Tree<Collection<'_>> {
     fn edit<T>(&mut self, rank: u64, edit: impl FnOnce(&mut Node, usize) -> T) -> Result<T> {
         let mut root = Rc::unwrap_or_clone(std::mem::take(&mut self.root));
         let result = self.edit_below(&mut root, rank, edit)?;
+
+        // Add a level if the root is too large, or remove one if the root has a single child.
         if root.is_overfull() {
             let mut parent = Node::empty(root.height + 1);
             let id = self.new_id();
@@ -188,10 +193,14 @@ impl Tree<Collection<'_>> {
         if node.is_leaf() {
             return Ok(edit(node, rank as usize));
         }
+
         let (mut slot, rank) = node.locate(rank);
         let id = node.child(slot).id;
         let mut child = self.detach(node, slot)?;
         let result = self.edit_below(&mut child, rank, edit)?;
+
+        // Merge an underfull child with its next sibling, or with its previous sibling if it is the
+        // last child.
         if child.is_underfull() && slot < node.slot_count() {
             child = child.merge(self.detach(node, slot)?);
         } else if child.is_underfull() && slot > 0 {
@@ -202,7 +211,7 @@ impl Tree<Collection<'_>> {
         Ok(result)
     }
 
-    /// Takes a child out of the tree.
+    /// Removes a child from the tree and returns it.
     fn detach(&mut self, parent: &mut Node, slot: usize) -> Result<Node> {
         let child = self.child(parent, slot)?;
         self.set_node(parent.child(slot).id, None);
@@ -210,7 +219,7 @@ impl Tree<Collection<'_>> {
         Ok(Rc::unwrap_or_clone(child))
     }
 
-    /// Puts a child into the tree, as two if it is too large.
+    /// Inserts a child into the tree, splitting it in two if it is too large.
     fn attach(&mut self, parent: &mut Node, slot: usize, id: u64, mut child: Node) {
         if child.is_overfull() {
             let second_id = self.new_id();

@@ -69,7 +69,8 @@ fn may_begin(role: &Role, id: u64, replaces: u64, is_empty: bool) -> bool {
     }
 }
 
-/// Leaves no row that could change the result of an entry of the source.
+/// Clears the partition and starts a standby. No row may remain that could affect the result of one
+/// of the source's entries.
 fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
     context.buffer.flush_with_orphans();
     context.buffer.ledger.removals.clear();
@@ -79,7 +80,8 @@ fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
         context.buffer.add_edit(Edit::delete_range(space_range(context.partition, space)));
     }
 
-    // As after a recovery, the cluster's own archive cannot be continued.
+    // Advance the term so that this cluster's own archive cannot be continued, just as after a
+    // recovery.
     context.state.applied_term = Term(context.state.applied_term.0 + 1);
     let log = StagedLog::default();
     let source = PartitionState::blank().encode();

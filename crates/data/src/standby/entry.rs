@@ -1,4 +1,4 @@
-//! An entry of one partition, as the archive of the log has it.
+//! A single partition's log entry, as stored in the log archive.
 
 use bytes::Bytes;
 use flin_storage::ids::{FeatureLevel, PartitionId};
@@ -11,42 +11,43 @@ use crate::envelope::Envelope;
 use crate::operation::Write;
 use crate::transaction::TransactionWrite;
 
-/// An entry that a restore or a standby applies.
+/// An archived log entry that a restore or a standby applies.
 pub struct ArchivedEntry {
-    /// The level at which its leader has executed it.
+    /// The feature level at which the leader executed the entry.
     pub level: FeatureLevel,
-    /// `None` for an empty entry.
+    /// The entry's command, or `None` for an empty entry.
     pub command: Option<Command>,
     /// See [`crate::envelope::Section::link`].
     pub link: u64,
-    /// The digest that the command has to give, if that is checked.
+    /// The digest that the command must produce, or `None` if the digest is not checked.
     pub digest: Option<Digest>,
 }
 
-/// Why an archived entry cannot be applied.
+/// The reason an archived entry cannot be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum UnreadableEntry {
-    /// This version does not know its form.
+    /// This version of Flin does not recognize the entry's format.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// It is in the wrong log.
+    /// The entry belongs to another partition's log.
     #[error("it has the section of another one")]
     OtherPartition,
 }
 
 impl ArchivedEntry {
-    /// A hash of an encoded entry: its time, its writes and the digest of their result.
+    /// Returns a hash of an encoded entry, which covers its time, its writes and the digest of
+    /// their result. Returns 0 for an entry below feature level 3.
     ///
-    /// Archives store it, so it must never change. It is 0 for an entry below feature level 3.
+    /// Archives store this hash, so it must never change.
     pub fn fingerprint(encoded: &Bytes) -> u32 {
         if Envelope::is_envelope(encoded) { (xxh3_64(encoded) as u32).max(1) } else { 0 }
     }
 
-    /// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no
-    /// digest.
+    /// Decodes an entry from the log of `partition`. Entries below feature level 3 have neither a
+    /// link nor a digest.
     ///
     /// # Errors
-    /// [`UnreadableEntry`].
+    /// Returns [`UnreadableEntry`] if the entry is malformed or belongs to another partition.
     pub fn decode(partition: PartitionId, encoded: Bytes) -> Result<Self, UnreadableEntry> {
         let level = Envelope::level_of(&encoded);
         if !Envelope::is_envelope(&encoded) {
@@ -58,8 +59,8 @@ impl ArchivedEntry {
         match &sections[..] {
             [own] if own.partition == partition => {
                 let writes = own.writes()?;
-                // Only a section with a `Prepare` has to give its digest. A difference in another
-                // one does not stop a restore, as it does not stop a follower.
+                // Only a section that contains a `Prepare` must reproduce its digest. A mismatch in
+                // any other section does not stop a follower, so it does not stop a restore either.
                 let digest = writes.iter().any(is_prepare).then_some(own.digest);
                 let command = Some(Command { stamp, writes });
                 Ok(ArchivedEntry { level, command, link: own.link, digest })

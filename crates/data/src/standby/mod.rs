@@ -1,9 +1,9 @@
-//! A partition of a standby, which applies the archived log of the same partition of another
-//! cluster (ADR 69).
+//! Implements a standby's partition, which applies the archived log of the corresponding partition
+//! in another cluster, the source (docs/internals/backup-design.md).
 //!
-//! The entries of the source are nested in the partition's own. While one is applied, the record
-//! that the partition has in the source takes the place of its own, so that indexes, time, locks
-//! and ids are those of the source. The rows are shared.
+//! The source's log entries are nested inside the partition's own entries. While a nested entry is
+//! applied, the source's partition record temporarily replaces the standby's own record, so the
+//! entry sees the source's indexes, time, locks and ids. Both records share the same rows.
 //!
 //! ```text
 //!            Begin            Start              Resolve              Open
@@ -14,8 +14,9 @@
 //!    +--> Demoted -----+       Demoted is also reached from Promoted, and Resume leads back there
 //! ```
 //!
-//! The invariant: **only its own steps change the rows of a standby, and each of them ends its
-//! run.** So the nested entries find what they found in the source, on every replica.
+//! The invariant is that **only a standby's own steps change its rows, and each step ends its
+//! run.** As a result, nested entries see the same state on every replica that they saw in the
+//! source.
 
 pub(crate) mod apply;
 mod entry;

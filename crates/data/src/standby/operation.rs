@@ -8,55 +8,59 @@ use crate::restore::Row;
 use crate::standby::Role;
 use crate::transaction::TransactionId;
 
-/// A step of a standby, of feature level 4. Each may be repeated or delayed, and returns the
-/// [`StandbyStatus`] after it. From `Load` to `Open` they count only in a standby with the id of
-/// their [`Write::Restore`](crate::operation::Write::Restore).
+/// A step of a standby. Steps require feature level 4. Each step may be retried or delayed, and
+/// returns the resulting [`StandbyStatus`]. The steps from `Load` through `Open` only take effect
+/// if the standby's id matches the id in their
+/// [`Write::Restore`](crate::operation::Write::Restore).
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandbyWrite {
-    /// Changes nothing.
+    /// Queries the status without changing anything.
     Inquire = 1,
-    /// Empties the partition, if it `replaces` the id of this standby or the token of this
-    /// demotion; 0 for a primary without keys.
+    /// Clears the partition and starts loading. `replaces` must be the id of the current standby,
+    /// the token of the current demotion, or 0 for a primary without keys.
     Begin { replaces: u64 } = 2,
     /// Stores rows of the snapshot.
     Load(Vec<Row>) = 3,
-    /// Ends the snapshot, which begins with this record.
+    /// Finishes loading the snapshot. The value is the partition record that the snapshot starts
+    /// with.
     Start(Bytes) = 4,
     /// Stores a piece of the [log](super::StagedLog).
     Stage { offset: u64, bytes: Bytes } = 5,
-    /// Stores the cursor of the next `round`, for which all partitions have their entries.
+    /// Stores the cursor for the next `round`, once all partitions have their entries for that
+    /// round.
     Decide { round: u64, cursor: Bytes } = 6,
-    /// Applies some of the staged entries up to this index of the source.
+    /// Applies a batch of staged entries, stopping at or before the source's log index `until`.
     Apply { until: u64 } = 7,
-    /// Allows no round after this one.
+    /// Prevents any further rounds after `round`.
     Close { round: u64 } = 8,
-    /// Takes a step towards the end of all transactions of the source. Others than these are
-    /// aborted.
+    /// Makes progress on finishing all of the source's transactions. Transactions that are not
+    /// listed in `committed` are aborted.
     Resolve { committed: Vec<TransactionId> } = 9,
     /// Opens the partition for clients. See
     /// [`RestoreState::index_offset`](crate::restore::RestoreState::index_offset).
     Open { index_offset: u64 } = 10,
-    /// Closes a partition that serves clients. Its transactions that are prepared go on.
+    /// Closes a partition that is serving clients. Transactions that are already prepared continue.
     Demote = 11,
-    /// Undoes that.
+    /// Reverses a demotion.
     Resume = 12,
 }
 
-/// A partition after a step.
+/// The status of a partition after a standby step.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandbyStatus {
-    /// Its role.
+    /// The partition's role.
     pub role: Role,
-    /// Whether it has no keys of clients, and no restore is running.
+    /// Whether the partition has no client keys and no running restore.
     pub is_empty: bool,
-    /// That of the last round, after `Inquire` and `Decide`. It stays after a promotion.
+    /// The cursor of the last round, which is only set in replies to `Inquire` and `Decide`. The
+    /// cursor is retained after a promotion.
     pub cursor: Option<Bytes>,
 }
 
 impl StandbyStatus {
-    /// The status in a reply; `None` if it has another form.
+    /// Parses the status from a reply. Returns `None` if the reply is not a status.
     pub fn from_reply(reply: Reply) -> Option<StandbyStatus> {
         let Reply::Bytes(bytes) = reply else { return None };
         codec::decode(bytes).ok()
@@ -68,7 +72,8 @@ impl StandbyStatus {
 }
 
 impl StandbyWrite {
-    /// Whether a disk that is nearly full refuses it. A promotion needs no such step.
+    /// Returns whether this step is rejected when a disk is nearly full. A promotion does not need
+    /// any such step.
     pub(crate) fn grows(&self) -> bool {
         matches!(self, StandbyWrite::Load(_) | StandbyWrite::Stage { .. })
     }

@@ -1,4 +1,4 @@
-//! Applies entries of the source within an entry of the standby.
+//! Applies the source's log entries inside one of the standby's own entries.
 
 use std::mem;
 
@@ -14,24 +14,24 @@ use crate::reply::Reply;
 use crate::standby::{ArchivedEntry, Role, Standby, StandbyPhase};
 use crate::transaction::{Phase, TransactionId, TransactionWrite};
 
-/// One step ends once its entries have changed so many records, or keep so many bytes of values.
-/// Unlike the memory of a run, these are the same on all replicas.
+/// A step ends once its entries have changed this many records, or retain this many bytes of
+/// values. Unlike a run's memory usage, these counts are the same on all replicas.
 const STEP_RECORDS: usize = 4_000;
 const STEP_VALUE_BYTES: usize = 8 << 20;
 
-/// A partition with the record that it has in the source.
+/// A replay in progress, during which the partition uses the source's record.
 struct Replay<'c, 'a> {
     context: &'c mut ApplyContext<'a>,
-    /// That of the standby's own entry.
+    /// The feature level of the standby's own entry.
     level: FeatureLevel,
-    /// That of all entries so far.
+    /// The combined digest of all entries replayed so far.
     digest: Digest,
     records: usize,
     value_bytes: usize,
     has_diverged: bool,
 }
 
-/// Applies the first of the staged entries up to the index `until`.
+/// Applies the next batch of staged entries, stopping at or before the index `until`.
 pub(super) fn apply(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,
@@ -55,7 +55,8 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Finishes the transactions of the source in one more entry of its log. A flush takes several.
+/// Finishes the source's transactions by replaying one additional entry after its log. Finishing a
+/// flush takes several such entries.
 pub(super) fn resolve(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,
@@ -70,7 +71,7 @@ pub(super) fn resolve(
     })
 }
 
-/// The writes that end those transactions of a partition that are in `phase`.
+/// Returns the writes that finish the partition's transactions that are in `phase`.
 pub fn finishing_writes(
     state: &PartitionState,
     phase: Phase,
@@ -84,13 +85,13 @@ pub fn finishing_writes(
     entries.filter(|(_, entry)| entry.phase == phase).map(|(id, _)| finish(*id)).collect()
 }
 
-/// See [`Standby::source`].
+/// Decodes the source's partition record. See [`Standby::source`].
 pub(super) fn source_of(context: &ApplyContext<'_>, standby: &Standby) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone()).map_err(|_| unreadable_record(context.partition))
 }
 
-/// Runs `work` with the source's record in place of the partition's own. Clients of the standby
-/// learn nothing of it.
+/// Runs `work` with the source's record in place of the partition's own record. The standby's
+/// clients are not notified of any changes that it makes.
 fn as_source(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,
@@ -128,6 +129,7 @@ impl Replay<'_, '_> {
         if level >= FeatureLevel::THIRD {
             context.state.separate();
         }
+
         if let Some(Command { stamp, writes }) = command {
             context.begin_command(level, index, stamp);
             writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
@@ -136,7 +138,9 @@ impl Replay<'_, '_> {
             self.digest = self.digest.with_reply(&Reply::Int(found.0.cast_signed()));
             self.records += context.buffer.changed_by_entry().count();
             self.value_bytes += context.command.value_bytes;
-            // The rows of a restore would have to end the run.
+
+            // Treat a restore in the source as divergence, because writing its rows would require
+            // ending the run.
             let is_replaced =
                 context.state.restore.is_running || matches!(context.state.role, Role::Standby(_));
             self.has_diverged = is_replaced || digest.is_some_and(|logged| logged != found);

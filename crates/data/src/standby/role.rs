@@ -1,72 +1,75 @@
-//! What the record of a partition has of a standby or a demotion.
+//! The standby and demotion state that is stored in a partition's record.
 
 use bytes::Bytes;
 
 use crate::codec::wire;
 use crate::refusal::Refusal;
 
-/// Whether a partition serves clients, or follows another cluster. It is persisted in the
-/// partition's record.
+/// A partition's role, which determines whether it serves clients or follows another cluster. The
+/// role is persisted in the partition's record.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It serves clients, and has never had another role.
+    /// The partition serves clients and has never had another role.
     #[default]
     Primary = 0,
-    /// It keeps its data for a standby to take over. No other demotion has the same `token`.
-    Demoted { token: u64 } = 1,
-    /// It follows another cluster.
-    Standby(Box<Standby>) = 2,
-    /// It serves clients again. With a `token` other than 0 it has all that its source had at that
+    /// The partition preserves its data so that a standby can take over. `token` is unique to this
     /// demotion.
+    Demoted { token: u64 } = 1,
+    /// The partition follows another cluster.
+    Standby(Box<Standby>) = 2,
+    /// The partition serves clients again. A nonzero `token` means that it has all the data that
+    /// its source had at the demotion with that token.
     Promoted { token: u64 } = 3,
 }
 
-/// How far a partition of a standby is.
+/// The progress of a standby's partition.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standby {
-    /// Identifies the backup that it has begun with.
+    /// The id of the backup that the standby started from.
     pub id: u64,
-    /// Which steps it takes.
+    /// The current phase, which determines the steps that the partition accepts.
     pub phase: StandbyPhase,
-    /// The number of the last round that was decided. Only the first partition counts them.
+    /// The number of the last decided round. Only the first partition counts rounds.
     pub round: u64,
-    /// The entries that wait to be applied.
+    /// The entries that are waiting to be applied.
     pub log: StagedLog,
-    /// The record that the partition had in the source after the last entry that is applied here.
-    /// It stays encoded, so that records do not nest without end.
+    /// The source's partition record as of the last entry applied here. It is kept encoded so that
+    /// records do not nest indefinitely.
     pub source: Bytes,
 }
 
-/// The phases of a partition of a standby.
+/// The phase of a standby's partition.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StandbyPhase {
-    /// It takes the rows of a snapshot.
+    /// The partition is loading the rows of a snapshot.
     Loading = 0,
-    /// It takes the log.
+    /// The partition is receiving and applying the source's log.
     Following = 1,
-    /// It ends the transactions of the source.
+    /// The partition is finishing the source's transactions.
     Promoting = 2,
-    /// An entry gave another result than in the source. It can only begin again.
+    /// An entry produced a different result than it did in the source. The only way forward is to
+    /// start over.
     Diverged = 3,
 }
 
-/// Offsets in the staged log of a partition.
+/// Byte offsets into a partition's staged log.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StagedLog {
-    /// That of the first row.
+    /// The offset of the first row.
     pub(super) first_row: u64,
-    /// That of the next entry to apply.
+    /// The offset of the next entry to apply.
     pub(super) applied: u64,
-    /// That of the next byte to store.
+    /// The offset of the next byte to store.
     pub end: u64,
 }
 
 impl Role {
-    /// Why clients are refused, if they are.
+    /// Returns the error that client requests are rejected with, or `None` if the partition serves
+    /// clients.
     pub fn refusal(&self) -> Option<Refusal> {
         match self {
             Role::Primary | Role::Promoted { .. } => None,

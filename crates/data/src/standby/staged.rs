@@ -1,7 +1,9 @@
-//! The entries of its source that a standby has stored and not applied yet.
+//! The staged log, which contains the source's entries that a standby has stored but not applied
+//! yet.
 //!
-//! They form one sequence of bytes from the snapshot on, each entry behind its length. Its pieces
-//! are rows under their offsets, so an entry may be longer than a row or a request.
+//! The entries since the snapshot form a single byte sequence in which each entry is prefixed with
+//! its length. The sequence is stored in pieces, as rows keyed by offset, so an entry may be longer
+//! than a row or a request.
 
 use bytes::{BufMut, Bytes};
 use flin_storage::engine::{Edit, Result};
@@ -15,20 +17,21 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// The first rows of a staged log.
 pub(super) struct Window {
-    /// Their bytes from the next entry on.
+    /// The rows' bytes, starting at the next entry.
     rest: Bytes,
-    /// The offsets of their ends.
+    /// The end offset of each row.
     ends: Vec<u64>,
 }
 
-/// Appends an archived `entry` to a part of a staged log.
+/// Appends an archived `entry` to a piece of a staged log.
 pub fn append_staged_entry(log: &mut Vec<u8>, entry: &[u8]) {
     log.put_u32(entry.len() as u32);
     log.extend_from_slice(entry);
 }
 
 impl StagedLog {
-    /// Stores what it lacks of the `bytes` at `offset`, unless that would leave a gap.
+    /// Stores the part of `bytes` that the log does not have yet, given that they start at
+    /// `offset`. Does nothing if that would leave a gap.
     pub(super) fn append(&mut self, context: &mut ApplyContext<'_>, offset: u64, bytes: &Bytes) {
         let known = self.end.checked_sub(offset).filter(|known| *known < bytes.len() as u64);
         let Some(value) = known.map(|known| bytes.slice(known as usize..)) else { return };
@@ -37,7 +40,7 @@ impl StagedLog {
         context.buffer.add_edit(Edit::Put { key, value });
     }
 
-    /// Reads as few rows as have the whole next entry.
+    /// Reads the minimum number of rows that contain the entire next entry.
     pub(super) fn window(&self, context: &ApplyContext<'_>) -> Result<Window> {
         let mut bytes = Vec::new();
         let mut ends = Vec::new();
@@ -53,7 +56,7 @@ impl StagedLog {
         Ok(Window { rest: Bytes::from(bytes).slice(skipped..), ends })
     }
 
-    /// Removes the entries that were taken out of `window`.
+    /// Removes the entries that have been consumed from `window`.
     pub(super) fn remove_taken(&mut self, context: &mut ApplyContext<'_>, window: &Window) {
         self.applied =
             window.ends.last().map_or(self.applied, |end| end - window.rest.len() as u64);
@@ -67,29 +70,30 @@ impl StagedLog {
 }
 
 impl Window {
-    /// The next entry, if it is complete.
+    /// Returns the next entry if it is complete.
     pub(super) fn peek(&self) -> Option<Bytes> {
         entry_bytes(&self.rest).map(|bytes| self.rest.slice(LENGTH_BYTES..bytes))
     }
 
-    /// Takes that entry out.
+    /// Consumes the next entry.
     pub(super) fn advance(&mut self) {
         self.rest = self.rest.slice(entry_bytes(&self.rest).unwrap_or(0)..);
     }
 }
 
-/// The bytes of the first entry in `log` with its length, if all are there.
+/// Returns the size of the first entry in `log`, including its length prefix, or `None` if the
+/// entry is incomplete.
 fn entry_bytes(log: &[u8]) -> Option<usize> {
     let bytes = LENGTH_BYTES + u32::from_be_bytes(*log.first_chunk()?) as usize;
     (bytes <= log.len()).then_some(bytes)
 }
 
-/// The row with the cursor of the last round. It comes before those of the log.
+/// Returns the key of the row that stores the last round's cursor. It sorts before the log's rows.
 pub(super) fn cursor_key(partition: PartitionId) -> Bytes {
     EngineKey::Standby(&[]).to_bytes(partition)
 }
 
-/// The edit that removes all rows of the log.
+/// Returns the edit that removes all of the log's rows.
 pub(super) fn removal_of_log(partition: PartitionId) -> Edit {
     let (_, to) = space_range(partition, Space::Standby);
     Edit::DeleteRange { from: row_key(partition, 0), to: to.into() }

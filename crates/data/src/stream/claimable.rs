@@ -1,4 +1,4 @@
-//! The pending entries that `XREADGROUP CLAIM` chooses from.
+//! Finds the pending entries that `XREADGROUP CLAIM` can choose from.
 
 use bytes::Bytes;
 
@@ -8,11 +8,12 @@ use crate::stream::layout::{Group, Pending, StreamState, id_of, pending};
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
 
-/// There is no index by time, so only this many pending entries with the smallest ids are examined.
+/// The maximum number of pending entries to examine, starting from the smallest id. The limit is
+/// needed because there is no index by delivery time.
 const EXAMINED_MAX: usize = 10_000;
 
-/// At most `count` pending entries of `group` that are still in the stream and were delivered by
-/// `until_ms`, the longest idle first.
+/// Returns up to `count` pending entries of `group` that are still in the stream and were delivered
+/// no later than `until_ms`. The entries that have been idle longest come first.
 pub(super) fn longest_idle(
     stream: &dyn Elements,
     state: &StreamState,
@@ -23,6 +24,7 @@ pub(super) fn longest_idle(
     if group.pending == 0 {
         return Ok(Vec::new());
     }
+
     let from = pending(name, state.first.max(group.first_pending));
     let to = pending(name, EntryId::MAX);
     let all = map_range(stream, (&from, Some(&to)), EXAMINED_MAX, |element, value| {

@@ -1,8 +1,8 @@
-//! The entries of a stream: stored one by one, or compressed in a batch under the id of its last
-//! entry.
+//! Stores and reads stream entries. An entry is stored either individually or in a compressed
+//! batch, which is keyed by the id of its last entry.
 //!
-//! The entries of a batch have consecutive ids in one millisecond. So their ids are known without
-//! unpacking it, and a batch that is trimmed in part stays as it is: reads begin at
+//! The entries in a batch have consecutive ids within one millisecond, so their ids are known
+//! without unpacking the batch. A partially trimmed batch is left unchanged, and reads start at
 //! [`StreamState::first`].
 
 use std::ops::ControlFlow;
@@ -20,19 +20,20 @@ use crate::stream::operation::{ENTRIES_MAX, EntryId};
 use crate::stream::results::entry_reply;
 use flin_storage::engine::{EngineError, Result};
 
-/// About the bytes that a field of a batch takes in a reply besides its content, so that empty
-/// fields count too.
+/// The approximate overhead of a batch's field in a reply, excluding its content. It ensures that
+/// empty fields also count towards the size limit.
 const FIELD_BYTES: usize = 32;
 
-/// The most bytes before the frame of a stored batch.
+/// The maximum size of the header that precedes a stored batch's frame.
 const BATCH_HEADER_BYTES: usize = 24;
 
 /// The value of an entry element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StoredEntries {
-    /// One entry.
+    /// A single entry.
     Entry(Entry),
-    /// The number of the first entry, and a batch whose last entry has the id of the element.
+    /// A batch, along with the number of its first entry. The element is keyed by the id of the
+    /// batch's last entry.
     Batch(u64, Batch),
 }
 
@@ -69,7 +70,7 @@ impl Wire for StoredEntries {
 }
 
 impl StoredEntries {
-    /// The entries with their ids; `last` is the id of the element.
+    /// Returns the entries with their ids. `last` is the id in the element's key.
     fn entries(self, last: EntryId) -> Result<Vec<(EntryId, Entry)>> {
         match self {
             StoredEntries::Entry(entry) => Ok(vec![(last, entry)]),
@@ -87,18 +88,19 @@ impl StoredEntries {
     }
 }
 
-/// The entries of a batch. It was validated before it was added.
+/// Decompresses the entries of a batch. The batch was validated before it was added.
 pub(super) fn unpack(batch: &Batch) -> Result<Vec<flin_batch::Entry>> {
     batch.entries().map_err(|error| EngineError::new("unpack a batch", error))
 }
 
-/// The first of `count` consecutive ids.
+/// Returns the first of `count` consecutive ids that end at `last`.
 fn first_of(last: EntryId, count: u64) -> EntryId {
     EntryId { sequence: last.sequence.saturating_sub(count - 1), ..last }
 }
 
 impl Entry {
-    /// A copy that does not keep the whole unpacked batch in memory, as the fields do.
+    /// Returns a deep copy of the entry. Unlike the original fields, the copy does not keep the
+    /// whole unpacked batch in memory.
     pub fn detached(&self) -> Entry {
         let fields = self.fields.iter().map(|field| Bytes::copy_from_slice(field)).collect();
         Entry { number: self.number, fields }
@@ -106,7 +108,7 @@ impl Entry {
 }
 
 impl IdRange {
-    /// The ids in an element from `from` on.
+    /// Returns the ids in an element that are at least `from`.
     fn of(element: &[u8], value: &[u8], from: EntryId) -> Result<IdRange> {
         let last = id_of(element);
         let header = &value[..value.len().min(BATCH_HEADER_BYTES)];
@@ -121,7 +123,7 @@ impl IdRange {
         Ok(IdRange { first, last, number: number + (first.sequence - start.sequence) })
     }
 
-    /// The part up to `end`, which is not before the first id.
+    /// Truncates the range at `end`, which must not be less than the first id.
     pub fn until(self, end: EntryId) -> IdRange {
         IdRange { last: self.last.min(end), ..self }
     }
@@ -131,7 +133,8 @@ impl IdRange {
     }
 }
 
-/// Visits the ids from `from` on, element by element, each with its size in bytes.
+/// Visits the ids starting at `from`, one element at a time. `visit` also receives the element's
+/// size in bytes.
 pub(super) fn visit_ids(
     stream: &dyn Elements,
     from: EntryId,
@@ -150,7 +153,7 @@ pub(super) fn visit_ids(
     failed.map_or(Ok(()), Err)
 }
 
-/// The ids from `from` on in the first element that has any.
+/// Returns the ids that are at least `from` in the first element that has any such ids.
 pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<IdRange>> {
     let mut found = None;
     visit_ids(stream, from, &mut |ids, _| {
@@ -160,15 +163,15 @@ pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<I
     Ok(found)
 }
 
-/// How many entries were ever added up to `id`, as clients see it. It includes those that are
-/// deleted by now.
+/// Returns the client-visible number of entries ever added up to and including `id`. The count
+/// includes entries that have since been deleted.
 pub(super) fn added_until(stream: &dyn Elements, state: &StreamState, id: EntryId) -> Result<u64> {
     let next = id.next().map_or(Ok(None), |from| first_ids(stream, from.max(state.first)))?;
     Ok(next.map_or(state.added, |ids| ids.number - 1).saturating_add_signed(state.added_offset))
 }
 
-/// The last id of the batch that contains an entry; `None` if the entry is stored by itself or does
-/// not exist.
+/// Returns the last id of the batch that contains the entry `id`, or `None` if the entry is stored
+/// individually or does not exist.
 pub(super) fn batch_of(
     stream: &dyn Elements,
     state: &StreamState,
@@ -179,6 +182,7 @@ pub(super) fn batch_of(
     {
         return Ok(None);
     }
+
     let mut found = Ok(None);
     stream.visit_range(&entry(id), Some(&end_of_batches(id)), &mut |element, value| {
         found = IdRange::of(element, value, id).map(Some);
@@ -187,7 +191,8 @@ pub(super) fn batch_of(
     Ok(found?.filter(|ids| ids.first == id).map(|ids| ids.last))
 }
 
-/// All entries of the element that contains `id`, or would contain it if there were such an entry.
+/// Returns all entries of the element that contains `id`, or that would contain it if the entry
+/// existed.
 pub(super) fn entries_around(
     stream: &dyn Elements,
     state: &StreamState,
@@ -206,36 +211,37 @@ pub(super) fn entries_around(
     found
 }
 
-/// The first element that cannot be a batch with this entry: a batch has at most
-/// [`BATCH_ENTRIES_MAX`] entries.
+/// Returns the first element key that cannot belong to a batch containing the entry `id`, given
+/// that a batch has at most [`BATCH_ENTRIES_MAX`] entries.
 pub(super) fn end_of_batches(id: EntryId) -> Bytes {
     let sequence = id.sequence.saturating_add(BATCH_ENTRIES_MAX as u64);
     entry(EntryId { sequence, ..id })
 }
 
-/// The most that a read returns at once.
+/// The limits on how much a single read returns.
 #[derive(Clone, Copy)]
 pub(super) struct ReadLimit {
     pub entries: usize,
-    /// The read ends with the entry that exceeds this.
+    /// The size limit. The read stops after the entry that exceeds it.
     pub bytes: usize,
 }
 
 impl ReadLimit {
-    /// The limit for a request of `count` entries; 0: any number.
+    /// Returns the limit for a request of `count` entries, where 0 means that the client set no
+    /// limit.
     pub fn of(count: u32) -> Self {
         let count = if count == 0 { ENTRIES_MAX } else { count.min(ENTRIES_MAX) };
         ReadLimit { entries: count as usize, bytes: RUN_REPLY_BYTES }
     }
 }
 
-/// The reply with these `entries`.
+/// Builds a reply from `entries`.
 pub(super) fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {
     let entries = entries.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
     Reply::Array(entries.collect())
 }
 
-/// The entries with `from <= id <= to`, and whether they have more bytes than the limit.
+/// Returns the entries with `from <= id <= to`, and whether they exceed the byte limit.
 pub(super) fn entries(
     stream: &dyn Elements,
     state: &StreamState,
@@ -254,7 +260,7 @@ pub(super) fn entries(
     found.finish()
 }
 
-/// The entries from `from` on in the form of a reply, with batches still compressed.
+/// Returns the entries starting at `from` as replies, leaving batches compressed.
 pub(super) fn batches(
     stream: &dyn Elements,
     from: EntryId,
@@ -264,6 +270,7 @@ pub(super) fn batches(
     let mut count = 0;
     let mut bytes = 0;
     let mut failed = None;
+
     stream.visit_prefix(b"E", &entry(from), &mut |element, value| {
         bytes += value.len();
         let last = id_of(element);
@@ -288,11 +295,11 @@ pub(super) fn batches(
     failed.map_or(Ok(found), Err)
 }
 
-/// Collects the entries that a scan visits, in its order.
+/// A collector for the entries that a scan visits, which keeps them in scan order.
 pub(super) struct EntryCollector {
     entries: Vec<(EntryId, Entry)>,
     bytes: usize,
-    /// The first and the last id that are wanted.
+    /// The inclusive range of ids to collect.
     range: (EntryId, EntryId),
     descending: bool,
     limit: ReadLimit,
@@ -307,12 +314,12 @@ impl EntryCollector {
         EntryCollector { entries, bytes, range, descending: false, limit, failed }
     }
 
-    /// For a scan in descending order.
+    /// Creates a collector for a descending scan.
     pub fn descending(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
         EntryCollector { descending: true, ..EntryCollector::new(range, limit) }
     }
 
-    /// Adds the wanted entries of an element, and breaks once nothing more is wanted.
+    /// Adds an element's entries that are in range. Breaks once no more entries are needed.
     pub fn add(&mut self, element: &[u8], value: &[u8]) -> ControlFlow<()> {
         let last = id_of(element);
         match StoredEntries::decode(Bytes::copy_from_slice(value)) {
@@ -336,6 +343,8 @@ impl EntryCollector {
             let bytes = entry.fields.iter().map(|field| field.len() + FIELD_BYTES).sum();
             self.push(id, entry, bytes);
         }
+
+        // If only part of the batch is kept, copy those entries so that the rest can be freed.
         let added = &mut self.entries[before..];
         if added.len() < count {
             added.iter_mut().for_each(|(_, entry)| *entry = entry.detached());
@@ -354,7 +363,7 @@ impl EntryCollector {
         self.entries.len() >= self.limit.entries || self.bytes > self.limit.bytes
     }
 
-    /// The entries, and whether they have more bytes than the limit.
+    /// Returns the entries, and whether they exceed the byte limit.
     pub fn finish(self) -> Result<(Vec<(EntryId, Entry)>, bool)> {
         self.failed.map_or(Ok((self.entries, self.bytes > self.limit.bytes)), Err)
     }

@@ -1,4 +1,4 @@
-//! The metadata and the elements of a stream.
+//! Defines how a stream is stored as metadata and elements.
 //!
 //! ```text
 //! C group consumer     -> a consumer: when it was last seen, how many entries it has pending
@@ -11,9 +11,9 @@
 //! Q group consumer id  -> nothing: an index of the pending entries by consumer
 //! ```
 //!
-//! A name that is followed by something else is preceded by its length. Trimmed entries leave
-//! tombstones behind, so the metadata have the smallest id that can still be there, and no scan
-//! begins before it.
+//! A name is prefixed with its length if anything follows it. Trimmed entries leave tombstones
+//! behind. To skip them, the metadata stores the smallest id that can still exist, and scans start
+//! there.
 
 use bytes::{BufMut, Bytes};
 
@@ -26,33 +26,35 @@ use flin_storage::engine::Result;
 const LENGTH_BYTES: usize = 3;
 const ID_BYTES: usize = 16;
 
-/// What a stream keeps in its record, behind the extent. It is never empty, so a stream without
-/// entries still exists.
+/// The state that a stream stores in its record, after the extent. Its encoding is never empty, so
+/// a stream without entries still exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamState {
-    /// The last id that was given.
+    /// The last id that was assigned.
     pub last: EntryId,
     /// The greatest id that was deleted by XDEL.
     pub deleted: EntryId,
-    /// No entry has a smaller id.
+    /// A lower bound on the ids of the entries.
     pub first: EntryId,
-    /// How many entries were ever added, which is the number of the last one.
+    /// The number of entries ever added, which is also the number of the last entry.
     pub added: u64,
-    /// How many entries the stream has.
+    /// The current number of entries.
     pub entries: u64,
     /// The size of the entries in bytes.
     pub bytes: u64,
     pub groups: u64,
-    /// How many keys have a last entry, in a compacted stream.
+    /// The number of keys that have a latest entry, if the stream is compacted.
     pub keys: u64,
     /// The values of [`STREAM_LIMITS`].
     pub limits: [u64; STREAM_LIMITS.len()],
-    /// The last entry that is stored in a batch: all entries after it are stored one by one.
+    /// The id of the last entry that is stored in a batch. All later entries are stored
+    /// individually.
     pub last_batched: EntryId,
-    /// By how much XSETID has changed the number of added entries that clients see. The entries
-    /// keep their numbers.
+    /// The adjustment that XSETID has made to the client-visible count of added entries. The
+    /// entries themselves keep their numbers.
     pub added_offset: i64,
-    /// From feature level 4 on: when its limits may next remove an entry.
+    /// The next time at which the stream's limits may remove an entry. It is only set at feature
+    /// level 4 and above.
     pub timer_ms: Option<u64>,
 }
 
@@ -63,21 +65,21 @@ pub(super) struct Group {
     pub last: EntryId,
     pub consumers: u64,
     pub pending: u64,
-    /// By how much ENTRIESREAD has changed the number of read entries that clients see. It is 0
-    /// below feature level 3.
+    /// The adjustment that ENTRIESREAD has made to the client-visible count of read entries. It is
+    /// 0 below feature level 3.
     pub read_offset: i64,
-    /// No pending entry has a smaller id, so searches skip the tombstones of those that were
-    /// acknowledged before. Only entries of feature level 3 raise it above 0-0.
+    /// A lower bound on the ids of the pending entries, which lets searches skip the tombstones of
+    /// acknowledged entries. Only log entries of feature level 3 or higher raise it above 0-0.
     pub first_pending: EntryId,
-    /// How many entries have stopped being pending since that id was set. It is 0 below the same
-    /// level.
+    /// The number of entries that have stopped being pending since `first_pending` was set. It is 0
+    /// below feature level 3.
     pub tombstones: u64,
 }
 
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consumer {
-    /// When it last asked for entries.
+    /// The time at which the consumer last requested entries.
     pub seen_ms: u64,
     pub pending: u64,
 }
@@ -86,13 +88,13 @@ pub(super) struct Consumer {
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProducerState {
-    /// The greatest sequence number that it has sent.
+    /// The highest sequence number that the producer has sent.
     pub sequence: u64,
-    /// When it sent that.
+    /// The time at which the producer sent that sequence number.
     pub seen_ms: u64,
 }
 
-/// An entry that was delivered and not acknowledged.
+/// An entry that has been delivered but not acknowledged.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pending {
@@ -103,25 +105,25 @@ pub(super) struct Pending {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Its number among all entries that were ever added, from 1 on.
+    /// The entry's position among all entries ever added, starting at 1.
     pub number: u64,
-    /// Fields and values in turn.
+    /// Alternating field names and values.
     pub fields: Vec<Bytes>,
 }
 
 impl StreamState {
-    /// How many entries were ever added, as clients see it.
+    /// Returns the client-visible number of entries ever added.
     pub fn shown_added(&self) -> u64 {
         self.added.saturating_add_signed(self.added_offset)
     }
 
-    /// The earliest time at which an entry can be older than the retention.
+    /// Returns the earliest time at which an entry can exceed the retention period.
     pub fn end_of_retention(&self) -> Option<u64> {
         let [_, ms, ..] = self.limits;
         (ms > 0 && self.entries > 0).then(|| self.first.ms.saturating_add(ms).saturating_add(1))
     }
 
-    /// Whether only the last entry of each key is kept.
+    /// Returns whether the stream only keeps the latest entry for each key.
     pub fn is_compacted(&self) -> bool {
         let [.., compact] = self.limits;
         compact > 0
@@ -134,7 +136,7 @@ impl Wire for StreamState {
         [self.added, self.entries, self.bytes, self.groups, self.keys].put(out);
         self.limits.put(out);
 
-        // Streams without batches keep the form from before there were any.
+        // Streams without batches keep the encoding that predates batches.
         let has_offset = self.added_offset != 0 || self.timer_ms.is_some();
         if self.last_batched != EntryId::default() || has_offset {
             self.last_batched.put(out);
@@ -158,8 +160,8 @@ impl Wire for StreamState {
 }
 
 impl Group {
-    /// The first `count` pending ids from `from` on, of all consumers or of one. `name` is that of
-    /// the group.
+    /// Returns the first `count` pending ids starting at `from`, either for all consumers or for a
+    /// single `consumer`. `name` is the consumer group's name.
     pub fn pending_ids(
         &self,
         stream: &dyn Elements,
@@ -199,12 +201,12 @@ impl Wire for Group {
     }
 }
 
-/// Builds the key of an element.
+/// A builder for element keys.
 struct ElementBuilder(Vec<u8>);
 
 impl ElementBuilder {
     fn new(space: u8) -> Self {
-        // Room for a usual name and an id.
+        // Reserve enough space for a typical name and an id.
         let mut bytes = Vec::with_capacity(64);
         bytes.push(space);
         ElementBuilder(bytes)
@@ -243,14 +245,14 @@ pub(super) fn last_entry_of_key(key: &[u8]) -> Bytes {
     Bytes::from([b"K", key].concat())
 }
 
-/// What the elements of all groups begin with.
+/// The common prefix of all consumer group elements.
 pub(super) const GROUPS: &[u8] = b"G";
 
 pub(super) fn group(name: &[u8]) -> Bytes {
     Bytes::from([GROUPS, name].concat())
 }
 
-/// What the elements of the consumers of `group` begin with.
+/// Returns the common prefix of the consumer elements of `group`.
 pub(super) fn consumers(group: &[u8]) -> Bytes {
     ElementBuilder::new(b'C').name(group).finish()
 }
@@ -267,7 +269,7 @@ pub(super) fn pending_of_consumer(group: &[u8], consumer: &[u8], id: EntryId) ->
     ElementBuilder::new(b'Q').name(group).name(consumer).id(id)
 }
 
-/// The entry id at the end of an element.
+/// Returns the entry id at the end of an element.
 pub(super) fn id_of(element: &[u8]) -> EntryId {
     let half = |bytes: &[u8]| bytes.last_chunk::<8>().map_or(0, |half| u64::from_be_bytes(*half));
     let (ms, sequence) = element.split_at(element.len().saturating_sub(ID_BYTES / 2));

@@ -1,4 +1,5 @@
-//! Streams: entries in the order in which they were added, and groups of consumers that share them.
+//! Implements streams, which store entries in insertion order, and the consumer groups that share
+//! those entries.
 
 pub(crate) mod apply;
 mod claimable;

@@ -1,4 +1,4 @@
-//! Reads of streams.
+//! Serves reads of streams.
 
 use std::ops::ControlFlow;
 
@@ -23,26 +23,26 @@ use crate::stream::operation::{EntryId, StreamRead};
 use crate::stream::results::{StreamGroup, StreamSummary, entry_reply};
 use flin_storage::engine::Result;
 
-/// The most pending entries that are looked up at a time.
+/// The maximum number of pending entries that are looked up at a time.
 const PENDING_PAGE: usize = 1_000;
 
-/// The most entries or batches that are counted one by one for a lag.
+/// The maximum number of entries or batches that are counted individually when computing a lag.
 const COUNTED_MAX: usize = 1_000;
 
-/// The entries after a position.
+/// A summary of the entries that follow a position.
 struct Lag {
     entries: u64,
-    /// If not, `entries` includes some that were deleted.
+    /// Whether `entries` is exact. If it is not, it includes some deleted entries.
     is_exact: bool,
-    /// The time in the id of the first of them.
+    /// The timestamp in the id of the first entry after the position.
     oldest_ms: u64,
 }
 
-/// A stream as the engine holds it.
+/// A read-only view of a stored stream.
 pub(crate) struct Stream<'a> {
     elements: StoredCollection<'a>,
     exists: bool,
-    /// That of an empty stream if there is none.
+    /// The stream's state, or the state of an empty stream if it does not exist.
     state: StreamState,
 }
 
@@ -130,7 +130,7 @@ impl<'a> Stream<'a> {
         Ok(Stream { elements, exists: state.is_some(), state: state.unwrap_or_default() })
     }
 
-    /// The numbers of its entries, bytes and groups.
+    /// Returns the stream's entry count, size in bytes and consumer group count.
     pub fn counts(&self) -> Reply {
         Reply::of(vec![self.state.entries, self.state.bytes, self.state.groups])
     }
@@ -139,7 +139,7 @@ impl<'a> Stream<'a> {
         Ok(id < self.state.last && self.ids_after(id)?.is_some())
     }
 
-    /// Whether it has an entry that was not yet delivered to `group`.
+    /// Returns whether the stream has an entry that has not been delivered to `group` yet.
     pub fn has_undelivered(&self, group: &[u8]) -> ReadResult<bool> {
         Ok(self.has_entry_after(self.group(group)?.last)?)
     }
@@ -148,8 +148,8 @@ impl<'a> Stream<'a> {
         load(&self.elements, &group(name))?.ok_or(Refusal::NoGroup.into())
     }
 
-    /// The entries with `from <= id <= to` in descending order, and whether they have more bytes
-    /// than the limit.
+    /// Returns the entries with `from <= id <= to` in descending order, and whether they exceed the
+    /// byte limit.
     fn entries_descending(
         &self,
         (from, to): (EntryId, EntryId),
@@ -159,13 +159,14 @@ impl<'a> Stream<'a> {
         let mut found = EntryCollector::descending((from, to), limit);
         if from <= to && limit.entries > 0 {
             if let Some(next) = to.next().filter(|next| *next <= self.state.last_batched) {
-                // A batch that ends behind `to` may begin before.
+                // A batch that ends after `to` may still start within the range.
                 let end = end_of_batches(to);
                 self.elements.visit_range(&entry(next), Some(&end), &mut |element, value| {
                     let _ = found.add(element, value);
                     ControlFlow::Break(())
                 })?;
             }
+
             if !found.is_full() {
                 let end = successor(&entry(to));
                 self.elements.visit_back(&entry(from), &end, &mut |element, value| {
@@ -179,13 +180,14 @@ impl<'a> Stream<'a> {
     fn info(&self) -> Result<Reply> {
         let state = self.state;
         let all = (state.first, EntryId::MAX);
-        let one = ReadLimit { entries: 1, bytes: 0 };
-        let oldest = entries(&self.elements, &state, all, one)?.0.pop();
-        let newest = self.entries_descending(all, one)?.0.pop();
+        let single_entry = ReadLimit { entries: 1, bytes: 0 };
+        let oldest = entries(&self.elements, &state, all, single_entry)?.0.pop();
+        let newest = self.entries_descending(all, single_entry)?.0.pop();
         let first_id = oldest.as_ref().map_or(EntryId::default(), |(id, _)| *id);
         let optional_reply = |found: Option<(EntryId, Entry)>| {
             found.map_or(Reply::Nil, |(id, entry)| entry_reply(id, Some(entry.fields)))
         };
+
         Ok(Reply::Array(vec![
             Reply::of_count(state.entries),
             // The sizes of Redis's radix tree. Flin has none, but clients expect these fields.
@@ -212,7 +214,7 @@ impl<'a> Stream<'a> {
             return Ok(lag);
         }
 
-        // Deleted entries have left gaps in the numbers.
+        // Deleted entries have left gaps in the numbering, so count the entries up to the last gap.
         let mut entries = 0;
         let mut elements = 0;
         visit_ids(&self.elements, next.first, &mut |ids, _| {
@@ -221,11 +223,12 @@ impl<'a> Stream<'a> {
             elements += 1;
             continue_if(!is_past_gaps && elements <= COUNTED_MAX)
         })?;
+
         let is_exact = elements <= COUNTED_MAX;
         Ok(Lag { entries: if is_exact { entries } else { lag.entries }, is_exact, ..lag })
     }
 
-    /// The first ids after `id`.
+    /// Returns the ids after `id` in the first element that has any.
     fn ids_after(&self, id: EntryId) -> Result<Option<IdRange>> {
         id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(self.state.first)))
     }
@@ -253,6 +256,7 @@ impl<'a> Stream<'a> {
         if count == 0 {
             return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::Nil]));
         }
+
         let from = pending(group, first_pending);
         let to = pending(group, EntryId::MAX);
         let mut last = EntryId::default();
@@ -261,6 +265,7 @@ impl<'a> Stream<'a> {
             ControlFlow::Break(())
         })?;
         let first = stored.pending_ids(&self.elements, (group, None), first_pending, 1)?.pop();
+
         let mut by_consumer = Vec::new();
         for (name, Consumer { pending, .. }) in self.named(&consumers(group))? {
             if pending > 0 {
@@ -268,11 +273,12 @@ impl<'a> Stream<'a> {
                 by_consumer.push(Reply::Array(vec![Reply::Bytes(name), count]));
             }
         }
+
         let [first, last] = [first.unwrap_or_default(), last].map(Reply::of);
         Ok(Reply::Array(vec![Reply::of_count(count), first, last, Reply::Array(by_consumer)]))
     }
 
-    /// The first `count` pending entries with `from <= id <= to` for which `matches` returns true.
+    /// Returns the first `count` pending entries with `from <= id <= to` that satisfy `matches`.
     fn pending_range(
         &self,
         (name, group): (&[u8], &Group),
@@ -284,7 +290,7 @@ impl<'a> Stream<'a> {
         let mut found = Vec::new();
         let mut page_size = 1;
         loop {
-            // Pages grow, so that a short range reads little.
+            // Start with small pages and grow them, so that a short range reads little data.
             page_size = PENDING_PAGE.min(page_size * 4);
             let page = group.pending_ids(&self.elements, (name, consumer), from, page_size)?;
             for id in &page {
@@ -294,6 +300,7 @@ impl<'a> Stream<'a> {
                 let entry: Option<Pending> = load(&self.elements, &pending(name, *id))?;
                 found.extend(entry.filter(&matches).map(|entry| (*id, entry)));
             }
+
             match page.last().and_then(|last| last.next()) {
                 Some(next) => from = next,
                 None => return Ok(found),
@@ -301,7 +308,8 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// The elements that begin with `prefix`: the name behind it, and the value.
+    /// Returns the name and value of each element that starts with `prefix`. The name is the part
+    /// of the key after the prefix.
     fn named<S: Stored>(&self, prefix: &[u8]) -> Result<Vec<(Bytes, S)>> {
         let decode = |(key, value): (Bytes, _)| Ok((key.slice(prefix.len()..), S::decode(value)?));
         self.elements.with_prefix(prefix)?.into_iter().map(decode).collect()

@@ -1,4 +1,4 @@
-//! The results of operations on streams.
+//! The result types of stream operations.
 
 use bytes::Bytes;
 
@@ -9,34 +9,34 @@ use crate::stream::operation::{EntryId, STREAM_LIMITS};
 /// An entry of a stream.
 #[derive(Debug, PartialEq)]
 pub struct StreamEntry {
-    /// Its id as text, which most callers pass on without parsing it.
+    /// The entry's id as text, because most callers pass it on without parsing it.
     pub id: Bytes,
-    /// Names and values in turn; `None` for a pending entry that was deleted.
+    /// Alternating field names and values, or `None` for a pending entry that has been deleted.
     pub fields: Option<Vec<Bytes>>,
 }
 reply_array! { StreamEntry: id, fields }
 
-/// The reply for one entry.
+/// Builds the reply for a single entry.
 pub(super) fn entry_reply(id: EntryId, fields: Option<Vec<Bytes>>) -> Reply {
     Reply::of(StreamEntry { id: id.to_string().into(), fields })
 }
 
-/// The size and the limits of a stream. A limit of 0 is none.
+/// The size and limits of a stream. A limit of 0 means unlimited.
 #[derive(Debug, Default, PartialEq)]
 pub struct StreamSummary {
-    /// The number of its entries.
+    /// The number of entries.
     pub entries: u64,
-    /// Their size.
+    /// The total size of the entries in bytes.
     pub bytes: u64,
     /// The id of the last entry that was added.
     pub last_id: EntryId,
-    /// The most entries.
+    /// The maximum number of entries.
     pub max_length: u64,
-    /// How long entries are kept.
+    /// The retention period for entries, in milliseconds.
     pub retention_ms: u64,
-    /// The most bytes of entries.
+    /// The maximum total size of the entries in bytes.
     pub max_bytes: u64,
-    /// Not 0 if only the last entry of each key is kept.
+    /// A flag that is nonzero if the stream only keeps the latest entry for each key.
     pub compact: u64,
 }
 reply_array! {
@@ -44,7 +44,7 @@ reply_array! {
 }
 
 impl StreamSummary {
-    /// The values of [`STREAM_LIMITS`].
+    /// Returns the values of [`STREAM_LIMITS`].
     pub fn limits(&self) -> [u64; STREAM_LIMITS.len()] {
         [self.max_length, self.retention_ms, self.max_bytes, self.compact]
     }
@@ -53,17 +53,18 @@ impl StreamSummary {
 /// A consumer group of a stream.
 #[derive(Debug, PartialEq)]
 pub struct StreamGroup {
-    /// Its name.
+    /// The consumer group's name.
     pub name: Bytes,
-    /// The number of its consumers.
+    /// The number of consumers in the group.
     pub consumers: u64,
-    /// The number of entries that were delivered and are not acknowledged.
+    /// The number of entries that have been delivered but not acknowledged.
     pub pending: u64,
     /// The id of the last entry that was delivered.
     pub last_id: EntryId,
-    /// The number of entries that it has read.
+    /// The number of entries that the group has read.
     pub entries_read: u64,
-    /// The number of entries that were not delivered; `None` if it is not known exactly.
+    /// The number of entries that have not been delivered yet, or `None` if the exact number is
+    /// unknown.
     pub lag: Option<u64>,
 }
 reply_array! { StreamGroup: name, consumers, pending, last_id, entries_read, lag }

@@ -1,4 +1,4 @@
-//! Writes of strings: setting, removing, counting and patching them.
+//! Applies the writes that set, remove, increment and patch strings.
 
 use bytes::{Bytes, BytesMut};
 use flin_mutant::{Bug, is_active};
@@ -28,23 +28,25 @@ pub(crate) fn set(
     let mut entry = context.entry_without_value(key)?;
     let old_expires = entry.expires();
     let expires = resolve_expiry(expiry, old_expires.flatten(), now)?;
-    let holds = match condition {
+    let is_condition_met = match condition {
         Condition::Always => true,
         Condition::IfAbsent => old_expires.is_none(),
         Condition::IfPresent => old_expires.is_some(),
     };
-    // Only a queue needs a read of its value.
-    if holds && entry.kind() == Some(Kind::Queue) {
+
+    // The old value only has to be read if the key holds a queue.
+    if is_condition_met && entry.kind() == Some(Kind::Queue) {
         context.check_removable(key)?;
         entry = context.entry_without_value(key)?;
     }
-    if holds {
+    if is_condition_met {
         entry.set_unless_due(Record::string(expires, value), now);
     }
+
     if return_old {
         return Ok(Reply::of_value(old));
     }
-    Ok(if holds { Reply::Ok } else { Reply::Nil })
+    Ok(if is_condition_met { Reply::Ok } else { Reply::Nil })
 }
 
 pub(crate) fn set_many(context: &mut ApplyContext<'_>, pairs: Vec<(Bytes, Bytes)>) -> WriteResult {
@@ -56,7 +58,8 @@ pub(crate) fn set_many(context: &mut ApplyContext<'_>, pairs: Vec<(Bytes, Bytes)
     Ok(Reply::Ok)
 }
 
-/// Refuses a `write` that depends on the value of a string, if it cannot be made at its key.
+/// Rejects a `write` that depends on a string's value if it cannot be applied to the key's current
+/// contents.
 pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResult<()> {
     let Some(key) = write.string_key() else { return Ok(()) };
     let now = context.now();
@@ -69,13 +72,14 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResul
         Write::Append { .. }
         | Write::SetRange { .. }
         | Write::String { write: StringWrite::BitFields(_), .. } => None,
-        // All others read the whole value.
+        // All other writes read the whole value.
         _ => (length_of(record)? > REPLY_BYTES_MAX).then_some(Refusal::ReplyTooLarge),
     };
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
-/// As in Redis, `SET` checks its expiry first.
+/// Returns the error for a string write to a key of another data type. As in Redis, `SET` validates
+/// its expiry first.
 fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
     match write {
         Write::Set { expiry, .. }
@@ -136,7 +140,7 @@ pub(crate) fn set_range(
     overwrite(context, key, length, offset, part)
 }
 
-/// Writes a `part` of the string at `key`, which has `old_length` bytes.
+/// Writes `part` at `offset` in the string at `key`, whose current length is `old_length`.
 fn overwrite(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -152,6 +156,7 @@ fn overwrite(
     if end > bytes_max.max(old_length) {
         return Err(refusal.into());
     }
+
     let length = old_length.max(end);
     if change_in_place(context, key, length, |string| string.write(offset, part))?.is_some() {
         return Ok(Reply::of_size(length));
@@ -185,7 +190,8 @@ pub(crate) fn compare_and_set(
     Ok(Reply::Ok)
 }
 
-/// Parses a number in the form in which Redis writes them: no plus, no leading zeros, no spaces.
+/// Parses an integer in the canonical Redis format, which has no plus sign, leading zeros or
+/// spaces.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let plain = match digits {

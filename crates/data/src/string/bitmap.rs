@@ -1,5 +1,5 @@
-//! Strings as bitmaps. Bit 0 is the most significant one of the first byte, and bits behind the end
-//! are 0.
+//! Treats strings as bitmaps. Bit 0 is the most significant bit of the first byte, and bits past
+//! the end of the string are 0.
 
 use std::ops::{ControlFlow, Range};
 
@@ -16,23 +16,23 @@ pub struct BitField {
     signed: bool,
 }
 
-/// What is done with a [`BitField`].
+/// An action to perform on a [`BitField`].
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitFieldAction {
-    /// Returns its value.
+    /// Returns the field's value.
     Get = 1,
-    /// Sets it, and returns the old value.
+    /// Sets the field and returns its old value.
     Set(i64, Overflow) = 2,
-    /// Adds to it, and returns the sum.
+    /// Adds to the field and returns its new value.
     Increment(i64, Overflow) = 3,
 }
 
-/// What happens to a number that does not fit into its field. The numbers are persisted.
+/// The way to handle a number that does not fit in its field. The discriminants are persisted.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
-    /// Its low bits are stored.
+    /// The number's low bits are stored.
     Wrap = 0,
     /// The nearest number that fits is stored.
     Saturate = 1,
@@ -40,45 +40,47 @@ pub enum Overflow {
     Fail = 2,
 }
 
-/// A part of a bitmap. Negative positions count from the end.
+/// A range within a bitmap. Negative positions count from the end.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BitRange {
     /// The first position.
     pub start: i64,
-    /// The last position; `None`: the range includes the zeros behind the end.
+    /// The last position, or `None` to include the zeros past the end of the string.
     pub end: Option<i64>,
     /// Whether positions are bits instead of bytes.
     pub in_bits: bool,
 }
 
 impl BitField {
-    /// A field at offset 0; `None` unless it has 1 to 63 bits, or 64 with a sign.
+    /// Creates a field at offset 0. Returns `None` unless it has 1 to 63 bits, or up to 64 if it is
+    /// signed.
     pub fn new(bits: u8, signed: bool) -> Option<Self> {
         (1..=63 + u8::from(signed)).contains(&bits).then_some(BitField { offset: 0, bits, signed })
     }
 
-    /// A single bit.
+    /// Creates a field for the single bit at `offset`.
     pub fn bit(offset: u32) -> Self {
         BitField { offset, bits: 1, signed: false }
     }
 
-    /// The same type of integer, from the bit at `offset` on.
+    /// Returns a field of the same integer type that starts at the bit `offset`.
     pub fn at(self, offset: u32) -> Self {
         BitField { offset, ..self }
     }
 
-    /// Its number of bits.
+    /// Returns the field's width in bits.
     pub fn bits(self) -> u8 {
         self.bits
     }
 
-    /// The bytes of a string that hold it.
+    /// Returns the range of bytes that contain the field.
     pub(super) fn bytes(self) -> Range<usize> {
         bytes_of(&self.positions())
     }
 
-    /// The same field in a string of only [those bytes](BitField::bytes).
+    /// Returns the same field, positioned relative to a string that contains only [its
+    /// bytes](BitField::bytes).
     pub(super) fn in_its_bytes(self) -> Self {
         self.at(self.offset % 8)
     }
@@ -87,18 +89,21 @@ impl BitField {
         self.wrap(self.positions().fold(0, |high, at| (high << 1) | i128::from(is_set(bitmap, at))))
     }
 
-    /// Does `action`. If that is a write, `bitmap` is long enough.
+    /// Performs `action`. If the action is a write, `bitmap` must be long enough to contain the
+    /// field.
     pub(super) fn apply(self, action: BitFieldAction, bitmap: &mut [u8]) -> Option<i64> {
         let old = self.get(bitmap);
         let new = match action {
             BitFieldAction::Get => return Some(old),
             BitFieldAction::Set(new, overflow) if self.signed => self.fit(new.into(), overflow)?,
-            // Redis takes a negative number for a very large one here.
+            // For an unsigned field, Redis interprets a negative number as a very large positive
+            // one.
             BitFieldAction::Set(new, overflow) => self.fit((new as u64).into(), overflow)?,
             BitFieldAction::Increment(by, overflow) => {
                 self.fit(i128::from(old) + i128::from(by), overflow)?
             }
         };
+
         for (shift, at) in self.positions().rev().enumerate() {
             if is_set(bitmap, at) != ((new >> shift) & 1 == 1) {
                 bitmap[at / 8] ^= 0x80 >> (at % 8);
@@ -143,7 +148,7 @@ impl Wire for BitField {
 }
 
 impl BitRange {
-    /// The number of ones.
+    /// Counts the set bits in the range.
     pub(super) fn count(self, bitmap: &StringValue<'_>) -> engine::Result<usize> {
         let positions = self.positions(bitmap);
         let mut ones = 0;
@@ -151,6 +156,7 @@ impl BitRange {
         {
             return Ok(0);
         }
+
         bitmap.visit(bytes_of(&positions), &mut |offset, part| {
             let outside =
                 (offset * 8..positions.start).chain(positions.end..(offset + part.len()) * 8);
@@ -161,14 +167,16 @@ impl BitRange {
         Ok(ones)
     }
 
-    /// The position of the first such bit.
+    /// Returns the position of the first bit in the range that equals `bit`.
     pub(super) fn find(self, bitmap: &StringValue<'_>, bit: bool) -> engine::Result<Option<usize>> {
         let positions = self.positions(bitmap);
         if positions.is_empty() {
             return Ok(None);
         }
+
         let skipped = if bit { 0 } else { u8::MAX };
-        // `next` follows the bits that were searched. Unless a part begins there, it is a zero.
+        // `next` is the first position that has not been searched. Unless a stored part starts
+        // there, the bit at that position is zero.
         let mut next = positions.start;
         let mut found = None;
         bitmap.visit(bytes_of(&positions), &mut |offset, part| {
@@ -183,6 +191,7 @@ impl BitRange {
             next = positions.end.min((offset + part.len()) * 8);
             continue_if(found.is_none())
         })?;
+
         Ok(found.or((!bit && (next < positions.end || self.end.is_none())).then_some(next)))
     }
 

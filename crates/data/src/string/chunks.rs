@@ -1,11 +1,11 @@
-//! Long strings that are changed in place, from format 3 on.
+//! Stores long strings as chunks that can be modified in place. This requires format 3 or later.
 //!
-//! The record's metadata are the length (8 bytes, big endian), and each element is the number of a
-//! chunk (4 bytes, big endian). A chunk may be short or missing: what it lacks are zeros. So a
-//! bitmap takes space only where bits were set.
+//! The record's metadata is the string's length (8 bytes, big endian), and each element is keyed by
+//! its chunk number (4 bytes, big endian). A chunk may be short or missing, in which case the
+//! missing bytes are zeros. A bitmap therefore only uses space where bits have been set.
 //!
-//! A string that is set as a whole is one row, because most are only read and replaced. Its first
-//! change in place divides it.
+//! A string that is set as a whole is stored as a single row, because most strings are only read
+//! and replaced. It is split into chunks the first time it is modified in place.
 
 use std::ops::{ControlFlow, Range};
 
@@ -18,19 +18,20 @@ use crate::keys::{Extent, Kind, Layout, Record};
 use flin_storage::engine::{EngineError, Result};
 
 pub(super) const CHUNK_BYTES: usize = 4_096;
-/// A string of at most this length is not divided. It holds a HyperLogLog.
+/// The maximum length of a string that is never split into chunks. It is large enough for a
+/// HyperLogLog.
 const WHOLE_BYTES_MAX: usize = 4 * CHUNK_BYTES;
 
-/// Called with the offset and the bytes of a part of a string until it breaks.
+/// A callback that receives the offset and bytes of each part of a string, until it breaks.
 pub(super) type VisitPart<'a> = &'a mut dyn FnMut(usize, &[u8]) -> ControlFlow<()>;
 
-/// A string to read, in either layout.
+/// A read-only view of a string in either layout.
 pub(crate) enum StringValue<'a> {
     Whole(Bytes),
     Chunked { chunks: &'a dyn Elements, length: usize },
 }
 
-/// The length of the string that has this record.
+/// Returns the length of the string that this record describes.
 pub(crate) fn length_of(record: &Record) -> Result<usize> {
     match record.layout {
         Layout::Plain => Ok(record.value.len()),
@@ -50,7 +51,7 @@ impl StringValue<'_> {
         }
     }
 
-    /// The bytes of `range`, as far as the string reaches.
+    /// Returns the bytes in `range`, truncated at the end of the string.
     pub fn slice(&self, range: Range<usize>) -> Result<Bytes> {
         let range = range.start.min(self.length())..range.end.min(self.length());
         if let StringValue::Whole(value) = self {
@@ -64,7 +65,8 @@ impl StringValue<'_> {
         Ok(bytes.into())
     }
 
-    /// Visits the stored parts of `range` in ascending order. Between them are zeros.
+    /// Visits the stored parts of `range` in ascending order. The gaps between parts consist of
+    /// zeros.
     pub(super) fn visit(&self, range: Range<usize>, visit: VisitPart<'_>) -> Result<()> {
         let mut visit = |offset: usize, stored: &[u8]| {
             let start = range.start.max(offset);
@@ -75,6 +77,7 @@ impl StringValue<'_> {
                 ControlFlow::Continue(())
             }
         };
+
         let numbers = range.start / CHUNK_BYTES..range.end.div_ceil(CHUNK_BYTES);
         match self {
             _ if range.is_empty() => {}
@@ -97,7 +100,7 @@ impl StringValue<'_> {
     }
 }
 
-/// A string in chunks that is being changed.
+/// A chunked string that is being modified.
 pub(super) struct ChunkedString<'o> {
     chunks: Collection<'o>,
     length: usize,
@@ -109,16 +112,18 @@ impl ChunkedString<'_> {
         StringValue::Chunked { chunks: &self.chunks, length: self.length }
     }
 
-    /// Overwrites a part, which lies within the length.
+    /// Overwrites part of the string. The part must not extend past the string's length.
     pub fn write(&mut self, mut offset: usize, mut rest: &[u8]) -> Result<()> {
         while !rest.is_empty() {
             let element = element(offset / CHUNK_BYTES);
             let start = offset % CHUNK_BYTES;
             let (part, after) = rest.split_at(rest.len().min(CHUNK_BYTES - start));
+
             let old = self.chunks.get(&element)?;
             let mut chunk = old.as_deref().unwrap_or_default().to_vec();
             chunk.resize(chunk.len().max(start + part.len()), 0);
             chunk[start..][..part.len()].copy_from_slice(part);
+
             self.written_bytes += chunk.len();
             match old {
                 Some(old) => self.chunks.replace(element, old.len(), chunk.into()),
@@ -130,8 +135,8 @@ impl ChunkedString<'_> {
     }
 }
 
-/// Pads the string at `key` to at least `length` bytes, and lets `change` work on its chunks.
-/// Returns `None` and does nothing if the string stays in its record.
+/// Pads the string at `key` to at least `length` bytes, and runs `change` on its chunks. Does
+/// nothing and returns `None` if the string should remain inline in its record.
 pub(super) fn change_in_place<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -164,7 +169,7 @@ pub(super) fn change_in_place<T>(
     Ok(Some(result))
 }
 
-/// The whole string at `key`, which holds no other type.
+/// Returns the entire string at `key`. The key must not hold another data type.
 pub(super) fn whole_value(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Option<Bytes>> {
     let length = match context.entry(key)?.record() {
         Some(record) if record.layout == Layout::Blocks => length_of(record)?,

@@ -1,4 +1,4 @@
-//! Operations that interpret the content of a string: as a number, a bitmap or a HyperLogLog.
+//! Operations that interpret a string's content as a number, a bitmap or a HyperLogLog.
 
 use bytes::Bytes;
 
@@ -7,32 +7,33 @@ use crate::refusal::{Refusal, check_value};
 use crate::string::bitmap::{BitField, BitFieldAction, BitRange};
 use crate::string::operation::Expiry;
 
-/// A write that depends on the content of a string. All but `SetIfEqual` create a missing string,
-/// and keep the expiry.
+/// A write that depends on a string's content. All variants except `SetIfEqual` create the string
+/// if it is missing, and preserve its expiry.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StringWrite {
-    /// Replaces the expected value. Returns an `Array` of `Ok` (`Nil` if the value was another) and
-    /// the old value (or `Nil`).
+    /// Replaces the value if it equals `expected`. Returns an `Array` of `Ok` (or `Nil` if the
+    /// value differed) and the old value (or `Nil`).
     SetIfEqual { expected: Bytes, value: Bytes, expiry: Expiry } = 1,
-    /// Adds the decimal text `by` to a floating-point counter. Returns `Bytes`: the sum.
+    /// Adds the decimal number in `by` to a floating-point counter. Returns `Bytes`: the new value.
     IncrementFloat { by: Bytes } = 2,
-    /// Reads and writes integers in a bitmap. Returns an `Array` with `Int` or `Nil` for each.
+    /// Reads and writes integers in a bitmap. Returns an `Array` with an `Int` or `Nil` for each
+    /// field.
     BitFields(Vec<(BitField, BitFieldAction)>) = 3,
-    /// Adds elements to a HyperLogLog, as the results of `HyperLogLog::hash` for them. Returns
-    /// `Int`: 1 if it changed, else 0.
+    /// Adds elements to a HyperLogLog, given their `HyperLogLog::hash` values. Returns `Int`: 1 if
+    /// the HyperLogLog changed, and 0 otherwise.
     AddToHyperLogLog { hashes: Vec<u64> } = 4,
 }
 
-/// A read of a string as a bitmap.
+/// A read that treats a string as a bitmap.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BitmapRead {
     /// Returns an `Array` of `Int`: the values of the fields.
     Fields(Vec<BitField>) = 1,
-    /// Returns `Int`: the number of ones.
+    /// Returns `Int`: the number of set bits.
     Count(BitRange) = 2,
-    /// Returns `Int`: the position of the first such bit, or -1.
+    /// Returns `Int`: the position of the first bit with the given value, or -1.
     Find(bool, BitRange) = 3,
 }
 

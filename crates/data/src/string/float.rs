@@ -1,5 +1,6 @@
-//! Floating-point counters. They have the 80 bits of `long double` on x86, as in Redis, so that
-//! 0.1 + 0.2 is 0.3. The arithmetic is done in software and gives the same result on every machine.
+//! Implements floating-point counters. As in Redis, they have the 80-bit precision of an x86
+//! `long double`, so 0.1 + 0.2 gives 0.3. The arithmetic is done in software and produces the same
+//! result on every host.
 
 use bytes::Bytes;
 use rustc_apfloat::ieee::X87DoubleExtended;
@@ -7,9 +8,9 @@ use rustc_apfloat::{Float, Round, Status};
 
 use crate::refusal::Refusal;
 
-/// The longest text of a number, as in Redis. The greatest number has 4,933 digits.
+/// The maximum length of a number's text, as in Redis. The largest number has 4,933 digits.
 const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
-/// Sums are rounded to so many digits behind the point.
+/// The number of decimal places that sums are rounded to.
 const DECIMALS: usize = 17;
 /// The stored exponent of a number that equals its significand.
 const INTEGER_EXPONENT: u32 = 16_383 + 63;
@@ -19,10 +20,12 @@ const INTEGER_EXPONENT: u32 = 16_383 + 63;
 pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
-    /// Parses a decimal number; `None` also for one that is too large or too small.
+    /// Parses a decimal number. Returns `None` if the text is invalid, or if the number overflows
+    /// or underflows.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_BYTES_MAX)?;
-        // The library accepts more, such as an exponent without digits.
+        // Validate with the `f64` parser first, because the library is more lenient. For example,
+        // it accepts an exponent without digits.
         text.parse::<f64>().ok().filter(|number| !number.is_nan())?;
         if text.contains(['i', 'I']) {
             return Some(LongDouble(X87DoubleExtended::INFINITY));
@@ -32,7 +35,7 @@ impl LongDouble {
         (parsed.value.is_finite() && !underflows).then_some(LongDouble(parsed.value))
     }
 
-    /// Whether it is not infinite.
+    /// Returns whether the number is finite.
     pub fn is_finite(self) -> bool {
         self.0.is_finite()
     }
@@ -43,6 +46,7 @@ impl LongDouble {
         if !sum.is_finite() {
             return Err(Refusal::FloatOverflow);
         }
+
         let bits = sum.abs().to_bits();
         let exponent = (bits >> 64) as u32;
         let significand = bits as u64;
@@ -55,7 +59,7 @@ impl LongDouble {
     }
 }
 
-/// The digits of `significand * 2^shift`.
+/// Formats `significand * 2^shift` as a decimal number.
 fn shifted_left(significand: u64, shift: u32) -> String {
     const BASE: u128 = 10_u128.pow(18);
     let mut limbs = vec![1];
@@ -71,11 +75,13 @@ fn shifted_left(significand: u64, shift: u32) -> String {
             carry /= BASE;
         }
     }
+
     let digits: Vec<_> = limbs.iter().rev().map(|limb| format!("{limb:018}")).collect();
     digits.concat().trim_start_matches('0').to_owned()
 }
 
-/// The digits of `significand / 2^shift`, rounded half to even. `shift` is positive.
+/// Formats `significand / 2^shift` as a decimal number, rounding half to even. `shift` must be
+/// positive.
 fn shifted_right(significand: u64, shift: u32) -> String {
     const SCALE: u128 = 10_u128.pow(DECIMALS as u32);
     let scaled = u128::from(significand) * SCALE;

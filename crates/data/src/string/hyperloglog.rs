@@ -1,4 +1,5 @@
-//! HyperLogLogs in the string format of Redis, so that GET and SET move them between both.
+//! Implements HyperLogLogs in Redis's string format, so that GET and SET can move them between Flin
+//! and Redis.
 //!
 //! ```text
 //! "HYLL" | 0 (dense) or 1 (sparse) | 3 unused bytes | cached estimate (8 bytes) | registers
@@ -12,16 +13,17 @@ use crate::refusal::Refusal;
 
 const INDEX_BITS: usize = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
-/// The bits of a hash in which zeros are counted.
+/// The number of hash bits in which zeros are counted.
 const RANK_BITS: usize = 64 - INDEX_BITS;
 const HEADER_BYTES: usize = 16;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 const SPARSE_BYTES_MAX: usize = 3_000 - HEADER_BYTES;
 const SPARSE_VALUE_MAX: u8 = 32;
-/// Marks the cached estimate as stale. It is never stored, so that counting is a read.
+/// The flag that marks the cached estimate as stale. Flin never stores an estimate, so that
+/// counting remains a read-only operation.
 const STALE: u64 = 1 << 63;
 
-/// Estimates the number of distinct elements, with a standard error of 0.81 %.
+/// A sketch that estimates the number of distinct elements, with a standard error of 0.81%.
 #[derive(Clone, Debug)]
 pub struct HyperLogLog {
     registers: Vec<u8>,
@@ -35,7 +37,7 @@ impl Default for HyperLogLog {
 }
 
 impl HyperLogLog {
-    /// The hash of an element: Austin Appleby's MurmurHash64A with the seed of Redis.
+    /// Hashes an element using Austin Appleby's MurmurHash64A, with the same seed as Redis.
     pub fn hash(element: &[u8]) -> u64 {
         let multiply = |word: u64| word.wrapping_mul(0xC6A4_A793_5BD1_E995);
         let mix = |word: u64| word ^ (word >> 47);
@@ -51,10 +53,11 @@ impl HyperLogLog {
         mix(multiply(mix(hash)))
     }
 
-    /// Reads a string.
+    /// Decodes a HyperLogLog from a string value.
     ///
     /// # Errors
-    /// [`Refusal::NotAHyperLogLog`] and [`Refusal::CorruptHyperLogLog`].
+    /// Returns [`Refusal::NotAHyperLogLog`] or [`Refusal::CorruptHyperLogLog`] if the value is
+    /// invalid.
     pub fn decode(value: &[u8]) -> Result<Self, Refusal> {
         match value.split_at_checked(HEADER_BYTES).map(|(header, body)| (&header[..5], body)) {
             Some((b"HYLL\0", body)) if body.len() == DENSE_BYTES => {
@@ -68,7 +71,7 @@ impl HyperLogLog {
         }
     }
 
-    /// The inverse of [`HyperLogLog::decode`].
+    /// Encodes the HyperLogLog in the format that [`HyperLogLog::decode`] reads.
     pub fn encode(&self) -> Bytes {
         let sparse = if self.is_dense { None } else { encode_sparse(&self.registers) };
         let encoding = [u8::from(sparse.is_some()), 0, 0, 0];
@@ -76,7 +79,7 @@ impl HyperLogLog {
         [&b"HYLL"[..], &encoding, &STALE.to_le_bytes(), &body].concat().into()
     }
 
-    /// Adds the element with this hash; returns whether a register changed.
+    /// Adds the element with this hash, and returns whether a register changed.
     pub(super) fn add(&mut self, hash: u64) -> bool {
         let rank = ((hash >> INDEX_BITS) | (1 << RANK_BITS)).trailing_zeros() as u8 + 1;
         let register = &mut self.registers[hash as usize % REGISTERS];
@@ -93,8 +96,8 @@ impl HyperLogLog {
         }
     }
 
-    /// The number of elements, by algorithm 6 of Ertl, "New cardinality estimation algorithms for
-    /// HyperLogLog sketches" (2017).
+    /// Estimates the number of elements, using algorithm 6 from Ertl, "New cardinality estimation
+    /// algorithms for HyperLogLog sketches" (2017).
     pub fn estimate(&self) -> i64 {
         let mut histogram = [0.0; 64];
         self.registers.iter().for_each(|register| histogram[usize::from(*register)] += 1.0);
@@ -107,13 +110,14 @@ impl HyperLogLog {
     }
 }
 
-/// The correction for the share `x` of empty registers.
+/// Computes the correction for empty registers, which make up the fraction `x` of all registers.
 fn sigma(x: f64) -> f64 {
     let powers = std::iter::successors(Some(x * x), |power| Some(power * power));
     (0..64).zip(powers).fold(x, |sum, (k, power)| sum + power * 2_f64.powi(k))
 }
 
-/// The correction for the share `1 - x` of saturated registers.
+/// Computes the correction for saturated registers, which make up the fraction `1 - x` of all
+/// registers.
 fn tau(x: f64) -> f64 {
     let roots = std::iter::successors(Some(x.sqrt()), |root| Some(root.sqrt()));
     let terms = (1..64).zip(roots).map(|(k, root)| (1.0 - root).powi(2) / 2_f64.powi(k));
@@ -148,7 +152,7 @@ fn decode_sparse(body: &[u8]) -> Option<Vec<u8>> {
     (registers.len() == REGISTERS).then_some(registers)
 }
 
-/// `None` if the registers need the dense encoding.
+/// Encodes the registers in the sparse format. Returns `None` if they require the dense format.
 fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     for run in registers.chunk_by(u8::eq) {

@@ -1,4 +1,4 @@
-//! Strings, counters included, and the expiry that every key can have.
+//! Implements strings, including counters, and the expiry that any key can have.
 
 pub(crate) mod apply;
 pub(crate) mod bitmap;

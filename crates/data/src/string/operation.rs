@@ -1,37 +1,39 @@
-//! The options of SET and EXPIRE: expiry and conditions.
+//! The expiry and condition options of SET and EXPIRE.
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 
-/// The expiry of a key after a write of its value, in milliseconds.
+/// The expiry that a key has after its value is written. Times are in milliseconds.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Expiry {
     /// No expiry.
     #[default]
     None = 0,
-    /// The old expiry (KEEPTTL).
+    /// Keeps the existing expiry (KEEPTTL).
     Keep = 1,
-    /// This long after the command's timestamp; must be positive.
+    /// Expires this long after the command's timestamp. The duration must be positive.
     In(i64) = 2,
-    /// At this time since the Unix epoch; must be positive. If it has passed, the key is removed.
+    /// Expires at this time since the Unix epoch, which must be positive. If the time has already
+    /// passed, the key is removed.
     At(i64) = 3,
 }
 
-/// When a key expires, in milliseconds. A time that has passed removes the key at once.
+/// The time at which a key expires, in milliseconds. A time in the past removes the key
+/// immediately.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpireTime {
-    /// This long after the command's timestamp; may be negative.
+    /// A duration relative to the command's timestamp, which may be negative.
     In(i64) = 2,
-    /// At this time since the Unix epoch; may be negative.
+    /// A time since the Unix epoch, which may be negative.
     At(i64) = 3,
 }
 
-/// The condition of a `Set`. The numbers are persisted.
+/// The condition of a `Set`. The discriminants are persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum Condition {
-    /// None.
+    /// No condition.
     #[default]
     Always = 0,
     /// Only if the key does not exist (NX).
@@ -40,19 +42,19 @@ pub enum Condition {
     IfPresent = 2,
 }
 
-/// The condition of an `Expire`. A key without an expiry counts as one that expires later than any
-/// other.
+/// The condition of an `Expire`. A key without an expiry is treated as having an infinitely late
+/// one.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpireCondition {
-    /// None.
+    /// No condition.
     #[default]
     Always = 0,
     /// Only if the key has no expiry.
     Nx = 1,
     /// Only if the key has an expiry.
     Xx = 2,
-    /// Only if the new expiry is later than the old one. XX and GT together mean the same.
+    /// Only if the new expiry is later than the old one. Combining XX with GT has the same effect.
     Gt = 3,
     /// Only if the new expiry is earlier than the old one.
     Lt = 4,
@@ -60,7 +62,7 @@ pub enum ExpireCondition {
     XxLt = 5,
 }
 
-/// The form of the condition of a `Set` and its flag `return_old`, which share one byte.
+/// The encoding of a `Set`'s condition and its `return_old` flag, which share one byte.
 pub(crate) struct SetFlags;
 
 impl SetFlags {

@@ -1,4 +1,4 @@
-//! Reads of strings.
+//! Serves reads of strings.
 
 use std::ops::Range;
 
@@ -66,7 +66,8 @@ pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) ->
     })
 }
 
-/// The value of the string that has `record`, unless it is too long for a reply.
+/// Returns the entire value of the string that `record` describes. Fails if the value is too long
+/// for a reply.
 pub(crate) fn whole(view: &PartitionView<'_>, key: &[u8], record: Record) -> ReadResult<Bytes> {
     match record.layout {
         Layout::Plain => Ok(record.value),
@@ -83,7 +84,8 @@ fn slice(value: &StringValue<'_>, range: Range<usize>) -> ReadResult<Bytes> {
     Ok(value.slice(range)?)
 }
 
-/// Calls `read` with the string that has `record`, which is empty without one.
+/// Calls `read` with the string that `record` describes, or with an empty string if there is no
+/// record.
 fn with_value<T>(
     view: &PartitionView<'_>,
     key: &[u8],
@@ -103,13 +105,14 @@ fn string(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Option<Record>> {
     view.record_of_kind(key, Kind::String)
 }
 
-/// The part of a string from `start` to `end` as in GETRANGE: both included, negative ones counted
-/// from the end, and one before the beginning taken as the beginning.
+/// Converts GETRANGE's inclusive `start` and `end` to a byte range. Negative indexes count from the
+/// end, and an index before the start of the string is clamped to the start.
 fn substring(length: usize, start: i64, end: i64) -> Range<usize> {
     let length = i64::try_from(length).unwrap_or(i64::MAX);
     if length == 0 || (start < 0 && end < 0 && start > end) {
         return 0..0;
     }
+
     let from_front =
         |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
     let start = from_front(start);
@@ -117,6 +120,7 @@ fn substring(length: usize, start: i64, end: i64) -> Range<usize> {
     if start > end {
         return 0..0;
     }
+
     let offset = |index: i64| usize::try_from(index).expect("from zero to the length");
     offset(start)..offset(end) + 1
 }

@@ -1,4 +1,4 @@
-//! Writes that compute a string from its old content.
+//! Applies writes that compute a string's new value from its old content.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -35,6 +35,7 @@ pub(crate) fn apply(
         },
         _ => whole_value(context, key)?,
     };
+
     let now = context.now();
     let mut entry = context.entry(key)?;
     let result = match write {
@@ -45,6 +46,7 @@ pub(crate) fn apply(
         StringWrite::BitFields(actions) => change_fields(&mut entry, &actions),
         StringWrite::AddToHyperLogLog { hashes } => add_hashes(&mut entry, old, &hashes),
     };
+
     let bytes = entry.record().map_or(0, |record| record.value.len());
     context.count_replaced_value(key, bytes);
     result
@@ -73,14 +75,14 @@ fn increment_float(entry: &mut KeyEntry<'_>, old: Option<Bytes>, by: &[u8]) -> W
     Ok(Reply::Bytes(sum))
 }
 
-/// The bytes of each field that is written.
+/// Returns the byte range of each field that is written.
 fn written(actions: Actions<'_>) -> impl Iterator<Item = Range<usize>> {
     let writes = actions.iter().filter(|(_, action)| *action != BitFieldAction::Get);
     writes.map(|(field, _)| field.bytes())
 }
 
-/// The reply to `actions` if they neither change a bit of the string with this `record` nor make it
-/// longer.
+/// Returns the reply to `actions` if they would neither change nor extend the string that `record`
+/// describes. Otherwise returns `None`.
 pub(crate) fn reply_if_unchanged(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -91,6 +93,7 @@ pub(crate) fn reply_if_unchanged(
     if written(actions).any(|bytes| bytes.end > length) {
         return Ok(None);
     }
+
     let chunks = match record.layout {
         Layout::Plain => None,
         Layout::Blocks | Layout::Pointer => context.collection(key, Kind::String)?,
@@ -113,7 +116,8 @@ pub(crate) fn reply_if_unchanged(
     Ok(Some(Reply::Array(replies)))
 }
 
-/// `None` if the bitmap stays in its record.
+/// Applies `actions` to a chunked bitmap. Returns `None` if the bitmap should remain inline in its
+/// record.
 fn change_fields_in_place(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -123,6 +127,7 @@ fn change_fields_in_place(
     if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_kept() {
         return Ok(Some(Refusal::BatchTooLarge.into()));
     }
+
     let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
     change_in_place(context, key, length, |bitmap| {
         let replies = actions.iter().map(|(field, action)| {
@@ -143,7 +148,8 @@ fn change_fields(entry: &mut KeyEntry<'_>, actions: Actions<'_>) -> WriteResult 
     if length > VALUE_BYTES_MAX {
         return Err(Refusal::ValueTooLong.into());
     }
-    // Taken out of its record, the value is only copied by the first write of a run.
+
+    // Take the value out of its record, so that only the first write in a run has to copy it.
     let mut bitmap = Vec::from(entry.set_string(Bytes::new()));
     bitmap.resize(length.max(bitmap.len()), 0);
     let results = actions.iter().map(|(field, action)| field.apply(*action, &mut bitmap));

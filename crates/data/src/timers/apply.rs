@@ -1,4 +1,4 @@
-//! The writes that fire timers, and that bring older keys into their index.
+//! Applies the writes that fire timers and that add older keys to the timer index.
 
 use crate::apply::context::ApplyContext;
 use crate::keys::{DataSize, Kind, Record};
@@ -6,15 +6,17 @@ use crate::{members, queue, stream};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// The most keys that one `IndexTimers` visits.
+/// The maximum number of keys that one `IndexTimers` visits.
 const VISITED_KEYS_MAX: usize = 1_000;
 
-/// Fires about `limit` timers of the partition. Returns a time before which no other one is due.
+/// Fires up to roughly `limit` of the partition's timers. Returns a time before which no remaining
+/// timer is due.
 pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Result<Timestamp> {
     let now = context.now();
     let mut has_fired = false;
     let mut next = now.plus_ms(1);
-    // One more than can be done, to learn where to go on.
+
+    // Fetch one more than the limit, to find out where to continue.
     for (first, key) in context.buffer.due_timers(context.state, limit + 1)? {
         let mut remaining = Some(first);
         if limit > 0 && !context.state.transactions.is_locked(&key) {
@@ -30,12 +32,13 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
         }
         next = remaining.map_or(next, |remaining| next.min(remaining));
     }
+
     context.command.has_more_timers = has_fired && next <= now;
     Ok(next)
 }
 
-/// Brings the next queues and streams from before feature level 4 into the index. It stops at one
-/// that is locked.
+/// Adds the next batch of queues and streams that predate feature level 4 to the timer index. Stops
+/// at the first one that is locked.
 pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
     let from = context.state.timers_indexed_until;
     let Some(database) = context.buffer.database_from(from) else {
@@ -49,10 +52,11 @@ pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
     let last = keys.get(VISITED_KEYS_MAX - 1);
     let mut until =
         last.map_or(DataSize::end_of(database), |(hash, _)| position(*hash).max(from + 1));
+
     for (hash, key) in keys {
         let kind = context.buffer.kind(&key)?;
         if !matches!(kind, Some(Kind::Queue | Kind::Stream))
-            || !context.buffer.record(&key)?.is_some_and(|it| it.has_unindexed_timers())
+            || !context.buffer.record(&key)?.is_some_and(|record| record.has_unindexed_timers())
         {
             continue;
         }
@@ -65,6 +69,7 @@ pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
             _ => stream::apply::set_timer(context, &key)?,
         }
     }
+
     context.state.timers_indexed_until = until;
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! What happens inside a key when its time has come: fields of a hash expire, leases and delays of
-//! a queue end, and entries of a stream outlive their retention (ADR 63).
+//! Implements timers, which trigger time-based changes inside a key: hash fields expire, queue
+//! leases and delays end, and stream entries exceed their retention period
+//! (docs/internals/queues.md).
 //!
-//! The invariant: **a key has a row in the index of timers if and only if its record has a first
+//! The invariant is that **a key has a row in the timer index if and only if its record has a first
 //! timer.**
 
 pub(crate) mod apply;

@@ -1,4 +1,4 @@
-//! What a record says about its timers.
+//! Derives timer information from a record.
 
 use flin_storage::ids::Timestamp;
 
@@ -7,22 +7,22 @@ use crate::keys::{Kind, Record};
 use crate::queue::state::QueueState;
 use crate::stream::layout::StreamState;
 
-/// The times of queues and streams in the index are multiples of this, so that the row of a busy
-/// key moves less often.
+/// The granularity of queue and stream times in the timer index. Rounding to a multiple of this
+/// value makes a busy key's row move less often.
 const STEP_MS: u64 = 100;
 
-/// The time in the index for a timer at `ms`; `None` for `u64::MAX`, which is never.
+/// Returns the index time for a timer at `ms`, or `None` for `u64::MAX`, which means never.
 pub(crate) fn indexed_time(ms: u64) -> Option<Timestamp> {
     ms.checked_next_multiple_of(STEP_MS).map(Timestamp)
 }
 
-/// The time of a timer that is due at `now_ms`, also by the index.
+/// Returns a timer time that is already due at `now_ms`, even after it is rounded for the index.
 pub(crate) fn at_once(now_ms: u64) -> u64 {
     now_ms - now_ms % STEP_MS
 }
 
 impl Record {
-    /// Its time in the index of timers.
+    /// Returns the record's time in the timer index.
     pub fn first_timer(&self) -> Option<Timestamp> {
         match self.kind {
             Kind::Queue => {
@@ -34,7 +34,8 @@ impl Record {
         }
     }
 
-    /// Whether it is a queue or a stream from before feature level 4 that belongs into that index.
+    /// Returns whether this is a queue or stream that predates feature level 4 and still needs to
+    /// be added to the timer index.
     pub(crate) fn has_unindexed_timers(&self) -> bool {
         let is_unindexed = || match self.kind {
             Kind::Queue => Some(!QueueState::decode(&self.metadata()?).ok()?.is_format_4),

@@ -1,4 +1,4 @@
-//! Writes of topics.
+//! Applies writes to topics.
 
 use bytes::Bytes;
 
@@ -15,10 +15,11 @@ use crate::topic::operation::{TopicGroupWrite, TopicWrite};
 pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWrite) -> WriteResult {
     let now_ms = context.now().0;
     let log_index = context.buffer.log_index();
-    let refuses_going_back = context.allows_format_4();
+    let rejects_rewinding = context.allows_format_4();
     let (mut topic, mut ids) =
         context.collection_with_ids(key, Kind::Topic)?.ok_or(Refusal::WrongType)?;
     let state = TopicState::of_metadata(&topic.metadata)?;
+
     let (shards, reply) = match (write, state) {
         (TopicWrite::Create { shards }, None) => (shards, Reply::Int(1)),
         (TopicWrite::Create { shards }, Some(state)) if state.shards == shards => {
@@ -34,17 +35,20 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
                 TopicGroupWrite::Leave { .. } | TopicGroupWrite::Commit { .. } => exists,
                 TopicGroupWrite::Delete => false,
             };
+
             let mut group = stored.unwrap_or_else(|| Group::new(shards));
             if let TopicGroupWrite::Commit { positions } = &write
-                && refuses_going_back
+                && rejects_rewinding
                 && positions.iter().any(|position| group.is_beyond(position))
             {
                 return Err(Refusal::PositionBehindGroup.into());
             }
+
             let reply = change(&mut group, key, write, exists, now_ms, &mut ids)?;
             if remains && !exists && topic.extent().count >= GROUPS_MAX {
                 return Err(Refusal::TooManyGroups.into());
             }
+
             if remains {
                 topic.put(name, group.encode())?;
             } else {
@@ -53,6 +57,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWri
             (shards, reply)
         }
     };
+
     topic.metadata = TopicState { shards, last_change: log_index.0 }.encode();
     topic.finish();
     Ok(reply)
@@ -71,7 +76,7 @@ fn change(
             if !exists {
                 group.seek(&start.ok_or(Refusal::NoGroup)?);
             }
-            // A member that joins again keeps its shards, even if its session has expired.
+            // A member that rejoins keeps its shards, even if its session has expired.
             group.renew_session(&member, now_ms);
             group.remove_expired(now_ms);
             let index = group.join(member, session_ms, now_ms).ok_or(Refusal::GroupFull)?;
@@ -97,6 +102,7 @@ fn change(
         }
         TopicGroupWrite::Delete => return Ok(Reply::of(exists)),
     };
+
     group.remove_expired(now_ms);
     group.assign_shards(|| ids.next());
     Ok(reply)

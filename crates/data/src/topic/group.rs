@@ -1,10 +1,10 @@
-//! The state of a topic and of its groups. A topic keeps how many shards it has, and each group as
-//! one element under its name.
+//! The state of a topic and its consumer groups. A topic stores its shard count, and stores each
+//! consumer group as one element keyed by the group's name.
 //!
-//! A shard is taken from its owner only when the owner releases it or its session expires. A member
-//! that has more than its share learns from the reply to its heartbeats which shards others wait
-//! for. So only as many shards as necessary move, and the new owner begins where the old one has
-//! committed last.
+//! A shard is only taken from its owner when the owner releases it or the owner's session expires.
+//! If a member owns more than its share, the replies to its heartbeats tell it which shards other
+//! members are waiting for. This moves as few shards as possible, and lets the new owner start at
+//! the previous owner's last commit.
 
 use std::cmp::Reverse;
 
@@ -17,21 +17,22 @@ use crate::stream::operation::EntryId;
 use crate::topic::operation::{Position, Start, shard_key};
 use crate::topic::results::{AssignedShard, GroupDescription, MemberDescription, ShardDescription};
 
-/// What a topic keeps in its record, behind the extent.
+/// The state that a topic stores in its record, after the extent.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TopicState {
     pub shards: u32,
-    /// The index of the log entry that changed a group last, so that WATCH notices every change.
+    /// The index of the last log entry that changed a consumer group. Storing it ensures that WATCH
+    /// detects every change.
     pub last_change: u64,
 }
 
-/// A group of members.
+/// A consumer group of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Group {
-    /// In the order in which they joined.
+    /// The members, in the order in which they joined.
     members: Vec<Member>,
-    /// One for each shard, in their order.
+    /// The assignment of each shard, indexed by shard number.
     shards: Vec<ShardAssignment>,
 }
 
@@ -40,18 +41,19 @@ pub(super) struct Group {
 struct Member {
     name: Bytes,
     session_ms: u64,
-    /// The time of its last heartbeat.
+    /// The time of the member's last heartbeat.
     seen_ms: u64,
 }
 
-/// Which member of a group reads a shard, and how far it has come.
+/// The member of a consumer group that reads a shard, and the progress made on that shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ShardAssignment {
-    /// The index of the owner among the members.
+    /// The owner's index in the member list.
     owner: Option<usize>,
-    /// Differs for every assignment, so that commits of earlier owners can be refused.
+    /// A number that is unique to each assignment, so that commits from previous owners can be
+    /// rejected.
     generation: u64,
-    /// The last entry that is done.
+    /// The id of the last entry that has been processed.
     committed: EntryId,
 }
 
@@ -64,12 +66,12 @@ impl Group {
         !self.members.is_empty()
     }
 
-    /// The index of a member.
+    /// Returns the index of the member with this name.
     pub fn member(&self, name: &Bytes) -> Option<usize> {
         self.members.iter().position(|member| member.name == name)
     }
 
-    /// Renews the session of a member, if there is one of this name.
+    /// Renews the session of the member with this name, if it exists.
     pub fn renew_session(&mut self, name: &Bytes, now_ms: u64) {
         if let Some(index) = self.member(name) {
             self.members[index].seen_ms = now_ms;
@@ -85,7 +87,7 @@ impl Group {
         }
     }
 
-    /// Adds a member or updates it, and returns its index; `None` if there are too many.
+    /// Adds or updates a member and returns its index. Returns `None` if the group is full.
     pub fn join(&mut self, name: Bytes, session_ms: u64, seen_ms: u64) -> Option<usize> {
         let existing = self.member(&name);
         if existing.is_none() && self.members.len() >= SHARDS_MAX as usize {
@@ -100,7 +102,7 @@ impl Group {
         Some(index)
     }
 
-    /// Removes a member. Its shards have no owner then.
+    /// Removes a member, leaving its shards without an owner.
     pub fn remove(&mut self, member: usize) {
         self.members.remove(member);
         for shard in &mut self.shards {
@@ -112,8 +114,8 @@ impl Group {
         }
     }
 
-    /// Stores how far the owner of a shard has read, renews its session, and takes the shard from
-    /// it if it asks for that. Returns false if the shard has another owner by now.
+    /// Stores the owner's position in a shard, renews the owner's session, and releases the shard
+    /// if requested. Returns `false` if the sender no longer owns the shard.
     pub fn commit(&mut self, position: &Position, now_ms: u64) -> bool {
         let Position { shard, generation, id, release } = *position;
         let Some(shard) = self.shards.get_mut(shard as usize) else { return false };
@@ -128,7 +130,8 @@ impl Group {
         true
     }
 
-    /// Whether the owner of a shard, who sends this `position`, has committed a later one.
+    /// Returns whether `position` comes from the shard's current owner and is behind the position
+    /// that is already committed.
     pub fn is_beyond(&self, position: &Position) -> bool {
         self.shards.get(position.shard as usize).is_some_and(|shard| {
             let is_owner = shard.owner.is_some() && shard.generation == position.generation;
@@ -146,7 +149,7 @@ impl Group {
         }
     }
 
-    /// Assigns each shard without an owner to the member that has the fewest.
+    /// Assigns each unowned shard to the member that has the fewest shards.
     pub fn assign_shards(&mut self, mut new_generation: impl FnMut() -> Option<u64>) {
         let mut counts = self.shard_counts();
         for shard in self.shards.iter_mut().filter(|shard| shard.owner.is_none()) {
@@ -157,29 +160,30 @@ impl Group {
         }
     }
 
-    /// How many shards each member has.
+    /// Returns the number of shards that each member owns.
     fn shard_counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.members.len()];
         self.shards.iter().filter_map(|shard| shard.owner).for_each(|owner| counts[owner] += 1);
         counts
     }
 
-    /// How many shards a member has beyond its share.
+    /// Returns the number of shards that a member owns in excess of its fair share.
     fn surplus(&self, member: usize) -> usize {
         let counts = self.shard_counts();
         let share = self.shards.len() / counts.len();
         let rest = self.shards.len() % counts.len();
-        // If the shards cannot be divided equally, the members that have the most keep one more.
+        // If the shards cannot be divided evenly, the members that own the most shards each keep
+        // one extra.
         let before =
             |other: &usize| (Reverse(counts[*other]), *other) < (Reverse(counts[member]), member);
         let members_before = (0..counts.len()).filter(before).count();
         counts[member].saturating_sub(share + usize::from(members_before < rest))
     }
 
-    /// The shards of a member as in the reply to a join. The last ones are marked as wanted by
-    /// others if it has too many.
+    /// Builds the reply to a join, which lists the member's shards. If the member owns too many,
+    /// its last shards are marked as wanted by other members.
     pub fn assignment_reply(&self, topic: &[u8], member: usize) -> Reply {
-        let own = self.shards.iter().zip(0..).filter(|(it, _)| it.owner == Some(member));
+        let own = self.shards.iter().zip(0..).filter(|(shard, _)| shard.owner == Some(member));
         let kept = own.clone().count() - self.surplus(member);
         let shards = own.enumerate().map(|(index, (assignment, shard))| AssignedShard {
             shard,
@@ -191,7 +195,7 @@ impl Group {
         Reply::Array(shards.map(Reply::of).collect())
     }
 
-    /// The whole group as in the reply to a read.
+    /// Builds the description of the whole group that a read returns.
     pub fn reply(&self, name: Bytes, now_ms: u64) -> Reply {
         let members = self.members.iter().zip(self.shard_counts()).map(|(member, count)| {
             let idle_ms = now_ms.saturating_sub(member.seen_ms);

@@ -1,4 +1,5 @@
-//! Topics: several streams, their shards, and groups whose members share the shards among them.
+//! Implements topics. A topic consists of several streams, called shards, and of consumer groups
+//! whose members divide the shards among themselves.
 
 pub(crate) mod apply;
 mod group;

@@ -1,8 +1,8 @@
-//! The reads and writes of topics.
+//! Defines the read and write operations on topics.
 //!
-//! A topic consists of several streams, its shards, and of groups whose members share them. Every
-//! shard is assigned to one member of a group, which commits how far it has read. The entries
-//! themselves are in the streams that [`shard_key`] names.
+//! A topic consists of several streams, called shards, and of consumer groups whose members share
+//! them. Within a group, every shard is assigned to one member, which commits its read position.
+//! The entries themselves are stored in the streams named by [`shard_key`].
 
 use bytes::Bytes;
 
@@ -11,104 +11,109 @@ use crate::limits::{SESSION_MS, SHARDS_MAX};
 use crate::refusal::{Refusal, check_key, check_name};
 use crate::stream::operation::EntryId;
 
-/// The key of the stream that is this shard of a topic: `orders[0]` for the first one of `orders`.
+/// Returns the key of the stream that stores a topic's shard. For example, the first shard of
+/// `orders` is `orders[0]`.
 pub fn shard_key(topic: &[u8], shard: u32) -> Bytes {
     Bytes::from([topic, format!("[{shard}]").as_bytes()].concat())
 }
 
-/// The key of a queue's shard. The first one is the queue itself.
+/// Returns the key of a queue's shard. The first shard is the queue itself.
 pub fn queue_shard_key(queue: &Bytes, shard: u32) -> Bytes {
     if shard == 0 { queue.clone() } else { shard_key(queue, shard) }
 }
 
-/// The inverse of [`shard_key`]; `None` for a key that has not the name of a shard.
+/// Splits a key created by [`shard_key`] into its name and shard number. Returns `None` if the key
+/// is not a shard name.
 pub fn split_shard(key: &Bytes) -> Option<(Bytes, u32)> {
-    let (name, number) = key.strip_suffix(b"]")?.split_at(key.iter().rposition(|it| *it == b'[')?);
+    let (name, number) =
+        key.strip_suffix(b"]")?.split_at(key.iter().rposition(|byte| *byte == b'[')?);
     let shard = str::from_utf8(&number[1..]).ok()?.parse().ok()?;
     (shard_key(name, shard) == *key).then(|| (key.slice(..name.len()), shard))
 }
 
-/// A write of a topic.
+/// A write operation on a topic.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicWrite {
-    /// Creates the topic with 1 to [`SHARDS_MAX`] shards. Returns `Int`: 1, or 0 if it exists with
-    /// as many shards.
+    /// Creates the topic with 1 to [`SHARDS_MAX`] shards. Returns `Int`: 1, or 0 if it already
+    /// exists with the same number of shards.
     Create { shards: u32 } = 1,
-    /// A write of the group `name`, which defines the reply.
+    /// Modifies the consumer group `name`. The inner write defines the reply.
     Group { name: Bytes, write: TopicGroupWrite } = 2,
 }
 
-/// Where a group begins to read.
+/// The position at which a consumer group starts reading.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// After this id in every shard.
     After(EntryId) = 1,
-    /// After one id for each shard; a shard without one is read from the beginning.
+    /// After a separate id for each shard. A shard without an id is read from the beginning.
     AfterEach(Vec<EntryId>) = 2,
 }
 
-/// A write of a group, which is created with its first member.
+/// A write operation on a topic's consumer group. A group is created when its first member joins.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicGroupWrite {
-    /// Adds a member, or renews its session. Returns an `Array` of its shards, each an `Array` of
-    /// the fields in [`TopicGroupWrite::SHARE`].
+    /// Adds a member or renews its session. Returns an `Array` of the member's shards, each of
+    /// which is an `Array` of the fields in [`TopicGroupWrite::SHARE`].
     Join {
         member: Bytes,
         /// The session timeout in milliseconds, within [`SESSION_MS`].
         session_ms: u64,
-        /// Where a new group begins to read; `None`: the group must exist.
+        /// The position at which a new group starts reading, or `None` if the group must already
+        /// exist.
         start: Option<Start>,
     } = 1,
-    /// Removes a member. Returns `Int`: 1, or 0 if there was none.
+    /// Removes a member. Returns `Int`: 1, or 0 if it did not exist.
     Leave { member: Bytes } = 2,
-    /// Commits how far shards have been read. Returns an `Array` of `Int`: 1, or 0 for a shard that
-    /// has another owner by now.
+    /// Commits the read positions of shards. Returns an `Array` with an `Int` for each shard: 1, or
+    /// 0 if the sender no longer owns the shard.
     Commit { positions: Vec<Position> } = 3,
-    /// Changes the position of the group, or creates it. Returns `Ok`; refused while the group has
-    /// members.
+    /// Changes the group's position, creating the group if necessary. Returns `Ok`. The write is
+    /// rejected while the group has members.
     Seek { start: Start } = 4,
-    /// Removes the group. Returns `Int`: 1, or 0 if there was none.
+    /// Removes the group. Returns `Int`: 1, or 0 if it did not exist.
     Delete = 5,
 }
 
-/// How far a member has read a shard.
+/// A member's read position in a shard.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The number of the shard.
+    /// The shard number.
     pub shard: u32,
     /// The generation of the assignment.
     pub generation: u64,
-    /// The last entry that is done. 0-0 changes nothing, and any other id before the last commit is
-    /// refused.
+    /// The id of the last entry that has been processed. 0-0 leaves the position unchanged, and any
+    /// other id before the last commit is rejected.
     pub id: EntryId,
     /// Whether the member releases the shard.
     pub release: bool,
 }
 
-/// A read of a topic.
+/// A read operation on a topic.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicRead {
-    /// Returns `Int`: the number of shards; `Nil` if the key does not hold a topic.
+    /// Returns `Int`: the number of shards, or `Nil` if the key does not hold a topic.
     Shards = 1,
-    /// Returns a [`GroupDescription`](crate::operation::GroupDescription) of each group, by name.
+    /// Returns a [`GroupDescription`](crate::operation::GroupDescription) for each consumer group,
+    /// ordered by name.
     Groups = 2,
-    /// Returns one group.
+    /// Returns the description of a single consumer group.
     Group { name: Bytes } = 3,
 }
 
 impl TopicGroupWrite {
-    /// The fields of a shard in the reply to a join.
+    /// The fields that describe a shard in the reply to a join.
     pub const SHARE: &'static [&'static str] =
         &["shard", "stream", "generation", "position", "wanted"];
 }
 
 impl TopicRead {
-    /// The fields of a member.
+    /// The fields that describe a member.
     pub const MEMBER: &'static [&'static str] = &["name", "shards", "idle"];
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {

@@ -1,4 +1,4 @@
-//! Reads of topics.
+//! Serves reads of topics.
 
 use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
@@ -14,12 +14,14 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> Re
     {
         return Ok(Reply::Nil);
     }
+
     let topic = view.collection(key, Kind::Topic)?;
     let state = TopicState::of_metadata(&topic.metadata)?.ok_or(Refusal::NoTopic)?;
     let group_reply = |name, mut group: Group| {
         group.remove_expired(view.now.0);
         group.reply(name, view.now.0)
     };
+
     Ok(match read {
         TopicRead::Shards => Reply::Int(i64::from(state.shards)),
         TopicRead::Groups => {

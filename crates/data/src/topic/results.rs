@@ -1,4 +1,4 @@
-//! The results of operations on topics.
+//! The result types of topic operations.
 
 use bytes::Bytes;
 
@@ -6,18 +6,18 @@ use crate::reply::Reply;
 use crate::reply_form::reply_array;
 use crate::stream::operation::EntryId;
 
-/// A shard as its owner gets it when it joins a group.
+/// A shard assignment, which a member receives when it joins a consumer group.
 #[derive(Debug, PartialEq)]
 pub struct AssignedShard {
-    /// The number of the shard.
+    /// The shard number.
     pub shard: u32,
-    /// Its key.
+    /// The key of the shard's stream.
     pub stream: Bytes,
-    /// The generation of the assignment, which commits have to name.
+    /// The generation of the assignment, which commits must include.
     pub generation: u64,
     /// The id of the last committed entry.
     pub position: EntryId,
-    /// Whether another member waits for the owner to release it.
+    /// Whether another member is waiting for the owner to release the shard.
     pub wanted: bool,
 }
 reply_array! { AssignedShard: shard, stream, generation, position, wanted }
@@ -25,11 +25,11 @@ reply_array! { AssignedShard: shard, stream, generation, position, wanted }
 /// A consumer group of a topic.
 #[derive(Debug, PartialEq)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The consumer group's name.
     pub name: Bytes,
-    /// Its members, in the order in which they joined.
+    /// The members, in the order in which they joined.
     pub members: Vec<MemberDescription>,
-    /// All shards of the topic, by number.
+    /// All of the topic's shards, ordered by number.
     pub shards: Vec<ShardDescription>,
 }
 reply_array! { GroupDescription: name, members, shards }
@@ -37,21 +37,21 @@ reply_array! { GroupDescription: name, members, shards }
 /// A member of a consumer group.
 #[derive(Debug, PartialEq)]
 pub struct MemberDescription {
-    /// Its name.
+    /// The member's name.
     pub name: Bytes,
-    /// How many shards it reads.
+    /// The number of shards that the member reads.
     pub shards: u32,
-    /// The time since its last request.
+    /// The time since the member's last request.
     pub idle_ms: u64,
 }
 reply_array! { MemberDescription: name, shards, idle_ms }
 
-/// Which member of a group reads a shard, and how far the group has read it.
+/// A shard's owner and read position within a consumer group.
 #[derive(Debug, PartialEq)]
 pub struct ShardDescription {
-    /// The number of the shard.
+    /// The shard number.
     pub shard: u32,
-    /// The name of that member, if there is one.
+    /// The name of the member that reads the shard, if any.
     pub owner: Option<Bytes>,
     /// The id of the last committed entry.
     pub position: EntryId,

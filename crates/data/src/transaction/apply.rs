@@ -23,6 +23,7 @@ pub(crate) fn apply(
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
     let was_staging = table.last_page(id).is_some();
+
     let status = match (write, phase) {
         (TransactionWrite::Forget { by_coordinator }, Some(Phase::Committed)) => {
             table.entries.remove(&id);
@@ -48,8 +49,8 @@ pub(crate) fn apply(
         (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
         (TransactionWrite::PrepareFlush(share), _) => flush::prepare(context, id, *share),
         (TransactionWrite::Inquire { after }, _) => {
-            // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone
-            // needs no cleaning up.
+            // The transaction's `Prepare` may still be in flight. A fence keeps it out and, unlike
+            // a tombstone, does not need to be cleaned up.
             table.entries.remove(&id);
             if !is_active(Bug::InquireWithoutFence) {
                 table.fence = index;
@@ -57,9 +58,11 @@ pub(crate) fn apply(
             if table.expired > after { Status::Forgotten } else { Status::Aborted }
         }
     };
+
     if was_staging && context.state.transactions.last_page(id).is_none() {
         staging::discard(context, id)?;
     }
+
     if !context.state.transactions.is_used() {
         context.state.transactions.fence = index;
         context.buffer.version_all_kinds();
@@ -67,8 +70,8 @@ pub(crate) fn apply(
     Ok(Vote { status, index }.into_reply())
 }
 
-/// Wait-die (Rosenkrantz, Stearns and Lewis, 1978): a transaction never waits for an older one that
-/// may itself wait, so there is no deadlock.
+/// Locks `keys` using the wait-die scheme (Rosenkrantz, Stearns and Lewis, 1978). A transaction
+/// never waits for an older transaction that might itself be waiting, so deadlocks cannot occur.
 fn lock(
     table: &mut TransactionTable,
     id: TransactionId,
@@ -85,6 +88,7 @@ fn lock(
         let dies = holders.any(|(other, entry)| *other < id && entry.phase == Phase::Running);
         return if dies { Status::Aborted } else { Status::Busy };
     }
+
     let running = Participation::new(Phase::Running, Vec::new(), index);
     let last_page = table.last_page(id);
     table.entries.insert(id, Participation { locked, last_page, ..running });
@@ -96,6 +100,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     let changed = KeySet::new(share.changes.iter().map(|change| &change.key));
     let table = &mut context.state.transactions;
     let last_page = table.entries.remove(&id).and_then(|running| running.last_page);
+
     let conflicts = |other: &Participation| match other.phase {
         Phase::Running => other.locked.intersects(&locked),
         _ if other.is_flush() => share.marks.iter().any(|(key, _)| other.flushes(key)),
@@ -108,10 +113,13 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     {
         return Ok(Status::Aborted);
     }
+
+    // A transaction with a single participant commits immediately. Otherwise, store its changes as
+    // intents until the outcome is known.
     let Prepare { participants, changes, ids_given, .. } = share;
     let index = context.buffer.log_index();
     let (status, entry) = if participants.len() == 1 {
-        // The transaction may have made its ids of this entry's index.
+        // The transaction may have derived its ids from this entry's index.
         context.command.ids_given = context.command.ids_given.max(ids_given.into());
         install(context, id, changes)?;
         (Status::Committed, Participation::new(Phase::Committed, participants, index))
@@ -121,6 +129,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
         let prepared = Participation::new(Phase::Prepared, participants, index);
         (Status::Prepared, Participation { locked, changed, intent_rows, last_page, ..prepared })
     };
+
     context.state.transactions.entries.insert(id, entry);
     Ok(status)
 }
@@ -146,6 +155,7 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
     let Some(entry) = context.state.transactions.entries.remove(&id) else {
         return Ok(Status::Forgotten);
     };
+
     let changes = context.intents.remove(context.buffer.reader, id, entry.intent_rows)?;
     if !commit || entry.phase == Phase::Running {
         return Ok(Status::Aborted);
@@ -153,6 +163,7 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
     if let Some(flush) = entry.flush {
         return flush::step(context, id, entry, flush);
     }
+
     let table = &mut context.state.transactions;
     table.commits += u64::from(!changes.is_empty());
     if !is_active(Bug::ForgetOutcomeEarly) {

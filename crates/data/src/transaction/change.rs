@@ -1,34 +1,35 @@
-//! The effects of a transaction, as rows. They depend neither on time nor on chance, so making them
-//! cannot fail.
+//! The effects of a transaction, expressed as rows. They do not depend on time or randomness, so
+//! applying them cannot fail.
 
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::keys::{Extent, Record};
 
-/// What a transaction does to one key.
+/// The change that a transaction makes to one key.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
-    /// The key.
+    /// The key to change.
     pub key: Bytes,
-    /// Its new record; `None` removes it.
+    /// The key's new record, or `None` to remove the key.
     pub record: Option<Record>,
-    /// Whether all elements are removed first.
+    /// Whether all existing elements are removed first.
     pub(crate) clears: bool,
-    /// Elements that are put (`Some`) or removed (`None`).
+    /// The elements to write (`Some`) or remove (`None`).
     pub(crate) elements: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl KeyChange {
-    /// How many elements have to be [staged](super::staging) for it. That is so if it replaces all
-    /// elements and brings none, although its record counts some.
+    /// Returns the number of elements that must be [staged](super::staging) for this change.
+    /// Staging is required if the change replaces all elements and contains none itself, although
+    /// its record has a nonzero element count.
     pub(crate) fn staged_elements(&self) -> Option<u64> {
         let record = self.record.as_ref().filter(|_| self.clears && self.elements.is_empty())?;
         Some(record.extent().count).filter(|count| *count > 0)
     }
 
-    /// About how much memory its rows take in a write buffer.
+    /// Estimates the memory that the change's rows use in a write buffer.
     pub(crate) fn size_bytes(&self) -> usize {
         let element = |(element, value): &(Bytes, Option<Bytes>)| {
             8 + element.len() + value.as_ref().map_or(0, Bytes::len)
@@ -39,7 +40,7 @@ impl KeyChange {
     }
 }
 
-/// In a change, a record is a byte string with its persisted form.
+/// Within a change, a record is encoded as a byte string that contains its persisted form.
 impl Wire for Record {
     fn put(&self, out: &mut impl Encoder) {
         out.byte_string(self.size_bytes(), |bytes| self.write(bytes));

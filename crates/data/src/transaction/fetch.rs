@@ -1,4 +1,4 @@
-//! How a coordinator asks a replica for the rows of a key.
+//! The request and reply with which a coordinator fetches a key's rows from a replica.
 
 use bytes::Bytes;
 
@@ -8,31 +8,32 @@ use crate::reply::{PairPage, Reply};
 use flin_storage::ids::{LogIndex, Timestamp};
 use flin_storage::merge::Direction;
 
-/// Which rows of a key are wanted besides its record.
+/// The rows to fetch in addition to a key's record.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fetch {
-    /// None.
+    /// No additional rows.
     Record = 1,
-    /// This element.
+    /// A single element.
     Element(Bytes) = 2,
-    /// A page of at most `limit` elements with `from <= element < to`, or without `to` up to the
-    /// last one. `direction` says at which end the page begins.
+    /// A page of up to `limit` elements with `from <= element < to`. Without `to`, the range
+    /// extends through the last element. `direction` determines which end of the range the page
+    /// starts from.
     Range { from: Bytes, to: Option<Bytes>, direction: Direction, limit: u32 } = 3,
 }
 
-/// The reply to a [`Fetch`], all of one moment.
+/// The reply to a [`Fetch`]. All fields are read at the same point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {
-    /// The last entry that the replica has applied.
+    /// The index of the last entry that the replica has applied.
     pub applied: LogIndex,
     pub(super) index_offset: u64,
     pub(super) time: Timestamp,
     pub(super) record: Option<Record>,
-    /// The elements. If others may follow, `next` is the last of these.
+    /// The fetched elements. If more may follow, `next` is the last element in this page.
     pub(super) page: PairPage,
-    /// Only from a partition whose entries are all of feature level 3 from now on: the mark of the
-    /// key if it is absent, else 0.
+    /// The key's version if the key is absent, and 0 otherwise. This is only set by a partition
+    /// whose future entries will all be at feature level 3 or higher.
     pub(super) absent_mark: Option<u64>,
 }
 
@@ -49,7 +50,7 @@ impl Rows {
         Reply::Array(parts.into_iter().chain(mark).collect())
     }
 
-    /// The rows in a reply; `None` if it has another form.
+    /// Parses the rows from a reply. Returns `None` if the reply has a different format.
     pub fn from_reply(reply: Reply) -> Option<Rows> {
         let Reply::Array(mut parts) = reply else { return None };
         let mark = parts.pop_if(|last| matches!(last, Reply::Int(_)));
@@ -59,6 +60,7 @@ impl Rows {
         else {
             return None;
         };
+
         let record = match record {
             Reply::Bytes(record) => Some(Record::parse(&record)?),
             _ => None,

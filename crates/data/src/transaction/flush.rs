@@ -1,13 +1,16 @@
-//! `FLUSHALL` and `FLUSHDB` as a transaction of all partitions (ADR-0050).
+//! Implements `FLUSHALL` and `FLUSHDB` as a transaction across all partitions
+//! (docs/internals/transactions.md).
 //!
-//! A flush reads nothing, so it has nothing to validate and has no conflicts: it prepares behind
-//! the transactions that are prepared already, and locks all keys of its databases. It may have
-//! more keys to remove than one entry should, so `Finish` is repeated until it is done.
+//! A flush reads nothing, so it has nothing to validate and never conflicts. It prepares behind the
+//! transactions that are already prepared, and locks all keys in its databases. It may need to
+//! remove more keys than a single entry should, so `Finish` is repeated until the flush is
+//! complete.
 //!
-//! The invariant: **another transaction comes before the flush in all its partitions, or after it
-//! in all.** One that has prepared before it somewhere has read all its partitions before the flush
-//! was committed. So the last step of the flush raises the fence, which that transaction cannot
-//! pass where it has not prepared yet.
+//! The invariant is that **any other transaction is ordered either before the flush in all of its
+//! partitions, or after the flush in all of them.** A transaction that prepared before the flush in
+//! some partition must have read all of its partitions before the flush committed. The last step of
+//! the flush therefore raises the fence, which stops that transaction from preparing in any
+//! partition where it has not prepared yet.
 
 use std::cmp::Ordering;
 
@@ -20,7 +23,7 @@ use crate::transaction::operation::{PrepareFlush, Status};
 use crate::transaction::table::{Flush, Participation, Phase, TransactionId};
 use flin_storage::engine::Result;
 
-/// The most keys that one `Finish` removes one by one.
+/// The maximum number of keys that one `Finish` removes individually.
 const STEP_KEYS: usize = 1_000;
 
 pub(super) fn prepare(
@@ -31,7 +34,7 @@ pub(super) fn prepare(
     if context.state.role.refusal().is_some() {
         return Status::Aborted;
     }
-    // Only emptying all databases abandons a restore.
+    // Only a flush of all databases abandons a restore.
     if context.state.restore.is_running && database.is_some() {
         return Status::Restoring;
     }
@@ -44,8 +47,8 @@ pub(super) fn prepare(
     Status::Prepared
 }
 
-/// Takes the next step of a committed flush, of which `entry` is the record. Returns
-/// [`Status::Committed`] after the last.
+/// Performs the next step of a committed flush, whose transaction table entry is `entry`. Returns
+/// [`Status::Committed`] after the last step.
 pub(super) fn step(
     context: &mut ApplyContext<'_>,
     id: TransactionId,
@@ -60,6 +63,7 @@ pub(super) fn step(
         table.entries.insert(id, entry);
         return Ok(Status::Busy);
     }
+
     table.commits += 1;
     context.command.effects.has_flushed = true;
     if flush.database.is_none() {
@@ -72,6 +76,7 @@ pub(super) fn step(
         table.entries.insert(id, Participation { flush: Some(flush), ..entry });
         return Ok(Status::Prepared);
     }
+
     if !is_active(Bug::FlushWithoutFence) {
         table.fence = context.buffer.log_index();
     }
@@ -79,21 +84,21 @@ pub(super) fn step(
     Ok(Status::Committed)
 }
 
-/// Removes the next keys, and returns whether they were the last.
+/// Removes the next batch of keys, and returns whether the flush is complete.
 fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool> {
-    let mut room = STEP_KEYS;
+    let mut remaining = STEP_KEYS;
     for database in context.buffer.flush_unless_shared(&Database::selected(flush.database)) {
         let position = match database.cmp(&flush.next.0) {
             Ordering::Less => continue,
             Ordering::Equal => flush.next.1,
             Ordering::Greater => 0,
         };
-        for (hash, key) in context.buffer.keys_by_hash(database, position, room)? {
+        for (hash, key) in context.buffer.keys_by_hash(database, position, remaining)? {
             context.entry_without_value(&key)?.remove();
             flush.next = (database, hash);
-            room -= 1;
+            remaining -= 1;
         }
-        if room == 0 {
+        if remaining == 0 {
             return Ok(false);
         }
     }

@@ -1,5 +1,5 @@
-//! A transaction that a leader runs in its open entry. Its operations are function calls on the
-//! rows of the group's partitions.
+//! Runs a transaction in a leader's open entry. Its operations are plain function calls on the rows
+//! of the Raft group's partitions.
 
 use std::borrow::Cow;
 use std::mem;
@@ -19,17 +19,17 @@ use crate::reply::Reply;
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
 
-/// About the memory that a used key takes beside its name.
+/// The approximate memory overhead of tracking a used key, excluding its name.
 const USED_KEY_BYTES: usize = 96;
 
-/// Decides whether the operations of a transaction may run in an entry now.
+/// A policy that decides whether a transaction's operations may currently run in an entry.
 pub trait Admission {
-    /// Precedes each read of `keys`, and each `write`.
+    /// Admits or rejects access to `keys`. It is called before each read and before each `write`.
     fn admit_keys(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<(), Abort>;
 
-    /// Precedes each write, which will remove so many rows. `is_sliced` says whether the
-    /// [time slice](Transaction::begin_slice) has begun. A short one limits the rows by itself, and
-    /// they are not counted then.
+    /// Admits or rejects a write that will remove `removed_rows` rows. `is_sliced` indicates
+    /// whether the [time slice](Transaction::begin_slice) has begun. A short slice already bounds
+    /// the number of rows, so they are not counted in that case.
     fn admit_write(
         &mut self,
         partition: PartitionId,
@@ -46,18 +46,18 @@ struct InEntry<'e, 'a> {
     slice: Option<Slice>,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
-    /// About the memory of `used`.
+    /// The approximate memory usage of `used`.
     used_bytes: usize,
-    /// The engine has failed.
+    /// The storage engine's error, if it has failed.
     failure: Option<EngineError>,
 }
 
 impl OpenEntry<'_> {
-    /// Runs `body` as a transaction at the time of `partition`; if that aborts, the entry is as
-    /// before. `source` serves the reads of other groups.
+    /// Runs `body` as a transaction at the current time of `partition`. If the transaction aborts,
+    /// its changes to the entry are rolled back. `source` serves reads of other Raft groups.
     ///
     /// # Errors
-    /// Those of the engine; the entry is then of no use.
+    /// Returns storage engine errors, after which the entry is unusable.
     pub fn run(
         &mut self,
         partitioner: &Partitioner,
@@ -93,7 +93,7 @@ impl OpenEntry<'_> {
 }
 
 impl InEntry<'_, '_> {
-    /// Admits a read of `keys` or a `write`, and returns their partition.
+    /// Admits a read of `keys` or a `write`, and returns the partition that the keys belong to.
     fn admit(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<PartitionId, Abort> {
         let steps = match self.slice {
             Some(_) => OPERATION_STEPS + write.map_or(0, Write::size_bytes) / STEP_BYTES,
@@ -106,8 +106,8 @@ impl InEntry<'_, '_> {
         if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
-        // The partitions change their roles one by one, and a transaction must not go on in the
-        // others.
+        // Partitions change roles one at a time. Abort here so that the transaction does not
+        // continue in the partitions that are still open.
         if let Some(refusal) = self.entry.refusal(partition) {
             return Err(Abort::Closed(refusal));
         }
@@ -126,7 +126,8 @@ impl InEntry<'_, '_> {
         }
     }
 
-    /// Tells the end of the time slice from a failure of the engine.
+    /// Converts an engine result, distinguishing an exhausted time slice from a storage engine
+    /// failure.
     fn in_time<T>(&mut self, result: engine::Result<T>) -> Result<T, Abort> {
         if self.entry.reader.is_exceeded() {
             return Err(Abort::Declined);
@@ -139,7 +140,7 @@ impl InEntry<'_, '_> {
 
     fn checked(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
         match self.in_time(result)? {
-            // The limit is that of the whole entry, and others have used it up.
+            // The limit applies to the whole entry, and other requests have used it up.
             Reply::Refused(Refusal::BatchTooLarge) => Err(Abort::Declined),
             reply => Ok(reply),
         }
@@ -182,7 +183,9 @@ impl Scope for InEntry<'_, '_> {
         let result = self.entry.write(partition, write);
         let log = self.entry.event_log();
         log.is_enabled = was_enabled;
-        // The partition itself reports what has expired.
+
+        // Forward the write's events to the transaction, except for expiries, which the partition
+        // reports itself.
         for event in log.events.extract_if(earlier.., |event| event.name != "expired") {
             call.event_log.record(&event.key, event.name);
         }
@@ -225,7 +228,11 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes> {
-        self.used.iter().filter(|(_, of)| **of == partition).map(|(key, _)| key.clone()).collect()
+        self.used
+            .iter()
+            .filter(|(_, owner)| **owner == partition)
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     fn renames(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Write intents: the changes of prepared transactions, stored until their outcome is known.
+//! Write intents, which store a prepared transaction's changes until its outcome is known.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use crate::transaction::table::TransactionId;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-/// The most bytes of one row, so that each fits into a frame of a snapshot.
+/// The maximum size of one row, which ensures that every row fits in a snapshot frame.
 const ROW_BYTES_MAX: usize = 1 << 20;
 
-/// The intents of a partition while a run of entries is applied.
+/// A partition's intents while a run of entries is being applied.
 pub(crate) struct Intents {
     partition: PartitionId,
-    /// The rows that the run has put (`Some`) or removed (`None`).
+    /// The rows that the run has written (`Some`) or removed (`None`).
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
 
@@ -26,7 +26,7 @@ impl Intents {
         Intents { partition, changed: BTreeMap::new() }
     }
 
-    /// Stores the changes of a transaction; returns the number of rows.
+    /// Stores a transaction's changes, and returns the number of rows used.
     pub fn store(&mut self, id: TransactionId, changes: &Vec<KeyChange>) -> u32 {
         if changes.is_empty() {
             return 0;
@@ -40,7 +40,7 @@ impl Intents {
         rows
     }
 
-    /// Removes the changes of a transaction and returns them.
+    /// Removes a transaction's stored changes and returns them.
     pub fn remove(
         &mut self,
         reader: &dyn Reader,
@@ -50,6 +50,7 @@ impl Intents {
         if rows == 0 {
             return Ok(Vec::new());
         }
+
         let mut bytes = Vec::new();
         for row in 0..rows {
             let key = self.key(id, row);
@@ -59,6 +60,7 @@ impl Intents {
             };
             bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.partition))?);
         }
+
         Decoder::new(bytes.into()).take().map_err(|_| unreadable_record(self.partition))
     }
 

@@ -1,16 +1,17 @@
-//! Transactions. A short one in one raft group runs in its leader's [open
-//! entry](crate::apply::OpenEntry::run). All others use optimistic concurrency control with a
-//! parallel commit (ADR-0035).
+//! Implements transactions. A short transaction within one Raft group runs in the leader's [open
+//! entry](crate::apply::OpenEntry::run). All other transactions use optimistic concurrency control
+//! with a parallel commit (docs/internals/transactions.md).
 //!
-//! Their coordinator, which is any node, runs a [`Transaction`] on a [`Workspace`]: the state
-//! machine executes its operations there on rows that it [fetches](Fetch) from replicas. That
-//! leaves the versions of the keys that were read, and the changes. Each partition gets its share
-//! in a [`Prepare`], checks the versions, locks the keys and stores the changes.
+//! Any node can coordinate an optimistic transaction. The coordinator runs the [`Transaction`] in a
+//! [`Workspace`], where the state machine executes its operations on rows that are [fetched](Fetch)
+//! from replicas. The result is a set of changes, plus the versions of the keys that were read.
+//! Each partition receives its share in a [`Prepare`], validates the versions, locks the keys and
+//! stores the changes.
 //!
-//! The invariant: **a transaction is committed if and only if all its participants have prepared
-//! it.** So anybody can find out its outcome, with [`TransactionWrite::Inquire`], and tell the
-//! participants with [`TransactionWrite::Finish`]. Until then nobody changes its keys, and nobody
-//! reads those that it changes.
+//! The invariant is that **a transaction is committed if and only if all of its participants have
+//! prepared it.** Any node can therefore determine the outcome with [`TransactionWrite::Inquire`]
+//! and pass it to the participants with [`TransactionWrite::Finish`]. Until then, no other request
+//! can modify the transaction's keys or read the keys that it modifies.
 
 pub(crate) mod apply;
 pub(crate) mod change;

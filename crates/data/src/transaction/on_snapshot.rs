@@ -1,4 +1,4 @@
-//! A transaction that only reads, on the rows of one moment.
+//! Runs a read-only transaction on a point-in-time snapshot.
 
 use std::borrow::Cow;
 
@@ -17,7 +17,8 @@ use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Slice, Transaction};
 
-/// Executes a read of a partition on the given rows; `None` if only an executor can answer it.
+/// A callback that executes a read of a partition on the given rows. It returns `None` if only an
+/// executor can answer the read.
 type ReadRows<'a> =
     dyn FnMut(&dyn Reader, PartitionId, &Read) -> engine::Result<Option<Reply>> + 'a;
 
@@ -29,11 +30,11 @@ struct OnSnapshot<'a, 'r> {
     failure: Option<EngineError>,
 }
 
-/// Runs `body` at the time `now`. `read` executes its reads
-/// on the rows of `snapshot`. A write is [declined](Abort::Declined).
+/// Runs `body` as a transaction at the time `now`. `read` executes the transaction's reads on
+/// `snapshot`. Writes are [declined](Abort::Declined).
 ///
 /// # Errors
-/// Those of `read`.
+/// Returns any error from `read`.
 pub fn run_on_snapshot(
     snapshot: &dyn Reader,
     partitioner: &Partitioner,

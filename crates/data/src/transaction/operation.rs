@@ -9,134 +9,139 @@ use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::Fetch;
 use flin_storage::ids::{LogIndex, PartitionId};
 
-/// A step of the commit protocol. Each returns a [`Vote`].
+/// A step of the commit protocol. Every step returns a [`Vote`].
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionWrite {
-    /// Keeps others from changing keys that the transaction is going to read: all of them or none.
+    /// Prevents other requests from modifying the keys that the transaction is about to read.
+    /// Either all of the keys are locked or none are.
     Lock { keys: Vec<Bytes> } = 1,
-    /// Releases the locks of a transaction unless it has prepared, which it may still do.
+    /// Releases the transaction's locks unless it has prepared. The transaction may still prepare
+    /// afterwards.
     Unlock = 6,
-    /// Stages a page of a [large value](super::PagedCopy), and shows that the transaction still
-    /// needs its locks. It may be repeated. Returns [`Status::Locked`], or [`Status::Aborted`] if
-    /// the locks or earlier pages are lost.
+    /// Stages a page of a [large value](super::PagedCopy), and signals that the transaction still
+    /// needs its locks. This step is safe to retry. Returns [`Status::Locked`], or
+    /// [`Status::Aborted`] if the locks or earlier pages have been lost.
     Stage(Page) = 8,
-    /// Validates and locks. The only participant of a transaction commits at once. It is sent only
-    /// once with one id.
+    /// Validates the transaction and locks its keys. If this partition is the only participant, the
+    /// transaction commits immediately. This step is only sent once for each id.
     Prepare(Box<Prepare>) = 2,
-    /// Locks whole databases in order to empty them. It is sent only once with one id.
+    /// Locks entire databases in order to flush them. This step is only sent once for each id.
     PrepareFlush(Box<PrepareFlush>) = 7,
-    /// Returns whether the transaction has prepared. If it has not, it never will. `after` is an
-    /// index before its `Prepare`.
+    /// Returns whether the transaction has prepared, and guarantees that it never will if it has
+    /// not. `after` is a log index that precedes its `Prepare`.
     Inquire { after: LogIndex } = 3,
-    /// Makes the changes if all participants have prepared (`commit`), else drops them, and
-    /// releases the locks. For a flush it has to be repeated while it returns [`Status::Prepared`]
-    /// or [`Status::Busy`].
+    /// Applies the changes if all participants have prepared (`commit`) or discards them otherwise,
+    /// and then releases the locks. For a flush, this step must be repeated as long as it returns
+    /// [`Status::Prepared`] or [`Status::Busy`].
     Finish { commit: bool } = 4,
-    /// Drops the outcome of a transaction that all participants have finished. `by_coordinator`:
-    /// its coordinator says so, and therefore knows the outcome.
+    /// Discards the outcome of a transaction that all participants have finished. `by_coordinator`
+    /// means that the request comes from the transaction's coordinator, which therefore knows the
+    /// outcome.
     Forget { by_coordinator: bool } = 5,
 }
 
-/// Elements of a collection, in their order.
+/// A page of a collection's elements, in order.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// How many come before them.
+    /// The number of elements that precede this page.
     pub offset: u64,
-    /// Each with its value.
+    /// The elements, each with its value.
     pub elements: Vec<(Bytes, Bytes)>,
 }
 
-/// Stands in a [`Prepare`] for the mark 0 of a watched key.
+/// The value that represents a watched key's version 0 in a [`Prepare`].
 pub(super) const NEVER_REMOVED: u64 = 1;
 
 /// One partition's share of a transaction.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepare {
-    /// All partitions of the transaction.
+    /// All partitions that participate in the transaction.
     pub participants: Vec<PartitionId>,
-    /// The least applied index at which it read this partition.
+    /// The lowest applied index at which the transaction read this partition.
     pub read_index: LogIndex,
-    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it
-    /// found. An absent key has 0, and only has to be absent, unless it is watched or the
-    /// transaction has given ids.
+    /// Each key that the transaction read or modifies, with the
+    /// [version](crate::operation::Read::Mark) that it observed. An absent key has version 0 and
+    /// only needs to still be absent, unless it is watched or the transaction has allocated ids.
     pub marks: Vec<(Bytes, u64)>,
-    /// What it changes.
+    /// The transaction's changes to this partition.
     pub changes: Vec<KeyChange>,
-    /// Whether one of its writes [needs space](crate::operation::Write::grows).
+    /// Whether any of the transaction's writes [needs disk space](crate::operation::Write::grows).
     pub(crate) grows: bool,
-    /// How many unique ids it has given.
+    /// The number of unique ids that the transaction has allocated.
     pub(crate) ids_given: u32,
 }
 
-/// A flush, which is the same in all partitions.
+/// A request to prepare a flush, which is the same for all partitions.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrepareFlush {
     /// All partitions.
     pub participants: Vec<PartitionId>,
-    /// An index of this partition from before any `Inquire` about the flush.
+    /// A log index of this partition that precedes any `Inquire` about the flush.
     pub read_index: LogIndex,
-    /// The database to empty; `None` for all those of clients.
+    /// The database to flush, or `None` for all client databases.
     pub database: Option<Database>,
 }
 
 /// The reply to a [`TransactionWrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// The state of the transaction afterwards.
+    /// The state of the transaction after the step.
     pub status: Status,
     /// The index of the step's log entry.
     pub index: LogIndex,
 }
 
-/// The state of a transaction in a partition. The numbers are sent between nodes.
+/// The state of a transaction in a partition. The discriminants are sent between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum Status {
-    /// It holds the locks that it asked for.
+    /// The transaction holds the locks that it requested.
     Locked = 0,
-    /// Others hold these locks, and it may wait for them.
+    /// Other transactions hold the locks, and this transaction may wait for them.
     Busy = 1,
-    /// It has prepared.
+    /// The transaction has prepared.
     Prepared = 2,
-    /// It has committed.
+    /// The transaction has committed.
     Committed = 3,
-    /// It cannot commit.
+    /// The transaction cannot commit.
     Aborted = 4,
-    /// It has ended, and the partition does not know any more how.
+    /// The transaction has finished, and the partition no longer knows its outcome.
     Forgotten = 5,
-    /// It is the flush of one database, and cannot commit because a restore is running.
+    /// The transaction flushes a single database, and cannot commit because a restore is running.
     Restoring = 6,
-    /// It gets no locks, because the [role](crate::standby::Role) of the partition refuses clients.
+    /// The transaction cannot acquire locks, because the partition's [role](crate::standby::Role)
+    /// rejects clients.
     Closed = 7,
 }
 
-/// What coordinators read.
+/// A read that a coordinator issues.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionRead {
     /// Returns [`Rows`](super::Rows).
     Rows { key: Bytes, fetch: Fetch } = 1,
-    /// Returns `Ok` once no transaction locks any of the keys; an empty list stands for all keys.
+    /// Returns `Ok` once no transaction holds a lock on any of the keys. An empty list means all
+    /// keys.
     Unlocked { keys: Vec<Bytes> } = 2,
-    /// Returns `Int`: how many transactions over several partitions have changed this one.
+    /// Returns `Int`: the number of multi-partition transactions that have modified this partition.
     Commits = 3,
     /// Returns `Int`: the index of the last applied entry.
     Applied = 4,
 }
 
 impl Prepare {
-    /// How many bytes it takes in a command.
+    /// Returns the encoded size of this request within a command.
     pub fn size_bytes(&self) -> usize {
         self.encoded_len()
     }
 }
 
 impl TransactionWrite {
-    /// The partitions of the transaction, if this step prepares it.
+    /// Returns the transaction's participants if this step prepares it.
     pub fn participants(&self) -> Option<&[PartitionId]> {
         match self {
             TransactionWrite::Prepare(share) => Some(&share.participants),
@@ -145,8 +150,8 @@ impl TransactionWrite {
         }
     }
 
-    /// Only what precedes the commit can be refused for lack of space: what is committed has to
-    /// finish.
+    /// Returns whether this step is rejected when a disk is nearly full. Only steps before the
+    /// commit can be rejected, because a committed transaction must be able to finish.
     pub(crate) fn grows(&self) -> bool {
         match self {
             TransactionWrite::Prepare(share) => share.grows,
@@ -161,7 +166,7 @@ impl Vote {
         Reply::Array(vec![Reply::Int(self.status as i64), Reply::of_count(self.index.0)])
     }
 
-    /// The vote in a reply; `None` if it has another form.
+    /// Parses the vote from a reply. Returns `None` if the reply is not a vote.
     pub fn from_reply(reply: Reply) -> Option<Vote> {
         let [Reply::Int(number), Reply::Int(index)] = reply.into_parts().ok()? else { return None };
         let status = Status::from_repr(number.try_into().ok()?)?;

@@ -1,10 +1,11 @@
-//! How a transaction copies a value of any size, for `RENAME`, `MOVE` and `COPY`, and how it stores
-//! a large result.
+//! Lets a transaction copy a value of any size (for `RENAME`, `MOVE` and `COPY`) or store a large
+//! result.
 //!
-//! The changes of a transaction travel in its `Prepare`. A large value would not fit there, and all
-//! other keys of its group would wait for that entry. So the workspace copies only the record, and
-//! the coordinator sends the elements ahead, one page in each entry. The target's partition
-//! collects them under a [staging key](super::staging), which no client can see.
+//! A transaction's changes are sent in its `Prepare`. A large value would not fit there, and that
+//! entry would block all other keys in the Raft group. The optimistic transaction therefore only
+//! copies the record, and the coordinator sends the elements in advance, one page per entry. The
+//! target's partition collects them under a [staging key](super::staging), which is invisible to
+//! clients.
 //!
 //! ```text
 //! source's partition             coordinator             target's partition
@@ -15,24 +16,25 @@
 //!   removes the source    <------  Finish   ------>   the target takes the namespace of the staging key
 //! ```
 //!
-//! Up to `Prepare` nothing has happened that a client can see, and both keys can be read. From
-//! there on it is an ordinary transaction, of which the last two steps take constant work. Two
-//! invariants make it safe:
+//! Until `Prepare`, nothing has happened that is visible to clients, and both keys remain readable.
+//! After that point, the copy is an ordinary transaction whose last two steps take constant time.
+//! Two invariants make it safe:
 //!
-//! - **A record is installed with all its elements or not at all.** Each page comes with the record
-//!   that the transaction has read, pages are staged without a gap, and `Prepare` counts them. The
-//!   locks only keep writers from starving the copy.
-//! - **A staging key lives no longer than its transaction's entry in the table of the partition.**
-//!   Whatever ends the transaction there removes the key in the same log entry. The leader ends a
-//!   transaction that has stopped sending pages.
+//! - **A record is installed with all of its elements or not at all.** Each page is fetched
+//!   together with the source's record, which must match the record that the transaction read.
+//!   Pages are staged without gaps, and `Prepare` counts the staged elements. The locks only exist
+//!   to keep writers from starving the copy.
+//! - **A staging key never outlives its transaction's entry in the partition's transaction table.**
+//!   Any step that ends the transaction there removes the key in the same log entry. The leader
+//!   aborts a transaction that has stopped sending pages.
 //!
-//! An interrupted copy is not resumed: the next attempt begins with the first page. A transaction
-//! has at most one such copy, and if it uses the target again, it fetches the elements after all,
-//! with the limits of any other change.
+//! An interrupted copy is not resumed, so the next attempt starts again with the first page. A
+//! transaction can have at most one paged copy. If the transaction uses the target again, it
+//! fetches the elements after all, and is subject to the same limits as any other change.
 //!
-//! A large value that the transaction has computed, as `SUNIONSTORE` does, takes the same way. Its
-//! pages come from the workspace. Each partition has one staging key for a transaction, so a second
-//! large value there stays in the `Prepare`.
+//! A large value that the transaction computes, as `SUNIONSTORE` does, is staged in the same way,
+//! except that its pages come from the transaction's own changes. Each partition has one staging
+//! key per transaction, so a second large value in the same partition stays in the `Prepare`.
 
 use std::{iter, mem, vec};
 
@@ -46,24 +48,24 @@ use crate::transaction::operation::Page;
 use crate::transaction::remote::Abort;
 use flin_storage::merge::Direction;
 
-/// The elements that a transaction has to stage before it prepares.
+/// The elements that a transaction must stage before it prepares.
 #[derive(Clone, Debug)]
 pub struct PagedCopy {
-    /// The key that has them.
+    /// The source key.
     pub from: Bytes,
-    /// The key that gets them.
+    /// The target key.
     pub to: Bytes,
-    /// The record of `from`, as the transaction has read it.
+    /// The record of `from` as the transaction read it.
     pub(super) record: Record,
     page_elements: u32,
-    /// Where the next page begins; `None` after the last one.
+    /// The element at which the next page starts, or `None` after the last page.
     next: Option<Bytes>,
-    /// How many elements the pages so far had.
+    /// The number of elements copied so far.
     copied: u64,
 }
 
 impl PagedCopy {
-    /// `None` if the elements of `record` fit into one page.
+    /// Creates a paged copy, or returns `None` if the elements of `record` fit in a single page.
     pub(super) fn new(
         from: &Bytes,
         to: &Bytes,
@@ -80,17 +82,17 @@ impl PagedCopy {
         })
     }
 
-    /// What to fetch of the source next; `None` after the last page.
+    /// Returns the request for the source's next page, or `None` after the last page.
     pub fn next_fetch(&self) -> Option<Fetch> {
         let from = self.next.clone()?;
         let limit = self.page_elements;
         Some(Fetch::Range { from, to: None, direction: Direction::Ascending, limit })
     }
 
-    /// The page in the reply to [`PagedCopy::next_fetch`].
+    /// Extracts the page from the reply to [`PagedCopy::next_fetch`].
     ///
     /// # Errors
-    /// [`Abort::Conflict`] if the source has changed or expired.
+    /// Returns [`Abort::Conflict`] if the source has changed or expired.
     pub fn next_page(&mut self, Rows { record, page, .. }: Rows) -> Result<Page, Abort> {
         if record.as_ref() != Some(&self.record) {
             return Err(Abort::Conflict);
@@ -102,10 +104,10 @@ impl PagedCopy {
     }
 }
 
-/// The elements of a value that a transaction has computed, page by page.
+/// An iterator over the pages of a value that a transaction has computed.
 #[derive(Debug)]
 pub struct PagedResult {
-    /// The key that gets them.
+    /// The target key.
     pub to: Bytes,
     elements: vec::IntoIter<(Bytes, Option<Bytes>)>,
     page_elements: u32,
@@ -113,15 +115,16 @@ pub struct PagedResult {
 }
 
 impl PagedResult {
-    /// Takes the elements out of the largest of `changes`, if it makes a new value of more than one
-    /// page.
+    /// Takes the elements out of the largest of `changes` that creates a new value of more than one
+    /// page, if there is one.
     pub(super) fn take(changes: &mut [KeyChange], page_elements: u32) -> Option<Self> {
         let is_large = |change: &&mut KeyChange| {
-            let record = change.record.as_ref().filter(|it| is_staged(it, page_elements));
+            let record = change.record.as_ref().filter(|record| is_staged(record, page_elements));
             let puts = || change.elements.iter().filter(|(_, value)| value.is_some()).count();
             change.clears && record.is_some_and(|record| record.extent().count == puts() as u64)
         };
-        let change = changes.iter_mut().filter(is_large).max_by_key(|it| it.elements.len())?;
+        let change =
+            changes.iter_mut().filter(is_large).max_by_key(|change| change.elements.len())?;
         let elements = mem::take(&mut change.elements).into_iter();
         Some(PagedResult { to: change.key.clone(), elements, page_elements, offset: 0 })
     }
@@ -146,8 +149,8 @@ impl Iterator for PagedResult {
     }
 }
 
-/// Whether a new value with this `record` is stored in pages. Queues and topics are not, as they
-/// are not copied.
+/// Returns whether a new value with this `record` is staged in pages. Queues and topics never are,
+/// because they cannot be copied.
 pub(super) fn is_staged(record: &Record, page_elements: u32) -> bool {
     exceeds_page(record, page_elements) && !matches!(record.kind, Kind::Queue | Kind::Topic)
 }

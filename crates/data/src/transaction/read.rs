@@ -1,4 +1,5 @@
-//! What coordinators read, and which reads have to wait for a transaction.
+//! Serves the reads that coordinators issue, and determines which reads must wait for a
+//! transaction.
 
 use std::ops::ControlFlow;
 
@@ -17,12 +18,14 @@ use crate::transaction::table::{Participation, TransactionTable};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
 
-/// Whether `reads`, which arrived when the entry at `arrived` was committed, have to wait until a
-/// transaction finishes: its client may know already that it has committed.
+/// Returns whether `reads` must wait for a transaction to finish, given that `arrived` was the
+/// commit index when they arrived. Waiting is necessary because the transaction's client may
+/// already know that it has committed.
 pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) -> bool {
-    // A read of one key can be ordered before all that prepared after it arrived, so that these do
-    // not starve it. With a second key it might see a write that came after them, and in a flush
-    // that takes several steps a half of it.
+    // A single-key read can be ordered before all transactions that prepared after it arrived,
+    // which keeps them from starving it. That is not safe with a second key, where the read might
+    // see a write that followed those transactions, or during a multi-step flush, where it might
+    // see a partial flush.
     let ignores_later = || reads.iter().map(|read| read.keys().len()).sum::<usize>() <= 1;
     !is_active(Bug::ReadThroughLocks)
         && table.entries.values().any(|entry| {
@@ -44,7 +47,8 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
 }
 
 impl Prepare {
-    /// Reads with the replies that they have while all keys are as the transaction found them.
+    /// Returns reads that validate this share, along with the replies they produce as long as all
+    /// keys are unchanged since the transaction read them.
     pub fn checks(&self) -> (Vec<Read>, Vec<Reply>) {
         let check = |(key, mark): (Bytes, u64)| match mark {
             0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),

@@ -1,4 +1,4 @@
-//! A partition as a coordinator reads it: row by row, each key in one version.
+//! Lets a coordinator read a remote partition row by row, seeing a single version of each key.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,72 +16,73 @@ use flin_storage::engine::{self, EngineError, Reader, Visit};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
-/// The elements of a scan's first page. Most scans stop after a few; each further page is so many
-/// times as long.
+/// The number of elements in a scan's first page, which is small because most scans stop after a
+/// few elements. Each subsequent page is larger by this same factor.
 const PAGE_ELEMENTS: u32 = 8;
-/// About the memory that a fetched row takes besides its bytes.
+/// The approximate memory overhead of a fetched row, excluding its bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
-/// No more elements are cached once a partition's rows take so much memory.
+/// The memory usage of a partition's rows above which no more elements are cached.
 const CACHE_BYTES: usize = 1 << 20;
-/// An operation that has looked up so many blocks walks along a list, and gets their neighbours
-/// with them, up to so many bytes.
+/// The number of block lookups after which an operation is assumed to be traversing a list. Further
+/// lookups also fetch the neighbouring blocks, up to `READ_AHEAD_BYTES`.
 const SINGLE_LOOKUPS_MAX: usize = 16;
 const READ_AHEAD_BYTES: usize = 4 << 20;
 
-/// Why an attempt to run a transaction ends early. It has changed nothing.
+/// The reason a transaction attempt ended early. An aborted attempt has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Abort {
-    /// A key changed while it was read.
+    /// A key changed while it was being read.
     #[error("another client changed a key of the transaction")]
     Conflict,
     /// A partition could not be read.
     #[error("a partition of the transaction cannot be read")]
     Unavailable,
-    /// It needs too much memory, or too large a log entry.
+    /// The transaction needs too much memory or too large a log entry.
     #[error("the transaction reads or changes too much data, use smaller ones")]
     TooLarge,
-    /// The transaction wants to begin again, to leave out something that it has done.
+    /// The transaction wants to start over in order to skip something that it has already done.
     #[error("the transaction begins again")]
     Restart,
-    /// In a leader's entry: it has met the lock of another transaction.
+    /// The transaction ran in a leader's entry and encountered another transaction's lock.
     #[error("another transaction has locked a key")]
     Locked,
-    /// In a leader's entry: it needs another partition, or takes too long. It has to run in a
-    /// workspace.
+    /// The transaction ran in a leader's entry, but needs another partition or takes too long. It
+    /// must run as an optimistic transaction instead.
     #[error("the transaction does not fit into one entry")]
     Declined,
-    /// A partition serves no clients.
+    /// A partition is not serving clients.
     #[error(transparent)]
     Closed(Refusal),
 }
 
-/// Where a transaction gets its data from. Calls may block.
+/// The source from which a transaction reads its data. Calls may block.
 pub trait Source {
-    /// Rows of a key from any replica: the commit finds out if they are stale.
+    /// Fetches a key's rows from any replica. The commit detects whether they were stale.
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort>;
 
-    /// The records of the first of `keys`, as many as one request can bring. There may be none.
+    /// Fetches the records of as many leading `keys` as fit in one request. The result may be
+    /// empty.
     fn fetch_records(&self, _partition: PartitionId, _keys: &[Bytes]) -> Result<Vec<Rows>, Abort> {
         Ok(Vec::new())
     }
 
-    /// The reply of a partition's leader.
+    /// Sends a read to the partition's leader and returns the reply.
     fn read(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort>;
 }
 
-/// What a transaction has read of a partition.
+/// The data that a transaction has read from one partition.
 #[derive(Default)]
 pub(super) struct ReadSet {
     pub records: KeyMap<Option<Record>>,
-    /// The marks of the absent keys, from feature level 3 on.
+    /// The versions of the absent keys, at feature level 3 and above.
     pub absent_marks: KeyMap<u64>,
-    /// The entry that commits the transaction has at least this level.
+    /// The minimum feature level of the entry that will commit the transaction.
     pub level: FeatureLevel,
-    /// The least and the greatest applied index at which a record was read.
+    /// The lowest and highest applied indexes at which a record was read.
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
     pub time: Timestamp,
-    /// The latest time of the partition that a replica has returned.
+    /// The latest partition time that any replica has returned.
     partition_time: Timestamp,
     /// See [`crate::restore::RestoreState::index_offset`].
     pub index_offset: u64,
@@ -90,7 +91,7 @@ pub(super) struct ReadSet {
 }
 
 impl ReadSet {
-    /// Nothing yet, of the partition that has returned `first`.
+    /// Creates an empty read set for the partition that returned `first`.
     pub fn new(first: &Rows, now: Timestamp) -> Self {
         ReadSet {
             level: FeatureLevel::FIRST,
@@ -109,13 +110,15 @@ impl ReadSet {
                 self.absent_marks.insert(key.clone(), mark);
             }
         }
-        // The replica has found the key alive. Only a leader's time may end it, and the commit
-        // checks that.
+
+        // The replica found the key alive, so keep the transaction's time before the key's expiry.
+        // Only a leader's time may expire the key, and the commit checks for that.
         self.partition_time = self.partition_time.max(time);
         if let Some(expires) = record.as_ref().and_then(|record| record.expires) {
             let alive_until = Timestamp(expires.0.saturating_sub(1));
             self.time = self.time.min(alive_until.max(self.partition_time));
         }
+
         self.index_offset = self.index_offset.max(index_offset);
         self.indexes = (self.indexes.0.min(applied), self.indexes.1.max(applied));
         self.bytes +=
@@ -124,21 +127,22 @@ impl ReadSet {
     }
 }
 
-/// Stands in for the engine. It has the records of its read set, and fetches their elements.
+/// A stand-in for the storage engine. It serves records from its read set and fetches their
+/// elements on demand.
 pub(super) struct RemoteReader<'a> {
     source: &'a dyn Source,
     read_set: RefCell<&'a mut ReadSet>,
     ahead: RefCell<ReadAhead>,
-    /// The cause of the last error.
+    /// The cause of the most recent error.
     pub abort: Cell<Abort>,
 }
 
-/// The blocks that one operation has fetched before it needs them.
+/// The blocks that one operation has prefetched.
 #[derive(Default)]
 struct ReadAhead {
     lookups: usize,
-    /// The engine keys of neighbours differ only in their last byte. Each such prefix is fetched
-    /// once.
+    /// The key prefixes that have been fetched. The engine keys of neighbouring blocks differ only
+    /// in their last byte, and each prefix is fetched only once.
     prefixes: BTreeSet<Vec<u8>>,
     rows: BTreeMap<Vec<u8>, Bytes>,
 }
@@ -168,12 +172,14 @@ impl<'a> RemoteReader<'a> {
         if let Some(page) = read_set.pages.get(&request) {
             return Ok(page.clone());
         }
+
         let rows =
             self.source.fetch(&request.0, request.1.clone()).map_err(|abort| self.fail(abort))?;
-        // The state machine relies on elements that fit their record.
+        // The state machine relies on the elements being consistent with their record.
         if rows.record != record {
             return Err(self.fail(Abort::Conflict));
         }
+
         read_set.indexes.0 = read_set.indexes.0.min(rows.applied);
         if read_set.bytes < CACHE_BYTES {
             let pairs = rows.page.pairs.iter();
@@ -185,7 +191,7 @@ impl<'a> RemoteReader<'a> {
         Ok(rows.page)
     }
 
-    /// A block, if it has come with its neighbours.
+    /// Returns a block if it was prefetched along with its neighbours.
     fn read_ahead(&self, engine_key: &[u8]) -> engine::Result<Option<Bytes>> {
         let mut ahead = self.ahead.borrow_mut();
         let prefix = &engine_key[..engine_key.len() - 1];
@@ -204,6 +210,7 @@ impl<'a> RemoteReader<'a> {
                 continue_if(bytes < READ_AHEAD_BYTES)
             })?;
         }
+
         Ok(ahead.rows.remove(engine_key))
     }
 
@@ -217,10 +224,12 @@ impl<'a> RemoteReader<'a> {
         let Some((partition, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
             return Err(self.fail(Abort::Unavailable));
         };
+
         let is_bounded = *to < element_range(partition, key).1[..];
         let mut to = is_bounded.then(|| Bytes::copy_from_slice(element_of(to, key)));
         let mut from = Bytes::copy_from_slice(first);
         let mut limit = PAGE_ELEMENTS;
+
         loop {
             let page = self
                 .page(key, Fetch::Range { from: from.clone(), to: to.clone(), direction, limit })?;
@@ -228,6 +237,7 @@ impl<'a> RemoteReader<'a> {
                 visit(&EngineKey::Element(key, element).to_bytes(partition), value)
             });
             let Some(last) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
+
             match direction {
                 Direction::Ascending => from = successor(&last).into(),
                 Direction::Descending => to = Some(last),
@@ -250,7 +260,7 @@ impl Reader for RemoteReader<'_> {
                 let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
                 Ok(page.pairs.pop().map(|(_, value)| value))
             }
-            // The workspace itself answers for the marks of absent keys.
+            // `Workspace` supplies the versions of absent keys itself.
             Some((_, EngineKey::Removal(_))) => Ok(None),
             _ => Err(self.fail(Abort::Unavailable)),
         }

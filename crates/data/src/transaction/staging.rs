@@ -1,9 +1,10 @@
-//! A partition's side of a [paged copy](super::paged_copy): the key under which it collects the
-//! elements.
+//! A partition's side of a [paged copy](super::paged_copy), which collects the elements under a
+//! staging key.
 //!
-//! That is an ordinary collection in the database of the nodes, so snapshots, hand-overs and
-//! backups carry it, and neither flushes nor eviction touch it. Its bytes do not count until the
-//! target has them: otherwise a `RENAME` would make a cache evict.
+//! The staging key is an ordinary collection in the system database. It is therefore included in
+//! snapshots, handovers and backups, and unaffected by flushes and eviction. Its bytes are not
+//! counted until the target adopts them, because otherwise a `RENAME` could cause a cache to evict
+//! keys.
 
 use bytes::Bytes;
 
@@ -16,8 +17,8 @@ use crate::transaction::operation::{Page, Status};
 use crate::transaction::table::{Phase, TransactionId};
 use flin_storage::engine::Result;
 
-/// Appends a page, unless it has arrived before. Returns [`Status::Aborted`] if the locks or
-/// earlier pages are lost.
+/// Appends a page unless it has already been staged. Returns [`Status::Aborted`] if the locks or
+/// earlier pages have been lost.
 pub(super) fn stage(
     context: &mut ApplyContext<'_>,
     id: TransactionId,
@@ -44,7 +45,7 @@ pub(super) fn stage(
     Ok(Status::Locked)
 }
 
-/// Whether the elements that `changes` lack are all staged.
+/// Returns whether all elements that `changes` omit have been staged.
 pub(super) fn is_complete(
     context: &mut ApplyContext<'_>,
     id: TransactionId,
@@ -56,8 +57,8 @@ pub(super) fn is_complete(
     Ok(wanted.next().is_none() && staged.is_some_and(|staged| staged.extent.count == count))
 }
 
-/// Gives the staged elements to the record that was just installed at `key`, unless that has
-/// expired meanwhile.
+/// Moves the staged elements to the record that was just installed at `key`, unless the record has
+/// already expired.
 pub(super) fn adopt(context: &mut ApplyContext<'_>, id: TransactionId, key: &Bytes) -> Result<()> {
     if context.entry(key)?.record().is_none() {
         return Ok(());
@@ -65,7 +66,7 @@ pub(super) fn adopt(context: &mut ApplyContext<'_>, id: TransactionId, key: &Byt
     context.buffer.move_elements(&key_of(id), key, context.now())
 }
 
-/// Removes what is still staged.
+/// Removes any elements that are still staged.
 pub(super) fn discard(context: &mut ApplyContext<'_>, id: TransactionId) -> Result<()> {
     context.entry(&key_of(id))?.remove();
     Ok(())

@@ -1,5 +1,5 @@
-//! The transactions that a partition takes part in, and their locks. The table is persisted in the
-//! partition's record.
+//! The table of transactions that a partition participates in, along with their locks. The table is
+//! persisted in the partition's record.
 
 use std::collections::BTreeMap;
 
@@ -10,81 +10,83 @@ use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::database::Database;
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
-/// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for
-/// locks.
+/// The id of one attempt to commit a transaction. An older transaction has a smaller id and takes
+/// precedence for locks.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionId {
-    /// When the first attempt began.
+    /// The time at which the first attempt began.
     pub started: Timestamp,
-    /// A number that no other attempt has.
+    /// A number that is unique to this attempt.
     pub nonce: u64,
 }
 
-/// The transactions of a partition.
+/// The transactions that a partition participates in.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionTable {
-    /// Transactions that read the partition before this index cannot prepare. 0 until its first
-    /// transaction.
+    /// The fence: transactions that read the partition before this index cannot prepare. It is 0
+    /// until the partition's first transaction.
     pub(crate) fence: LogIndex,
-    /// Where an outcome was last dropped that its coordinator may not know.
+    /// The log index at which the partition last discarded an outcome that the coordinator may not
+    /// have learned.
     pub(crate) expired: LogIndex,
-    /// How many transactions over several partitions have changed this one.
+    /// The number of multi-partition transactions that have modified this partition.
     pub(crate) commits: u64,
-    /// The transactions that hold locks, or whose outcome somebody may still ask for.
+    /// The transactions that hold locks, or whose outcome another node may still query.
     pub entries: BTreeMap<TransactionId, Participation>,
 }
 
-/// What a partition knows of a transaction.
+/// A partition's state for one transaction.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Participation {
-    /// How far it is.
+    /// The transaction's phase.
     #[wire(TaggedPhase)]
     pub phase: Phase,
-    /// What it empties, if it is a prepared flush. Reads and writes of those keys wait.
+    /// The databases being flushed, if this is a prepared flush. Reads and writes of their keys
+    /// must wait.
     #[wire(joined)]
     pub(crate) flush: Option<Flush>,
-    /// The entry of its last [`Stage`](super::TransactionWrite::Stage). Only with one it may have
-    /// a staging key.
+    /// The log index of the transaction's last [`Stage`](super::TransactionWrite::Stage). The
+    /// transaction can only have a staging key if this is set.
     #[wire(joined)]
     pub last_page: Option<LogIndex>,
-    /// All its partitions; none before it is prepared.
+    /// All participating partitions. The list is empty until the transaction has prepared.
     pub participants: Vec<PartitionId>,
-    /// The entry that took its locks.
+    /// The index of the log entry that acquired the transaction's locks.
     pub(crate) since: LogIndex,
-    /// The keys that others may not change.
+    /// The keys that other requests may not modify.
     pub(crate) locked: KeySet,
-    /// Those of them that others may not read.
+    /// The subset of the locked keys that other requests may not read either.
     pub(crate) changed: KeySet,
-    /// The number of rows in which its changes are stored.
+    /// The number of rows that store the transaction's changes.
     pub(crate) intent_rows: u32,
 }
 
-/// The work of a flush in one partition.
+/// The target and progress of a flush in one partition.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flush {
-    /// `None`: all databases of clients.
+    /// The database to flush, or `None` for all client databases.
     pub database: Option<Database>,
-    /// The keys before this database and hash are removed.
+    /// The database and hash at which the flush continues. All earlier keys have been removed.
     pub next: (Database, u64),
 }
 
-/// How far a transaction is in one partition. The numbers are persisted.
+/// The phase of a transaction in one partition. The discriminants are persisted.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// It has locked keys before it reads them.
+    /// The transaction has locked keys in order to read them.
     Running = 0,
-    /// It waits for its outcome.
+    /// The transaction is waiting for its outcome.
     Prepared = 1,
-    /// Its changes are made, and it has no locks.
+    /// The transaction's changes have been applied, and it holds no locks.
     Committed = 2,
 }
 
-/// Keys as their sorted hashes. A collision only makes somebody wait who need not.
+/// A set of keys, stored as sorted hashes. A hash collision only causes an unnecessary wait.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeySet(Bytes);
@@ -114,7 +116,7 @@ impl KeySet {
 }
 
 impl Flush {
-    /// A flush that has removed nothing yet.
+    /// Creates a flush that has not removed anything yet.
     pub fn new(database: Option<Database>) -> Self {
         Flush { database, next: (Database::DEFAULT, 0) }
     }
@@ -126,7 +128,7 @@ impl Flush {
 }
 
 impl Participation {
-    /// A transaction without locks and changes.
+    /// Creates an entry for a transaction that has no locks or changes.
     pub(crate) fn new(phase: Phase, participants: Vec<PartitionId>, since: LogIndex) -> Self {
         let (locked, changed) = Default::default();
         let intent_rows = 0;
@@ -135,25 +137,25 @@ impl Participation {
         Participation { phase, participants, since, locked, changed, intent_rows, flush, last_page }
     }
 
-    /// What remains of it after its commit.
+    /// Returns the entry that remains after the transaction has committed.
     pub(crate) fn committed(self) -> Self {
         Participation::new(Phase::Committed, self.participants, self.since)
     }
 
-    /// Whether it is a prepared flush.
+    /// Returns whether this is a prepared flush.
     pub fn is_flush(&self) -> bool {
         self.flush.is_some()
     }
 
-    /// Whether it is a prepared flush of the database of `key`.
+    /// Returns whether this is a prepared flush of the database that contains `key`.
     pub(crate) fn flushes(&self, key: &[u8]) -> bool {
         self.flush.is_some_and(|flush| flush.covers(key))
     }
 }
 
 impl TransactionTable {
-    /// Whether the partition has ever had a transaction. All its replicas know feature level 2
-    /// then.
+    /// Returns whether the partition has ever participated in a transaction. If it has, all of its
+    /// replicas support feature level 2.
     pub(crate) fn is_used(&self) -> bool {
         self.fence > LogIndex(0)
     }
@@ -163,24 +165,24 @@ impl TransactionTable {
         self.entries.get(&id)?.last_page
     }
 
-    /// Whether some key may not be changed.
+    /// Returns whether any key is locked against modification.
     pub fn has_locks(&self) -> bool {
         self.entries.values().any(|entry| !entry.locked.is_empty() || entry.is_flush())
     }
 
-    /// Whether `key` may not be changed.
+    /// Returns whether `key` is locked against modification.
     pub fn is_locked(&self, key: &[u8]) -> bool {
         self.entries.values().any(|entry| entry.locked.contains(key) || entry.flushes(key))
     }
 }
 
-/// Stands in place of the phase of a prepared flush. It belongs to feature level 3.
+/// The tag that replaces the phase of a prepared flush. It requires feature level 3.
 const FLUSH_TAG: u8 = 3;
-/// Precedes the phase of a transaction that has staged a page, with the index of that. It belongs
-/// to the same level.
+/// The tag that precedes the phase of a transaction that has staged a page. It is followed by the
+/// log index of the last page, and also requires feature level 3.
 const STAGING_TAG: u8 = 4;
 
-/// The form of a phase, with the two fields that feature level 3 has added around it.
+/// The encoding of a phase together with the two fields that feature level 3 added to it.
 struct TaggedPhase;
 
 impl TaggedPhase {

@@ -1,4 +1,5 @@
-//! A transaction while it runs on its coordinator, where nobody else sees it.
+//! Runs an optimistic transaction on its coordinator, where its changes are invisible to other
+//! clients.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,18 +29,20 @@ use flin_storage::engine::{self, Visit};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
-/// The most keys that are fetched with one request, and the most that are remembered for that.
+/// The maximum number of keys that are fetched in one request.
 const FETCHED_KEYS_MAX: usize = 250;
+
+/// The maximum number of expected keys that are remembered for prefetching.
 const EXPECTED_KEYS_MAX: usize = 1 << 18;
 
-/// What one attempt of a transaction has read and changed.
+/// The reads and changes of one attempt at an optimistic transaction.
 pub struct Workspace {
     partitioner: Partitioner,
     now: Timestamp,
     /// See [`Workspace::at_level`].
     level: FeatureLevel,
     shares: BTreeMap<PartitionId, Share>,
-    /// The memory of all shares.
+    /// The memory usage of all shares.
     bytes: usize,
     fetched_keys: usize,
     /// See [`Transaction::expect`].
@@ -47,38 +50,39 @@ pub struct Workspace {
     /// See [`Workspace::with_pages_of`].
     page_elements: Option<u32>,
     paged_copy: Option<PagedCopy>,
-    /// The keys that it has given a new value of more than one page.
+    /// The keys to which the transaction has assigned a new value of more than one page.
     large_results: BTreeSet<Bytes>,
 }
 
-/// What a coordinator needs to commit a transaction.
+/// Everything that a coordinator needs to commit a transaction.
 pub struct Commit {
-    /// What each participant has to prepare.
+    /// The `Prepare` for each participant.
     pub prepares: BTreeMap<PartitionId, Prepare>,
-    /// What has to be staged before that.
+    /// The copy that must be staged before preparing.
     pub copy: Option<PagedCopy>,
-    /// Likewise.
+    /// The large results that must be staged before preparing.
     pub results: Vec<PagedResult>,
-    /// The partitions in which it has read a queue, a stream or a topic. Those may change without a
-    /// new mark until the partition has seen its first transaction.
+    /// The partitions in which the transaction has read a queue, a stream or a topic. Until a
+    /// partition has seen its first transaction, keys of these types may change without getting a
+    /// new version.
     pub with_messages: Vec<PartitionId>,
 }
 
-/// The part of a workspace that is about one partition.
+/// An optimistic transaction's state for one partition.
 #[derive(Default)]
 struct Share {
-    /// It may have records that were fetched ahead and never used.
+    /// The data that was read, which may include records that were prefetched but never used.
     read_set: ReadSet,
-    /// The keys that were used.
+    /// The keys that were used, along with any changes to them.
     buffered: WriteBuffer,
-    /// The absent keys whose marks it has read, or for which it has given ids.
+    /// The absent keys whose versions the transaction has read, or for which it has allocated ids.
     watched: KeyMap<u64>,
     ids_given: u64,
     grows: bool,
 }
 
 impl Workspace {
-    /// An empty workspace at the time `now`.
+    /// Starts an optimistic transaction at the time `now`.
     pub fn new(partitioner: Partitioner, now: Timestamp) -> Self {
         Workspace {
             partitioner,
@@ -94,28 +98,29 @@ impl Workspace {
         }
     }
 
-    /// Lets the transaction store large values in pages of at most so many `elements`.
+    /// Allows the transaction to stage large values in pages of at most `elements` elements.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Workspace { page_elements: Some(elements), ..self }
     }
 
-    /// Says that the cluster has reached this feature `level`. The third counts only where the
-    /// fetched rows show it, because a leader of 0.3.0 may still log the commit at the second.
+    /// Declares that the cluster has reached feature level `level`. Level 3 only takes effect in
+    /// partitions whose fetched rows confirm it, because a leader running 0.3.0 may still log the
+    /// commit at level 2.
     #[must_use]
     pub fn at_level(self, level: FeatureLevel) -> Self {
         if level > FeatureLevel::THIRD { Workspace { level, ..self } } else { self }
     }
 
-    /// What has to be staged before the transaction can prepare.
+    /// Returns the copy that must be staged before the transaction can prepare, if any.
     pub fn paged_copy(&self) -> Option<PagedCopy> {
         self.paged_copy.clone()
     }
 
-    /// Adds the record of a key, so that the transaction need not wait for it.
+    /// Adds a key's prefetched record, so that the transaction does not have to wait for it.
     ///
     /// # Errors
-    /// [`Abort::TooLarge`] if the workspace is full.
+    /// Returns [`Abort::TooLarge`] if the transaction exceeds its memory limit.
     pub fn insert(&mut self, key: Bytes, rows: Rows) -> Result<(), Abort> {
         let new = || Share { read_set: ReadSet::new(&rows, self.now), ..Share::default() };
         let share = self.shares.entry(self.partitioner.partition_of(&key)).or_insert_with(new);
@@ -130,22 +135,22 @@ impl Workspace {
         if self.bytes > TRANSACTION_BYTES_MAX { Err(Abort::TooLarge) } else { Ok(()) }
     }
 
-    /// The transaction that runs here.
+    /// Returns the handle through which the transaction executes its operations.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
         let partitioner = Cow::Owned(self.partitioner.clone());
         let now = self.now;
         Transaction::new(self, source, partitioner, now)
     }
 
-    /// The keys that the transaction has used.
+    /// Returns the keys that the transaction has used.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.shares.values().flat_map(|share| share.buffered.names())
     }
 
-    /// Ends the transaction.
+    /// Ends the transaction and builds the requests that commit it.
     ///
     /// # Errors
-    /// [`Abort::TooLarge`] if a `Prepare` does not fit into a log entry.
+    /// Returns [`Abort::TooLarge`] if a `Prepare` does not fit in a log entry.
     pub fn into_commit(mut self) -> Result<Commit, Abort> {
         self.shares.retain(|_, share| share.buffered.names().next().is_some());
         let has_messages = |share: &Share| {
@@ -161,7 +166,7 @@ impl Workspace {
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
             let mark = |key: &Bytes| {
-                let absent = watched.get(key).map_or(0, |it| NEVER_REMOVED.max(*it));
+                let absent = watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark));
                 (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
             };
             let mut prepare = Prepare {
@@ -172,14 +177,19 @@ impl Workspace {
                 grows,
                 ids_given: u32::try_from(ids_given).unwrap_or(u32::MAX),
             };
+
+            // Each partition has only one staging key per transaction, and a paged copy takes
+            // precedence.
             let may_stage = read_set.level.max(self.level) >= FeatureLevel::THIRD
                 && copied_to != Some(partition);
             if let Some(page_elements) = self.page_elements.filter(|_| may_stage) {
                 results.extend(PagedResult::take(&mut prepare.changes, page_elements));
             }
+
             let fits = prepare.size_bytes() <= PREPARE_BYTES_MAX;
             if fits { Ok((partition, prepare)) } else { Err(Abort::TooLarge) }
         };
+
         let prepares = self.shares.into_iter().map(prepare).collect::<Result<_, _>>()?;
         Ok(Commit { prepares, copy, results, with_messages })
     }
@@ -263,7 +273,8 @@ impl Scope for Workspace {
 }
 
 impl Workspace {
-    /// The pages are read from the partition, so the transaction must not have changed the source.
+    /// Plans a paged copy if one is possible. The pages are read from the partition, so the
+    /// transaction must not have modified the source.
     fn plan_paged_copy(&self, from: &Bytes, to: &Bytes, record: &Record) -> Option<PagedCopy> {
         let share = self.shares.get(&self.partitioner.partition_of(from))?;
         let is_unchanged = share.read_set.records.get(from)?.as_ref() == Some(record);
@@ -271,10 +282,11 @@ impl Workspace {
         PagedCopy::new(from, to, record, self.page_elements.filter(|_| is_possible)?)
     }
 
-    /// Turns a paged copy into an ordinary one, for an operation on its target.
+    /// Converts a paged copy into an ordinary copy, so that an operation can run on its target.
     fn fetch_pages(&mut self, copy: PagedCopy, mut call: Call<'_>) -> Result<(), Abort> {
         let PagedCopy { from, to, record, .. } = copy;
-        // The transaction may have changed or removed the source since.
+        // Read the stored elements, because the transaction may have modified or removed the source
+        // since the copy.
         let unchanged = ElementChanges::new(Some(&record));
         let elements = self.elements(&from, &record, call.again(), |context, visit| {
             let stored = unchanged.over(context.buffer.reader, context.partition, &from);
@@ -283,7 +295,7 @@ impl Workspace {
         self.install(&to, record, elements, call)
     }
 
-    /// The elements of the `record` at `key`, which `scan` visits.
+    /// Collects the elements of the `record` at `key`, using `scan` to visit them.
     fn elements(
         &mut self,
         key: &Bytes,
@@ -307,7 +319,7 @@ impl Workspace {
         Ok(elements)
     }
 
-    /// Replaces whatever `key` holds.
+    /// Overwrites `key` with the given record and elements.
     fn install(
         &mut self,
         key: &Bytes,
@@ -321,9 +333,11 @@ impl Workspace {
         })
     }
 
-    /// The record of `key` as the transaction sees it.
+    /// Returns the record of `key` as the transaction sees it.
     fn record(&mut self, key: &Bytes, call: Call<'_>) -> Result<Option<Record>, Abort> {
-        self.run(slice::from_ref(key), false, call, |it| Ok(it.entry(key)?.record().cloned()))
+        self.run(slice::from_ref(key), false, call, |context| {
+            Ok(context.entry(key)?.record().cloned())
+        })
     }
 
     fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
@@ -339,8 +353,8 @@ impl Workspace {
         self.shares.get(&partition).is_some_and(|share| share.read_set.records.contains_key(key))
     }
 
-    /// Fetches the record of `key` unless it is here, and those of the keys that are expected after
-    /// it.
+    /// Fetches the record of `key` unless it has already been fetched, along with the records of
+    /// the keys that are expected after it.
     fn fetch(
         &mut self,
         partition: PartitionId,
@@ -350,7 +364,9 @@ impl Workspace {
         if self.has_record(partition, key) {
             return Ok(());
         }
-        // What is fetched in vain must not fill the workspace.
+
+        // Stop prefetching as memory fills up, so that unused records cannot exhaust the
+        // transaction's limit.
         if let Some(first) =
             self.expected.get_index_of(key).filter(|_| self.bytes < TRANSACTION_BYTES_MAX / 4)
         {
@@ -362,13 +378,14 @@ impl Workspace {
             let found = source.fetch_records(partition, &keys)?;
             keys.into_iter().zip(found).try_for_each(|(key, rows)| self.insert(key, rows))?;
         }
+
         if !self.has_record(partition, key) {
             self.insert(key.clone(), source.fetch(key, Fetch::Record)?)?;
         }
         Ok(())
     }
 
-    /// Lets the state machine do `work` on `keys`, which are of one partition.
+    /// Runs `work` in the state machine on `keys`, which must all belong to one partition.
     fn run<T>(
         &mut self,
         keys: &[Bytes],
@@ -379,14 +396,15 @@ impl Workspace {
         if let Some(copy) = self.paged_copy.take_if(|copy| keys.contains(&copy.to)) {
             self.fetch_pages(copy, Call { source, event_log })?;
         }
+
         let partition = self.partitioner.partition_of(&keys[0]);
         keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
         let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
         self.bytes -= share.bytes();
         share.grows |= grows;
 
-        // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that
-        // these keys have.
+        // Use the earliest log index that the transaction's `Prepare` could have. Ids derived from
+        // it are greater than all ids that these keys already contain.
         let index = share.read_set.indexes.1.next();
         let time = share.read_set.time;
         let level = share.read_set.level.max(self.level);
@@ -401,16 +419,21 @@ impl Workspace {
         context.buffer.ledger.is_workspace = true;
         context.buffer.version_all_kinds();
 
-        // Keys that are only read are loaded as well: they are validated, and removed if they have
-        // expired.
+        // Load the keys even if they are only read, because they must be validated, and removed if
+        // they have expired.
         let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
-        // Only from here on: the partition itself reports what has expired.
+        // Only record events from here on, because the partition reports expiries itself.
         context.buffer.event_log.is_enabled = event_log.is_enabled;
         let result = loaded.and_then(|()| work(&mut context)).map_err(|_| reader.abort.get());
+
+        // Keep track of the keys whose new values are large enough to be staged.
         let may_differ = grows || !self.large_results.is_empty();
         if let Some(page_elements) = self.page_elements.filter(|_| may_differ) {
             for key in keys {
-                match context.buffer.new_record(key).is_some_and(|it| is_staged(it, page_elements))
+                match context
+                    .buffer
+                    .new_record(key)
+                    .is_some_and(|record| is_staged(record, page_elements))
                 {
                     true => self.large_results.insert(key.clone()),
                     false => self.large_results.remove(key),
@@ -419,11 +442,13 @@ impl Workspace {
         }
 
         if run.command.ids_given > share.ids_given {
-            // A queue that came and went meanwhile may have given the same ids.
+            // Watch the absent keys, because a queue that was created and removed in the meantime
+            // may have allocated the same ids.
             let marks = &share.read_set.absent_marks;
             let absent = keys.iter().filter_map(|key| Some((key.clone(), *marks.get(key)?)));
             share.watched.extend(absent);
         }
+
         event_log.events.append(&mut events.events);
         share.ids_given = run.command.ids_given;
         self.bytes += share.bytes();

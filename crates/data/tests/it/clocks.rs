@@ -1,5 +1,6 @@
-//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock
-//! is ahead, and then by its leader, or after the partition's time was reset.
+//! Tests writes whose timestamp is earlier than the key's previous write. This happens when a
+//! transaction whose coordinator's clock is ahead writes a key before the leader does, or after the
+//! partition's time has been reset.
 
 use flin_data::operation::{
     Condition, DatabaseWrite, Expiry, Message, QueueWrite, Read, Receipt, Reply, Write,
@@ -16,7 +17,7 @@ use crate::transactions::NOW;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Writes at the time `now`, whatever the partition's time was.
+/// Writes at the time `now`, regardless of the partition's previous time.
 fn write_at(partition: &mut Partition, now: u64, write: Write) -> Reply {
     partition.state.last_time = Timestamp(now);
     partition.write(now, write)
@@ -26,7 +27,7 @@ fn queue(partition: &mut Partition, now: u64, write: QueueWrite) -> Reply {
     write_at(partition, now, Write::Queue { key: "jobs".into(), write })
 }
 
-/// Returns the id of the message.
+/// Pushes a message and returns its id.
 fn push(partition: &mut Partition, now: u64, ttl_ms: Option<u64>) -> u64 {
     let messages = vec![Message::default()];
     let push = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms, to_shard: false };
@@ -35,7 +36,7 @@ fn push(partition: &mut Partition, now: u64, ttl_ms: Option<u64>) -> u64 {
     id.unsigned_abs()
 }
 
-/// Returns how many messages it has got.
+/// Leases messages and returns the number received.
 fn lease(partition: &mut Partition, now: u64, count: u32, visible_ms: u64) -> usize {
     match queue(partition, now, QueueWrite::Lease { count, visible_ms: Some(visible_ms) }) {
         Reply::Array(messages) => messages.len(),
@@ -123,7 +124,8 @@ proptest! {
         let mut ids = Vec::new();
         let mut lasting = 0;
         for (now, action, ms) in steps {
-            // Only messages with a time to live are acknowledged, in any of their first deliveries.
+            // Only messages with a time to live are acknowledged, using a receipt for their first
+            // or second delivery.
             let receipt = |id: &u64| Receipt { id: *id, delivery: 1 + ms as u32 % 2 };
             let receipts = ids.iter().map(receipt).collect();
             match action {
@@ -138,6 +140,7 @@ proptest! {
                 }
             }
         }
+
         prop_assert_eq!(lease(&mut partition, 1_000, 100, 0), lasting);
         prop_assert_eq!(partition.records().len(), 0);
     }

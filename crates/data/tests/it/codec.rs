@@ -1,4 +1,4 @@
-//! The binary forms: what is written is read back, and nothing else is accepted or breaks.
+//! Tests that the binary encodings round-trip, and that invalid input is rejected without a panic.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -130,7 +130,7 @@ fn an_unknown_operation_is_refused_as_such() {
     assert_eq!(malformed.to_string(), "malformed write at byte 3");
 }
 
-/// A value inside so many arrays.
+/// Returns a value nested inside `depth` arrays.
 fn nested(depth: usize) -> Reply {
     (0..depth).fold(Reply::Int(1), |reply, _| Reply::Array(vec![reply]))
 }
@@ -168,7 +168,7 @@ fn deep_nesting_is_refused_without_a_deep_stack() {
     assert!(Reply::decode_all(bytes.into()).is_err());
 }
 
-/// Persisted since version 1: a change here is a change of format.
+/// This encoding has been persisted since version 1, so changing it is a format change.
 #[test]
 fn the_form_of_a_command_stays_what_it_is() {
     let command = Command {

@@ -1,4 +1,5 @@
-//! At feature level 3 a command costs what it touches, counted in rows and their bytes.
+//! Tests that at feature level 3, a command's cost is proportional to the data it touches, measured
+//! in rows and their bytes.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -21,7 +22,7 @@ use crate::members::{self, names, put};
 use crate::partition::{PARTITION, Partition, Store};
 use crate::pending_entries::{acknowledge, add, create, deliver, searches};
 
-/// A row counts once more for so many bytes.
+/// The number of bytes that count as one additional row.
 const ROW_BYTES: usize = 4_096;
 
 /// An engine that never compacts its tombstones.
@@ -38,8 +39,8 @@ impl Metered {
         self.rows.set(self.rows.get() + 1 + bytes / ROW_BYTES);
     }
 
-    /// Applies a write, and returns the rows that it has read, passed or written besides the
-    /// partition's record.
+    /// Applies a write, and returns the number of rows that it read, skipped or wrote, excluding
+    /// the partition's record.
     fn cost(&mut self, write: Write) -> usize {
         let state = PartitionState::load(&self.store, PARTITION)
             .expect("readable")
@@ -49,12 +50,14 @@ impl Metered {
             writes: vec![write],
         });
         let entry = Committed { index: state.applied.next(), term: Term(6), content };
+
         let mut apply = Apply::begin(self, PARTITION, state);
         let mut batch = WriteBatch::default();
         let replies =
             apply.entry(PARTITION, FeatureLevel::THIRD, entry).expect("the store does not fail");
         assert!(!matches!(replies[0], Reply::Refused(_)), "{replies:?}");
         apply.finish(&mut batch, |_, _| {}).expect("the store does not fail");
+
         for edit in &batch.edits {
             self.count(edit.size_bytes());
             if let Edit::Delete { key } = edit {
@@ -151,6 +154,7 @@ fn change_in_a_long_list_costs_its_search_and_a_few_nodes() {
         count: 1,
         within: u64::MAX,
     };
+
     let search = engine.cost(Write::Ask(Read::List { key: "k".into(), read }));
     engine.assert_at_most(
         search + 10,
@@ -159,10 +163,12 @@ fn change_in_a_long_list_costs_its_search_and_a_few_nodes() {
     engine.assert_at_most(search + 10, list(ListWrite::Remove { count: 1, value: value.clone() }));
     engine.assert_at_most(10, list(ListWrite::Set { index: 70_000, value }));
     engine.assert_at_most(50_000 / 150, list(ListWrite::Trim { start: 50_000, stop: -1 }));
+
     for _ in 0..500 {
         engine.assert_at_most(10, push(names(0..1), End::Front));
         engine.assert_at_most(12, list(ListWrite::Pop { count: 1, end: End::Back }));
     }
+
     engine.cost(list(ListWrite::Trim { start: 0, stop: 4 }));
     assert_eq!(engine.cost(push(names(0..1), End::Back)), 2, "a short list is one row");
 }
@@ -177,7 +183,7 @@ fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
     }
 }
 
-/// A partition that counts the requests of a coordinator.
+/// A partition that counts the requests it receives from a coordinator.
 struct Remote(Partition, Cell<usize>);
 
 impl transaction::Source for Remote {

@@ -1,5 +1,5 @@
-//! A partition knows its bytes exactly, which [`Partition::records`] checks, and evicts nothing
-//! below its limit.
+//! Tests that a partition tracks its size exactly, which [`Partition::records`] verifies, and that
+//! it evicts nothing while it is below its limit.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -16,7 +16,7 @@ fn evict(keys: &[Bytes], down_to_bytes: u64, all_keys: bool) -> Write {
     Write::Database(DatabaseWrite::Evict { keys: keys.to_vec(), down_to_bytes, all_keys })
 }
 
-/// Adds keys of 100 bytes.
+/// Adds keys that are 100 bytes each, including their values.
 fn fill(partition: &mut Partition, database: Database, count: u32) -> Vec<Bytes> {
     let keys: Vec<_> = (0..count).map(|number| database.key(&number.to_string().into())).collect();
     let pairs = keys.iter().map(|key| (key.clone(), vec![7; 100 - key.len()].into())).collect();

@@ -1,4 +1,5 @@
-//! Log entries with sections: their binary form, and the digests of leaders and followers.
+//! Tests the binary encoding of log entries with sections, and the digests that leaders and
+//! followers compute.
 
 use bytes::Bytes;
 use flin_data::apply::{Apply, Digest, MeteredReader, OpenEntry};
@@ -43,7 +44,7 @@ fn set_expiring(key: &'static str, ms: i64) -> Write {
     Write::Set { key: key.into(), value: "1".into(), expiry, condition, return_old: false }
 }
 
-/// Lets a leader execute an entry, and returns its content.
+/// Executes an entry on a leader and returns the entry's content.
 fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEntry<'_>)) -> Bytes {
     let reader = MeteredReader::new(&leader.store);
     let state = &leader.state;
@@ -51,6 +52,7 @@ fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEnt
     let mut entry = OpenEntry::new(&reader, &before, leader.level.max(LEVEL), stamp);
     entry.require(PARTITION);
     fill(&mut entry);
+
     let executed = entry.finish(GROUP, state.applied.next());
     let mut executed = executed.expect("the store does not fail").expect("it is required");
     leader.store.write(executed.batch);
@@ -64,8 +66,8 @@ fn lead_command(leader: &mut Partition, command: Command) -> Bytes {
     })
 }
 
-/// A store that has all rows in memory, so that writes see old values that they would not read
-/// otherwise.
+/// A store that has all rows cached in memory, so that writes see old values that they would not
+/// otherwise read.
 struct Cached<'a>(&'a Store);
 
 impl Reader for Cached<'_> {
@@ -86,7 +88,8 @@ impl Reader for Cached<'_> {
     }
 }
 
-/// Lets a follower apply entries as one run. Returns for each whether it has the leader's digest.
+/// Applies entries on a follower as a single run. Returns, for each entry, whether its digest
+/// matches the leader's.
 fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
     let reader = Cached(&follower.store);
     let mut apply = Apply::begin(&reader, PARTITION, follower.state.clone());
@@ -98,6 +101,7 @@ fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
         sections[0].digest == apply.digest(PARTITION)
     });
     let agrees = agrees.collect();
+
     let mut batch = Default::default();
     apply.finish(&mut batch, |_, after| follower.state = after).expect("the store does not fail");
     follower.store.write(batch);
@@ -127,7 +131,7 @@ proptest! {
     ) {
         let mut bytes = envelope.encode().to_vec();
         *at.get_mut(&mut bytes) ^= 1 << bit;
-        for section in Envelope::decode(bytes.into()).iter().flat_map(|it| &it.sections) {
+        for section in Envelope::decode(bytes.into()).iter().flat_map(|decoded| &decoded.sections) {
             let _ = section.writes();
         }
     }
@@ -143,7 +147,7 @@ proptest! {
     }
 }
 
-/// Persisted since level 3: a change here is a change of format.
+/// This encoding has been persisted since feature level 3, so changing it is a format change.
 const TWO_SECTIONS: &[u8] = b"\x03\xac\x02\x02\
     \x00\x06\x00\x08\x07\x06\x05\x04\x03\x02\x01\x05\x06\x01n\x01\x0d\
     \x80\x01\x07\x00\x09\x00\x00\x00\x00\x00\x00\x00\x01\x0d";
@@ -163,7 +167,7 @@ fn form_of_an_envelope_stays_what_it_is() {
     assert_eq!(envelope.encode(), TWO_SECTIONS);
 }
 
-/// Followers of later versions have to compute the same for an entry of level 3.
+/// Followers running later versions must compute the same digest for a level 3 entry.
 #[test]
 fn digest_stays_what_it_is() {
     let writes = vec![
@@ -237,6 +241,7 @@ fn follower_with_other_rows_has_another_digest() {
         let mut follower = Partition::default();
         lead_command(&mut leader, command(one()));
         lead_command(&mut follower, command(on_follower));
+
         let entry = lead_command(&mut leader, command(write));
         assert_eq!(follow(&mut follower, &[entry]), [false], "{what}");
     }
@@ -303,6 +308,7 @@ fn deletion_logs_only_the_keys_that_have_a_record() {
         let writes = vec![increment("a"), increment("b"), set_expiring("expired", 1)];
         entry.write_all(PARTITION, writes).unwrap();
     });
+
     let second = lead(&mut leader, Timestamp(9), |entry| {
         let ran = entry.run(
             &Partitioner::new(1),

@@ -1,4 +1,4 @@
-//! Fields of a hash that expire, against a model.
+//! Tests hash field expiry against a model.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ fn fields(numbers: impl IntoIterator<Item = u8>) -> Vec<Bytes> {
     numbers.into_iter().map(|number| vec![number].into()).collect()
 }
 
-/// Operations go through their binary form.
+/// Builds a write that has been round-tripped through its binary encoding.
 fn write(write: MembersWrite) -> Write {
     let encoded = Write::encode_all(&[Write::Members { key: KEY, kind: Kind::Hash, write }]);
     Write::decode_all(encoded).expect("a valid write").remove(0)
@@ -61,7 +61,7 @@ fn any_write() -> impl Strategy<Value = Write> {
     ]
 }
 
-/// The expiries of the key and its fields.
+/// A model of the expiry times of the key and its fields.
 #[derive(Default)]
 struct Model {
     key: Option<i64>,
@@ -144,9 +144,11 @@ proptest! {
             partition.records();
             commands.push(Command { stamp: Timestamp(now), writes: vec![write] });
         }
+
         let mut other = Partition::default();
         commands.chunks(run).for_each(|run| drop(other.run(run.to_vec())));
         prop_assert_eq!(&other.store, &partition.store);
+
         partition.write(now + 100, Write::ExpireDue { limit: 100 });
         prop_assert!(!has_due(&partition.store, PARTITION, Timestamp(0), Timestamp(u64::MAX)).unwrap());
     }

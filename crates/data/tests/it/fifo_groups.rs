@@ -1,4 +1,4 @@
-//! FIFO groups, delays between attempts and the removal of single messages, at feature level 4.
+//! Tests FIFO groups, retry delays and the removal of individual messages at feature level 4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 use crate::partition::Partition;
 
-/// The queue `jobs` of a partition, and the time.
+/// A partition with a queue named `jobs`, and the current time.
 pub struct Jobs {
     pub partition: Partition,
     pub now: u64,
@@ -81,7 +81,7 @@ impl Jobs {
             .expect("its reply")
     }
 
-    /// Ready, leased, delayed and dead.
+    /// Returns the numbers of ready, leased, delayed and dead-lettered messages.
     pub fn lengths(&self) -> [u64; 4] {
         let QueueLengths { ready, leased, delayed, dead } =
             self.read(QueueRead::Lengths).parse().expect("its reply");
@@ -109,12 +109,12 @@ impl Jobs {
 fn group_is_leased_one_at_a_time_and_holds_up_no_other() {
     let mut jobs = Jobs::new(&[]);
     let [a1, a2, b1, plain] =
-        [Some("a"), Some("a"), Some("b"), None].map(|it| jobs.push(push(it, 0, None)));
+        [Some("a"), Some("a"), Some("b"), None].map(|group| jobs.push(push(group, 0, None)));
     assert_eq!(jobs.lengths(), [3, 0, 1, 0]);
     let taken = jobs.take(10, 500);
     assert_eq!(ids(&taken), [a1, b1, plain]);
 
-    // A retry keeps its place, also while it is delayed.
+    // A retried message keeps its place, even while it is delayed.
     jobs.write(nack(&taken[0], 100));
     assert_eq!(jobs.take(10, 500), []);
     jobs.now += 100;
@@ -136,7 +136,10 @@ fn dead_message_lets_its_group_go_on_and_is_next_once_it_is_redriven() {
     jobs.write(REDRIVE);
     assert_eq!(jobs.take(10, 100), [], "the group has a lease");
     jobs.ack(&taken[0]);
-    assert_eq!([jobs.take(10, 0), jobs.take(10, 0)].map(|it| ids(&it)), [[first], [third]]);
+    assert_eq!(
+        [jobs.take(10, 0), jobs.take(10, 0)].map(|messages| ids(&messages)),
+        [[first], [third]]
+    );
 }
 
 #[test]
@@ -164,7 +167,7 @@ fn delay_between_attempts_doubles_up_to_its_limit() {
         Jobs::new(&[(QueueSetting::RetryDelayMs, 100), (QueueSetting::RetryDelayMaxMs, 350)]);
     jobs.push(push(None, 0, None));
     let mut taken = jobs.take(1, 5_000);
-    // A delay that the worker names takes its place.
+    // An explicit delay from the worker overrides the configured delay.
     for (named_ms, delay_ms) in [(0, 100), (0, 200), (7, 7), (0, 350)] {
         jobs.write(nack(&taken[0], named_ms));
         jobs.now += delay_ms - 1;
@@ -172,6 +175,7 @@ fn delay_between_attempts_doubles_up_to_its_limit() {
         jobs.now += 1;
         taken = jobs.take(1, 5_000);
     }
+
     jobs.now += 5_000;
     assert_eq!(
         (jobs.take(1, 5_000), jobs.lengths()),
@@ -199,7 +203,8 @@ fn messages_of_every_state_but_leased_can_be_removed() {
 enum Step {
     Write(QueueWrite),
     Take(u32, u64),
-    /// Of one of the messages that were ever taken or pushed.
+    /// Acknowledges one of the messages taken so far. The following variants similarly select a
+    /// message that was taken or pushed earlier.
     Acknowledge(usize),
     Return(usize, u64),
     Remove(usize),
@@ -227,15 +232,16 @@ fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
     prop::collection::vec((prop_oneof![4 => 0..5_u64, 1 => 0..200_u64], step), 1..120)
 }
 
-/// Checks the counts, and returns the ids of the messages of each group that are not dead.
+/// Checks the counts, and returns the ids of each FIFO group's messages, excluding dead letters.
 fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
     let states =
         [MessageState::Ready, MessageState::Leased, MessageState::Delayed, MessageState::Dead];
     let lists = states.map(|state| jobs.list(state));
     assert_eq!(lists.each_ref().map(|list| list.len() as u64), jobs.lengths());
 
-    let group_of =
-        |message: &MessageDescription| message.payload.clone().filter(|it| !it.is_empty());
+    let group_of = |message: &MessageDescription| {
+        message.payload.clone().filter(|payload| !payload.is_empty())
+    };
     let grouped = lists.iter().flatten().filter_map(group_of).count();
     assert_eq!(jobs.read(QueueRead::Grouped), Reply::Int(grouped as i64));
     let active: Vec<_> = lists[..2].iter().flatten().filter_map(group_of).collect();
@@ -245,7 +251,7 @@ fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
     for message in lists[..3].iter().flatten() {
         group_of(message)
             .into_iter()
-            .for_each(|it| _ = groups.entry(it).or_default().insert(message.id));
+            .for_each(|group| _ = groups.entry(group).or_default().insert(message.id));
     }
     groups
 }
@@ -271,13 +277,13 @@ proptest! {
                     let leased = jobs.take(count, visible_ms);
                     let groups = check_groups(&jobs);
                     for message in &leased {
-                        let mut earlier = groups.get(&message.payload).into_iter().flat_map(|it| it.range(..message.id));
+                        let mut earlier = groups.get(&message.payload).into_iter().flat_map(|ids| ids.range(..message.id));
                         prop_assert!(earlier.all(|id| ever_dead.contains(id)), "{message:?} overtakes in {groups:?}");
                     }
                     taken.extend(leased);
                 }
-                Step::Acknowledge(which) => recent(which).into_iter().for_each(|it| _ = jobs.ack(it)),
-                Step::Return(which, ms) => recent(which).into_iter().for_each(|it| _ = jobs.write(nack(it, ms))),
+                Step::Acknowledge(which) => recent(which).into_iter().for_each(|message| _ = jobs.ack(message)),
+                Step::Return(which, ms) => recent(which).into_iter().for_each(|message| _ = jobs.write(nack(message, ms))),
                 Step::Remove(which) => _ = jobs.write(QueueWrite::Remove { ids: pushed.iter().rev().skip(which).take(2).copied().collect() }),
                 Step::Sweep(limit) => _ = jobs.apply(Write::ExpireDue { limit }),
             }

@@ -1,4 +1,4 @@
-//! A flush as one partition sees it.
+//! Tests a flush from the perspective of a single partition.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -123,6 +123,7 @@ fn flush_beside_other_keys_takes_the_same_steps_however_the_entries_are_divided_
         let commands =
             writes.into_iter().map(|write| Command { stamp: Timestamp(NOW), writes: vec![write] });
         let commands: Vec<_> = commands.collect();
+
         let outcomes = [1, 2, 3, 100].map(|run_length| {
             let mut partition = Partition::default();
             let runs = commands.chunks(run_length);

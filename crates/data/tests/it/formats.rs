@@ -1,5 +1,6 @@
-//! Format 3 holds the same data as format 2, whichever way the writes take. Values grow and shrink
-//! across all borders between layouts, and keys are renamed, flushed and restored in between.
+//! Tests that format 3 stores the same data as format 2, regardless of which path the writes take.
+//! Values grow and shrink across all layout thresholds, while keys are renamed, flushed and
+//! restored.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 
 struct Generator {
     random: u64,
-    /// Most writes are of this type, so that values live long enough to grow.
+    /// The data type that most writes use, so that values live long enough to grow.
     kind: Kind,
 }
 
@@ -113,7 +114,7 @@ impl Generator {
             _ => {
                 let value = if kind == Kind::Hash { self.value() } else { Bytes::new() };
                 MembersWrite::Put {
-                    members: members.into_iter().map(|it| (it, value.clone())).collect(),
+                    members: members.into_iter().map(|member| (member, value.clone())).collect(),
                     if_absent: self.flag(),
                 }
             }
@@ -158,7 +159,7 @@ impl Generator {
     }
 
     fn string(&mut self, key: Bytes) -> Write {
-        // Near the border between two chunks.
+        // Pick a bit near the boundary between two chunks.
         let bit = ((self.below(14) << 15) + self.below(100)).saturating_sub(70);
         let field = BitField::new(self.one_of(&[1, 13, 64]), true).expect("valid").at(bit as u32);
         let start = self.index(60_000);
@@ -201,7 +202,7 @@ impl Generator {
     }
 }
 
-/// Executes writes in a workspace, where renaming is copying, and commits them.
+/// Executes writes in an optimistic transaction, where a rename is a copy, and commits them.
 fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
     let mut workspace = Workspace::new(Partitioner::new(1), partition.state.last_time);
     let mut transaction = workspace.transaction(partition);
@@ -212,6 +213,7 @@ fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
         write => transaction.write(write.clone()),
     });
     let replies = replies.collect::<Result<_, _>>().expect("nothing aborts");
+
     for prepare in workspace.into_commit().expect("it is small").prepares.into_values() {
         let nonce = partition.state.applied.0;
         assert_eq!(
@@ -222,7 +224,7 @@ fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
     replies
 }
 
-/// A new partition of `level` with the rows that a backup takes.
+/// Creates a new partition at `level` by restoring a backup of `source`.
 fn restored(source: &Partition, level: FeatureLevel) -> Partition {
     let mut steps = vec![RestoreWrite::Begin {
         index_offset: source.state.applied.0 + source.state.restore.index_offset,
@@ -236,7 +238,7 @@ fn restored(source: &Partition, level: FeatureLevel) -> Partition {
     target
 }
 
-/// All that clients can read, after a check of the rows.
+/// Checks the stored rows, and returns everything that clients can read.
 fn content(partition: &mut Partition, kind: Kind) -> Vec<Reply> {
     partition.records();
     let mut content =
@@ -260,12 +262,12 @@ fn content(partition: &mut Partition, kind: Kind) -> Vec<Reply> {
 
 fn compare(kind: Kind, seed: u64) {
     let mut generator = Generator { random: seed, kind };
-    // The two replicas cut their log into other runs.
+    // The two replicas split their log into different runs.
     let mut old = Partition::default();
     let mut replicas = [Partition::default(), Partition::default()];
     for round in 0..40 {
         let stamp = Timestamp(NOW + round);
-        let way = generator.below(12);
+        let path = generator.below(12);
         let mut writes: Vec<_> = (0..6).map(|_| generator.write()).collect();
         writes.retain(|write| !matches!(write, Write::Rename { key, to } if key == to));
         let tick =
@@ -277,7 +279,7 @@ fn compare(kind: Kind, seed: u64) {
             replica.level = if round < 5 { FeatureLevel::SECOND } else { FeatureLevel::THIRD };
             replica.write(stamp.0, tick.clone());
             let command = |write: &Write| Command { stamp, writes: vec![write.clone()] };
-            let replies = match round < 5 || way < 3 {
+            let replies = match round < 5 || path < 3 {
                 true => transact(replica, &writes),
                 false => writes
                     .chunks(run)
@@ -286,10 +288,11 @@ fn compare(kind: Kind, seed: u64) {
                     .collect(),
             };
             assert!(replies == expected, "replies of seed {seed} in round {round}");
-            if way == 3 {
+            if path == 3 {
                 *replica = restored(replica, replica.level);
             }
         }
+
         assert!(replicas[0].store == replicas[1].store, "rows of seed {seed} in round {round}");
         assert!(
             content(&mut replicas[0], kind) == content(&mut old, kind),
@@ -297,8 +300,7 @@ fn compare(kind: Kind, seed: u64) {
         );
     }
 
-    // An embedded database restores rows of format 3, and writes them with entries of the first
-    // level.
+    // An embedded database restores format 3 rows, but then modifies them with level 1 entries.
     let mut embedded = restored(&replicas[0], FeatureLevel::FIRST);
     for now in NOW + 40..NOW + 60 {
         let write = generator.write();
@@ -330,7 +332,7 @@ fn strings_are_the_same_in_both_formats() {
     (0..12).for_each(|seed| compare(Kind::String, seed));
 }
 
-/// Nodes of version 0.2.0 apply the same entries, so the hash must never change.
+/// Nodes running version 0.2.0 apply the same entries, so this hash must never change.
 #[test]
 fn entries_below_level_3_give_the_rows_and_replies_of_format_2() {
     let mut hash = Xxh3::new();

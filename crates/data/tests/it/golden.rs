@@ -1,4 +1,5 @@
-//! Golden scripts: stories of a partition, in `tests/scripts`.
+//! Runs the golden scripts in `tests/scripts`, each of which describes a scenario for one
+//! partition.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -18,8 +19,9 @@ use crate::partition::Partition;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// Runs each command as one entry. `now=` sets the clock, which else stands still; the writes
-/// between `entry` and `end` become one entry, those between `batch` and `end` one batch.
+/// A script runner that applies each command as one entry. `now=` sets the clock, which otherwise
+/// does not advance. The writes between `entry` and `end` become a single entry, and the writes
+/// between `batch` and `end` become a single batch.
 #[derive(Default)]
 struct ScriptRunner {
     partition: Partition,
@@ -332,12 +334,12 @@ macro_rules! stories {
         fn every_script_is_run() {
             let mut named: Vec<&str> = vec![$(stringify!($name)),+];
             named.sort_unstable();
-            let mut there: Vec<_> = std::fs::read_dir("tests/scripts")
+            let mut found: Vec<_> = std::fs::read_dir("tests/scripts")
                 .expect("readable")
                 .map(|entry| entry.expect("readable").file_name().into_string().expect("text"))
                 .collect();
-            there.sort();
-            assert_eq!(there, named);
+            found.sort();
+            assert_eq!(found, named);
         }
     };
 }

@@ -1,4 +1,5 @@
-//! The reads for people: they find everything, and each does little work.
+//! Tests that the reads for administrators find everything while doing a bounded amount of work
+//! each.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,8 @@ fn push(partition: &mut Partition, key: &Bytes, payloads: Vec<Bytes>) {
     write_queue(partition, key, push);
 }
 
-/// Reads after a round trip through the binary form, which no node of the first release may get.
+/// Checks that a read round-trips through its binary encoding, and then executes it. Nodes running
+/// the first release must never receive this encoding.
 fn read(partition: &mut Partition, now: u64, read: Read) -> Vec<Reply> {
     let reads = std::slice::from_ref(&read);
     assert_eq!(Read::decode_all(Read::encode_all(reads)).as_deref(), Ok(reads));
@@ -40,7 +42,7 @@ fn items(reply: &Reply) -> Vec<Reply> {
     reply.clone().into_array().expect("an array")
 }
 
-/// The names on each page.
+/// Browses all pages and returns the names on each page.
 fn browse(partition: &mut Partition, now: u64, mut request: Browse) -> Vec<Vec<Bytes>> {
     let mut pages = Vec::new();
     loop {
@@ -111,6 +113,7 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
     let queue = |number: i64| Database::new(number % 2).unwrap().key(&format!("q{number}").into());
     let queues: BTreeSet<_> = (0..120).map(queue).collect();
     queues.iter().for_each(|key| push(&mut partition, key, vec!["a".into(), "b".into()]));
+
     let mut from = Some(Bytes::new());
     let mut examined = 0;
     let mut found = Vec::new();
@@ -128,6 +131,7 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
         examined += keys;
         from = if let Reply::Bytes(next) = next { Some(next.clone()) } else { None };
     }
+
     found.sort();
     assert_eq!((examined, found), (1_620, queues.into_iter().collect::<Vec<_>>()));
 }
@@ -148,6 +152,7 @@ fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads()
         let nack = QueueWrite::Return { receipts, delay_ms: 0, reason: reason.into() };
         write_queue(&mut partition, &key, nack);
     }
+
     let mut inspect = |inspection| {
         let inspect = QueueRead::Inspect(inspection);
         read(&mut partition, 1, Read::Queue { key: key.clone(), read: inspect })
@@ -157,12 +162,14 @@ fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads()
         inspect(Inspection::Reasons { containing: "time".into() }),
         [Reply::Int(1), Reply::Int(2), Reply::Array(vec![timeouts])]
     );
+
     let state = MessageState::Dead;
     let from = MessagePosition::default();
     let page = inspect(Inspection::List { state, from, count: 10, reason: "time".into() });
     let messages: Vec<_> = items(&page[1]).iter().map(items).collect();
     let payloads: Vec<_> = messages.iter().map(|message| message[8].clone()).collect();
     assert_eq!(payloads, [Reply::Bytes("small".into()), Reply::Nil]);
+
     let id = messages[1][0].to_integer().unwrap().unsigned_abs();
     let whole = inspect(Inspection::Message { id });
     assert_eq!(whole[7..9], [Reply::Bytes("timeout".into()), Reply::Bytes(large)]);

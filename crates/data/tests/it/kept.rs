@@ -1,4 +1,4 @@
-//! What a stream keeps: entries within its limits, and producers that it knows.
+//! Tests what a stream retains: the entries within its limits, and the producers that it has seen.
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
@@ -38,7 +38,8 @@ fn a_stream_keeps_its_limits() {
     assert!((15..20).contains(length) && (15_000..=20_000).contains(bytes), "{summary:?}");
     assert_eq!(limits, [0, 0, 20_000, 0].map(Reply::Int));
 
-    // What a consumer leaves pending is no reason to remove what others have not read.
+    // One consumer's pending entries must not cause entries that others have not read to be
+    // removed.
     let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
     let since = StartPosition::After(EntryId::default());
     partition.write(1, group(ConsumerGroupWrite::Create { since, create: false }));
@@ -72,7 +73,7 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     let mut random = 1_u32;
     let mut add = || {
         let entry = |_| {
-            // What does not compress shows how many bytes there are.
+            // Use incompressible data so that the stored size is predictable.
             let value = (0..1_000).map(|_| {
                 random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 (random >> 24) as u8
@@ -97,7 +98,7 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     (0..5).for_each(|_| drop(partition.write(1, add())));
     assert_eq!(length(&mut partition, 1), Reply::Int(300), "they fit into 400,000 bytes");
 
-    // What is large goes before more that is small, and not more of it than has to.
+    // Adding many small entries removes a large batch, but no more batches than necessary.
     partition.write(1, limit(None, None, Some(320_000)));
     let small = vec![(Bytes::new(), vec!["name".into(), "a".into()]); 1_000];
     let small = StreamWrite::Append { entries: small, producer: None, if_present: false };
@@ -111,7 +112,7 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     partition.write(1_100, add());
     assert_eq!(length(&mut partition, 1_100), Reply::Int(150), "what is too old went");
 
-    // Somebody who wants to have it exactly gets it.
+    // An exact trim removes part of a batch, unlike an approximate trim.
     let trim = |roughly| Trim { keep: TrimStrategy::Length(40), roughly, most: 0 };
     assert_eq!(partition.write(1_100, stream(StreamWrite::Trim(trim(true)))), Reply::Int(0));
     assert_eq!(partition.write(1_100, stream(StreamWrite::Trim(trim(false)))), Reply::Int(110));
@@ -121,12 +122,12 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     assert_eq!(summary[..2], [0, 0].map(Reply::Int), "nothing is left, and no bytes");
 }
 
-/// What is done to a stream that keeps the last entry of each key.
+/// An operation on a stream that keeps the latest entry for each key.
 #[derive(Clone, Debug)]
 enum Step {
     Publish(u8),
     PublishBatch(Vec<u8>),
-    /// The entry that is the so-manieth now.
+    /// Deletes the entry that is currently at this index.
     Delete(usize),
     KeepLast(u64),
 }
@@ -150,9 +151,10 @@ proptest! {
         partition.write(1, stream(StreamWrite::Limit([None, None, None, Some(1)])));
         let kept = |partition: &Partition| partition.store.0.len();
         let empty = kept(&partition);
-        // Keys with what was published under them, in the order of the stream. The first key is
-        // none.
-        let mut there: Vec<(EntryId, u8, usize)> = Vec::new();
+
+        // The expected entries in stream order, each with its key and the value that was published.
+        // Key 0 stands for no key.
+        let mut expected: Vec<(EntryId, u8, usize)> = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Publish(key) => {
@@ -161,8 +163,8 @@ proptest! {
                     let append = StreamWrite::Append { entries, producer: None, if_present: true };
                     let Reply::Array(names) = partition.write(1, stream(append)) else { panic!() };
                     let [Reply::Bytes(id)] = &names[..] else { panic!("{names:?}") };
-                    there.retain(|(_, other, _)| key == 0 || *other != key);
-                    there.push((EntryId::parse(id, 0).unwrap(), key, number));
+                    expected.retain(|(_, other, _)| key == 0 || *other != key);
+                    expected.push((EntryId::parse(id, 0).unwrap(), key, number));
                 }
                 Step::PublishBatch(keys) => {
                     let entry = |key: &u8| {
@@ -177,32 +179,34 @@ proptest! {
                     let [Reply::Bytes(first), Reply::Bytes(last)] = &names[..] else { panic!() };
                     let mut id = EntryId::parse(first, 0).unwrap();
                     for (at, key) in keys.into_iter().enumerate() {
-                        there.retain(|(_, other, _)| key == 0 || *other != key);
+                        expected.retain(|(_, other, _)| key == 0 || *other != key);
                         id = if at > 0 { id.next().unwrap() } else { id };
-                        there.push((id, key, number));
+                        expected.push((id, key, number));
                     }
                     prop_assert_eq!(EntryId::parse(last, 0), Ok(id));
                 }
-                Step::Delete(at) if at < there.len() => {
-                    let ids = vec![there.remove(at).0];
+                Step::Delete(at) if at < expected.len() => {
+                    let ids = vec![expected.remove(at).0];
                     partition.write(1, stream(StreamWrite::Delete { ids }));
                 }
                 Step::Delete(_) => {}
                 Step::KeepLast(length) => {
                     let trim = Trim { keep: TrimStrategy::Length(length), roughly: false, most: 0 };
                     partition.write(1, stream(StreamWrite::Trim(trim)));
-                    there.drain(..there.len().saturating_sub(length as usize));
+                    expected.drain(..expected.len().saturating_sub(length as usize));
                 }
             }
         }
+
         let read = StreamRead::After { id: EntryId::default(), count: 0 };
         let found = partition.read(1, &Read::Stream { key: "prices".into(), read });
         let entry = |(id, _, number): &(EntryId, u8, usize)| {
             let fields = ["n".to_owned(), number.to_string()].map(|part| Reply::Bytes(part.into()));
             Reply::Array(vec![Reply::Bytes(id.to_string().into()), Reply::Array(fields.into())])
         };
-        prop_assert_eq!(found, Reply::Array(there.iter().map(entry).collect()));
-        // Whoever trims everything finds that no key is left over.
+        prop_assert_eq!(found, Reply::Array(expected.iter().map(entry).collect()));
+
+        // Trimming all entries must not leave any keys behind.
         let trim = Trim { keep: TrimStrategy::Length(0), roughly: false, most: 0 };
         partition.write(1, stream(StreamWrite::Trim(trim)));
         partition.write(1, stream(StreamWrite::Delete { ids: Vec::new() }));
@@ -213,20 +217,22 @@ proptest! {
 #[test]
 fn producers_are_forgotten_that_are_silent_for_long() {
     let mut partition = Partition::default();
-    let mut say = |now, name: String, sequence| {
+    let mut append = |now, name: String, sequence| {
         let producer = Some(Producer { name: name.into(), sequence });
         let entries = vec![(Bytes::new(), Vec::new())];
         let write = StreamWrite::Append { entries, producer, if_present: false };
         partition.write(now, Write::Stream { key: "events".into(), write }) != Reply::Nil
     };
+
     for number in 0..1_000 {
-        assert!(say(1_000 + number, format!("p{number}"), 5));
+        assert!(append(1_000 + number, format!("p{number}"), 5));
     }
-    assert!(!say(2_000, "p0".into(), 5));
-    assert!(say(2_000, "one more".into(), 1), "takes the place of p0");
-    assert!(!say(2_000, "p1".into(), 5));
-    assert!(say(2_000, "p0".into(), 5), "takes the place of p1");
-    assert!(!say(2_000, "p2".into(), 5));
-    assert!(say(100_000_000, "late".into(), 1));
-    assert!(say(100_000_000, "p2".into(), 5), "nobody remembers");
+
+    assert!(!append(2_000, "p0".into(), 5));
+    assert!(append(2_000, "one more".into(), 1), "takes the place of p0");
+    assert!(!append(2_000, "p1".into(), 5));
+    assert!(append(2_000, "p0".into(), 5), "takes the place of p1");
+    assert!(!append(2_000, "p2".into(), 5));
+    assert!(append(100_000_000, "late".into(), 1));
+    assert!(append(100_000_000, "p2".into(), 5), "nobody remembers");
 }

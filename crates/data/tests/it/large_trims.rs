@@ -1,4 +1,5 @@
-//! A trim of many entries removes them as one range, with the same result as small trims.
+//! Tests that trimming many entries removes them as a single range, with the same result as several
+//! small trims.
 
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
@@ -41,7 +42,8 @@ fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
         let trims =
             |from: u32, to: u32| (to..from).step_by(step).rev().map(trim).collect::<Vec<_>>();
         let mut partition = with_entries(5_000);
-        // The second trim takes entries of the engine, and some of this run.
+        // The second trim removes both entries that are stored in the engine and entries added by
+        // this run.
         let writes = [trims(5_000, 2_000), add(1_500), trims(3_500, 500), vec![rename.clone()]];
         partition.run(writes.map(command));
         partition.store
@@ -83,7 +85,8 @@ fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
             let trims: Vec<_> = (0..steps).rev().map(|step| trim(kept + step * 500)).collect();
             let writes = [add(1_000), vec![Write::Stream { key: "k".into(), write }], trims];
             partition.run(writes.map(command));
-            // The version of a record tells how many writes its last entry had.
+            // A record's version depends on the number of writes in its last entry, so finish with
+            // an identical entry.
             partition.run([command(add(1))]);
             partition.store
         });

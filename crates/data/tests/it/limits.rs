@@ -1,4 +1,5 @@
-//! Limits: what is too large is refused by name, and nothing takes memory without bound.
+//! Tests that oversized input is rejected with a specific error, and that memory usage is always
+//! bounded.
 
 use bytes::Bytes;
 use flin_data::apply::{Apply, RUN_BYTES_MAX};
@@ -109,8 +110,8 @@ fn a_run_says_when_it_is_full() {
     assert!(kept <= RUN_BYTES_MAX + VALUE_BYTES_MAX);
 }
 
-/// Repeats an `operation` in the time slice of a bulk script until the transaction is declined.
-/// Checks that it leaves nothing, and returns how many operations it has done.
+/// Repeats `operation` within a bulk script's time slice until the transaction is declined. Checks
+/// that the transaction leaves no trace, and returns the number of operations that it completed.
 fn operations_until_declined(operation: impl Fn(u32) -> Write) -> u32 {
     let mut leader = Replica::new();
     let mut done = 0;
@@ -149,7 +150,7 @@ fn a_bulk_script_is_declined_once_its_rows_take_too_much_memory() {
 #[test]
 fn a_bulk_script_is_declined_once_the_names_that_it_has_read_take_too_much_memory() {
     let get = |number| {
-        // With a hash tag, the slot is found without reading the whole name.
+        // A hash tag lets the slot be computed without reading the whole name.
         let mut key = format!("{{{number}}}").into_bytes();
         key.resize(KEY_BYTES_MAX, b'k');
         Write::Ask(Read::Get { key: key.into() })

@@ -1,4 +1,4 @@
-//! Tests of the state machines from outside, on a store that is nothing but a sorted map.
+//! Black-box tests of the state machines, run against a store that is just a sorted map.
 
 mod clocks;
 mod codec;

@@ -1,4 +1,4 @@
-//! The order of small hashes, and the chances of random members.
+//! Tests the order of fields in small hashes, and the distribution of random members.
 
 use std::collections::BTreeMap;
 
@@ -45,9 +45,10 @@ fn expiries_of_small_hashes_do_not_fill_a_batch() {
     let mut partition = Partition::of_format_3();
     let members = (0..128)
         .map(|number| Bytes::from(format!("{number:64}")))
-        .map(|it| (it.clone(), it))
+        .map(|name| (name.clone(), name))
         .collect();
     partition.write(1, write(MembersWrite::Put { members, if_absent: false }));
+
     let expire = Write::Expire {
         key: "k".into(),
         at: ExpireTime::In(9),
@@ -59,11 +60,12 @@ fn expiries_of_small_hashes_do_not_fill_a_batch() {
     );
 }
 
-/// Draws 40 times for each member, and makes a chi-squared test with a margin of five standard
+/// Draws 40 times per member, and runs a chi-squared test with a margin of five standard
 /// deviations.
 fn assert_uniform(members: &[Bytes], draw: impl Fn(&mut Partition, u64) -> Reply) {
     let mut partition = Partition::of_format_3();
     partition.write(1, put(members));
+
     let mut counts: BTreeMap<_, _> = members.iter().map(|member| (member.clone(), 0.0)).collect();
     for dice in 0..40 * members.len() as u64 {
         let Ok([Reply::Bytes(member)]) = draw(&mut partition, dice).into_parts() else {
@@ -75,6 +77,7 @@ fn assert_uniform(members: &[Bytes], draw: impl Fn(&mut Partition, u64) -> Reply
             write(MembersWrite::Put { members: vec![(member, "v".into())], if_absent: true }),
         );
     }
+
     let deviation: f64 = counts.values().map(|count| (count - 40.0) * (count - 40.0) / 40.0).sum();
     let size = members.len() as f64;
     assert!(deviation < size + 5.0 * (2.0 * size).sqrt(), "{deviation} with {size} members");

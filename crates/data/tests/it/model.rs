@@ -1,4 +1,5 @@
-//! What a partition should do, said as simply as possible: one sorted map, one write at a time.
+//! The simplest possible model of a partition, which applies one write at a time to a single sorted
+//! map.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,11 @@ use flin_data::operation::{
     MembersRead, MembersWrite, Read, Refusal, Reply, TtlUnit, Write,
 };
 
-/// What a key holds.
+/// The value that a key holds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Held {
     String(Vec<u8>),
-    /// Members in the order of their hashes, with their values; of a hash or a set.
+    /// The members of a hash or set with their values, in hash order.
     Members(Kind, BTreeMap<(u64, Bytes), Bytes>),
     List(Vec<Bytes>),
 }
@@ -56,12 +57,12 @@ impl Model {
     }
 
     pub fn any(&self, key: &Bytes) -> Option<(Held, Option<i64>)> {
-        let there = self.keys.get(&key[..])?;
-        if there.1.is_some_and(|at| at <= self.now) { None } else { Some(there.clone()) }
+        let entry = self.keys.get(&key[..])?;
+        if entry.1.is_some_and(|at| at <= self.now) { None } else { Some(entry.clone()) }
     }
 
-    /// What there is of a string; operations on strings are refused before where there is something
-    /// else.
+    /// Returns the value and expiry of a live string. String operations on other data types are
+    /// rejected before this is called.
     fn live(&self, key: &Bytes) -> Option<(Vec<u8>, Option<i64>)> {
         match self.any(key)? {
             (Held::String(value), at) => Some((value, at)),
@@ -114,6 +115,7 @@ impl Model {
             | Write::CompareAndSet { key, .. } => self.expects(key, Kind::String)?,
             _ => {}
         }
+
         Ok(match write {
             Write::Set { key, value, expiry, condition, return_old } => {
                 let old = self.any(key);
@@ -218,9 +220,9 @@ impl Model {
                 _ => Reply::Int(0),
             },
             Write::CompareAndSet { key, expected, value } => {
-                let there = self.live(key).map(|there| Bytes::from(there.0));
-                if there != *expected {
-                    return Ok(Reply::of_value(there));
+                let current = self.live(key).map(|current| Bytes::from(current.0));
+                if current != *expected {
+                    return Ok(Reply::of_value(current));
                 }
                 match value {
                     Some(value) => self.put(key, value.to_vec(), None),
@@ -280,21 +282,21 @@ impl Model {
                 self.keys.clear();
                 Reply::Ok
             }
-            // How many records are left to remove depends on what was met before; the test looks at
-            // that.
+            // The number of records left to remove depends on which keys were accessed earlier, so
+            // the test checks that separately.
             Write::ExpireDue { .. } | Write::IndexTimers => Reply::Int(0),
             Write::Rename { .. } | Write::String { .. } => unreachable!("is compared with Redis"),
         })
     }
 
-    /// The answer at `now`, for reads without pages.
+    /// Returns the reply to a non-paginated read at the time `now`.
     pub fn read(&mut self, now: i64, read: &Read) -> Reply {
         self.now = self.now.max(now);
         self.answer(read).unwrap_or_else(Reply::Refused)
     }
 
     fn answer(&self, read: &Read) -> Outcome {
-        let value = |key: &Bytes| self.live(key).map(|there| Bytes::from(there.0));
+        let value = |key: &Bytes| self.live(key).map(|entry| Bytes::from(entry.0));
         if let Read::Get { key } | Read::GetWithTtl { key } | Read::Length { key } = read {
             self.expects(key, Kind::String)?;
         }
@@ -344,7 +346,7 @@ impl Model {
 
     pub fn live_keys(&self) -> Vec<Vec<u8>> {
         let live = |(_, at): &(Held, Option<i64>)| at.is_none_or(|at| at > self.now);
-        self.keys.iter().filter(|(_, there)| live(there)).map(|(key, _)| key.clone()).collect()
+        self.keys.iter().filter(|(_, entry)| live(entry)).map(|(key, _)| key.clone()).collect()
     }
 }
 
@@ -352,46 +354,46 @@ fn place(member: &Bytes) -> (u64, Bytes) {
     (hash_of(member), member.clone())
 }
 
-fn change_members(there: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrite) -> Outcome {
+fn change_members(stored: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrite) -> Outcome {
     Ok(match write {
         MembersWrite::Put { members, if_absent } => {
-            let before = there.len();
+            let before = stored.len();
             for (member, value) in members {
-                if !(*if_absent && there.contains_key(&place(member))) {
-                    there.insert(place(member), value.clone());
+                if !(*if_absent && stored.contains_key(&place(member))) {
+                    stored.insert(place(member), value.clone());
                 }
             }
-            Reply::Int((there.len() - before) as i64)
+            Reply::Int((stored.len() - before) as i64)
         }
         MembersWrite::Remove { members } => {
-            let removed = members.iter().filter(|member| there.remove(&place(member)).is_some());
+            let removed = members.iter().filter(|member| stored.remove(&place(member)).is_some());
             Reply::Int(removed.count() as i64)
         }
         MembersWrite::Increment { member, by } => {
-            let old = there.get(&place(member)).map_or("0".into(), |old| old.clone());
+            let old = stored.get(&place(member)).map_or("0".into(), |old| old.clone());
             let text = String::from_utf8(old.to_vec()).map_err(|_| Refusal::MemberNotAnInteger)?;
             let number: i64 = text.parse().map_err(|_| Refusal::MemberNotAnInteger)?;
             if number.to_string() != text {
                 return Err(Refusal::MemberNotAnInteger);
             }
             let sum = number.checked_add(*by).ok_or(Refusal::Overflow)?;
-            there.insert(place(member), sum.to_string().into());
+            stored.insert(place(member), sum.to_string().into());
             Reply::Int(sum)
         }
-        // With fewer than all, the choice is random.
         MembersWrite::IncrementFloat { .. } => unreachable!("is compared with Redis"),
         MembersWrite::Expire { .. } | MembersWrite::Persist { .. } => unreachable!("not generated"),
+        // The tests always pop every member, because popping fewer would be random.
         MembersWrite::Pop { .. } => {
-            let all = std::mem::take(there);
+            let all = std::mem::take(stored);
             Reply::Array(all.into_keys().map(|(_, member)| Reply::Bytes(member)).collect())
         }
     })
 }
 
-fn ask_members(there: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
-    let value = |member: &Bytes| there.get(&place(member)).cloned();
+fn ask_members(stored: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
+    let value = |member: &Bytes| stored.get(&place(member)).cloned();
     match read {
-        MembersRead::Count => Reply::Int(there.len() as i64),
+        MembersRead::Count => Reply::Int(stored.len() as i64),
         MembersRead::Get { member } => Reply::of_value(value(member)),
         MembersRead::GetMany { members } => {
             Reply::Array(members.iter().map(|member| Reply::of_value(value(member))).collect())
@@ -404,18 +406,18 @@ fn ask_members(there: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Rep
             Reply::Int(value(member).map_or(0, |value| value.len()) as i64)
         }
         MembersRead::All { part } => {
-            let one = |((_, member), value): (&(u64, Bytes), &Bytes)| match part {
+            let select_parts = |((_, member), value): (&(u64, Bytes), &Bytes)| match part {
                 MemberPart::Member => vec![member.clone()],
                 MemberPart::Value => vec![value.clone()],
                 MemberPart::Both => vec![member.clone(), value.clone()],
             };
-            Reply::Array(there.iter().flat_map(one).map(Reply::Bytes).collect())
+            Reply::Array(stored.iter().flat_map(select_parts).map(Reply::Bytes).collect())
         }
         other => panic!("{other:?} is tested by itself"),
     }
 }
 
-/// The values from `start` to `stop`, negative ones counted from the end.
+/// Returns the index range from `start` to `stop`, where negative indexes count from the end.
 fn span(length: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
     let length = length as i128;
     let from_front = |at: i64| if at < 0 { i128::from(at) + length } else { i128::from(at) };
@@ -447,8 +449,8 @@ fn change_list(values: &mut Vec<Bytes>, write: &ListWrite) -> Outcome {
             let before = values.len();
             for _ in 0..if *count == 0 { u64::MAX } else { count.unsigned_abs() } {
                 let at = match *count < 0 {
-                    true => values.iter().rposition(|there| there == value),
-                    false => values.iter().position(|there| there == value),
+                    true => values.iter().rposition(|candidate| candidate == value),
+                    false => values.iter().position(|candidate| candidate == value),
                 };
                 let Some(at) = at else { break };
                 values.remove(at);
@@ -465,7 +467,7 @@ fn change_list(values: &mut Vec<Bytes>, write: &ListWrite) -> Outcome {
         }
         ListWrite::Insert { .. } if values.is_empty() => Reply::Int(0),
         ListWrite::Insert { pivot, value, before } => {
-            let Some(at) = values.iter().position(|there| there == pivot) else {
+            let Some(at) = values.iter().position(|candidate| candidate == pivot) else {
                 return Ok(Reply::Int(-1));
             };
             values.insert(at + usize::from(!before), value.clone());

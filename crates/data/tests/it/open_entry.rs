@@ -1,4 +1,5 @@
-//! The partitions of a leader's entry share a write buffer, and must not notice each other.
+//! Tests that the partitions in a leader's entry do not affect each other, although they share a
+//! write buffer.
 
 use bytes::Bytes;
 use flin_data::apply::{Apply, MeteredReader, OpenEntry};
@@ -50,7 +51,7 @@ impl Replica {
         executed.data
     }
 
-    /// Applies the sections of some `partitions` in one run, and checks their digests.
+    /// Applies the sections for `partitions` in a single run, and checks their digests.
     pub fn follow(&mut self, entries: &[Bytes], partitions: &[PartitionId]) {
         let mut run = Apply::new(&self.store);
         for partition in partitions {
@@ -58,7 +59,8 @@ impl Replica {
         }
         for entry in entries {
             let envelope = Envelope::decode(entry.clone()).expect("it can be decoded");
-            for section in envelope.sections.iter().filter(|it| partitions.contains(&it.partition))
+            for section in
+                envelope.sections.iter().filter(|section| partitions.contains(&section.partition))
             {
                 let writes = section.writes().expect("they can be decoded");
                 run.section(section, envelope.level, envelope.stamp, writes)
@@ -73,7 +75,7 @@ impl Replica {
         self.store.write(batch);
     }
 
-    /// Reads at the time of the last entry.
+    /// Executes a read at the time of the last entry.
     pub fn read(&self, read: &Read) -> Reply {
         let partition = Partitioner::new(2).partition_of(&read.keys()[0]);
         let state = &self.states[usize::from(partition.0)];
@@ -84,7 +86,7 @@ impl Replica {
     }
 }
 
-/// Runs a transaction, which is undone if `body` aborts.
+/// Runs a transaction, which is rolled back if `body` aborts.
 pub fn run(
     entry: &mut OpenEntry<'_>,
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
@@ -96,7 +98,7 @@ pub fn run(
 
 #[derive(Clone, Debug)]
 enum Request {
-    /// Both partitions get the same few keys, and flushes.
+    /// A single write. Both partitions receive flushes and use the same small set of keys.
     Write(PartitionId, Write),
     Transaction {
         writes: Vec<Write>,
@@ -125,7 +127,7 @@ fn execute(entry: &mut OpenEntry<'_>, request: &Request) {
     }
 }
 
-/// Lets a new leader execute the requests that it `keeps`, and returns it with its log.
+/// Executes the requests that satisfy `keeps` on a new leader, and returns the leader and its log.
 fn lead(entries: &[Vec<Request>], keeps: fn(&&Request) -> bool) -> (Replica, Vec<Bytes>) {
     let mut leader = Replica::new();
     let mut log = Vec::new();
@@ -154,13 +156,13 @@ proptest! {
 
     #[test]
     fn undone_transactions_leave_nothing_in_log_or_rows(entries in entries()) {
-        let is_kept = |it: &&Request| !matches!(it, Request::Transaction { is_undone: true, .. });
+        let is_kept = |request: &&Request| !matches!(request, Request::Transaction { is_undone: true, .. });
         prop_assert_eq!(lead(&entries, |_| true), lead(&entries, is_kept));
     }
 
     #[test]
     fn reads_in_an_entry_see_what_it_stores(entries in entries(), reads in vec(read(), 40)) {
-        let reads = reads.into_iter().filter(|it| it.names_its_keys() && it.keys().len() == 1);
+        let reads = reads.into_iter().filter(|read| read.names_its_keys() && read.keys().len() == 1);
         let reads = reads.into_iter().collect::<Vec<_>>();
         let mut leader = Replica::new();
         for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {

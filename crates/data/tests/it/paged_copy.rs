@@ -1,4 +1,5 @@
-//! A large value goes to another key in pages. One partition plays both sides.
+//! Tests copying a large value to another key in pages. A single partition acts as both source and
+//! target.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -34,7 +35,7 @@ fn expire(ms: i64) -> Write {
     Write::Expire { key: "k".into(), at: ExpireTime::In(ms), condition: ExpireCondition::Always }
 }
 
-/// For each data type, the writes that give `k` a value of several pages.
+/// Returns, for each data type, the writes that give `k` a value spanning several pages.
 fn values() -> Vec<Vec<Write>> {
     let key = || Bytes::from("k");
     let expire_fields = members::write(MembersWrite::Expire {
@@ -59,6 +60,7 @@ fn values() -> Vec<Vec<Write>> {
     ];
     let group = group.map(|write| StreamWrite::Group { name: "g".into(), write });
     let stream = vec![entry; 9].into_iter().chain(group);
+
     vec![
         vec![push("k", 20), expire(70)],
         vec![put(&names(0..200)), expire_fields],
@@ -68,7 +70,8 @@ fn values() -> Vec<Vec<Write>> {
     ]
 }
 
-/// A partition at level 3, with what `writes` and a list at `target` have left at `level`.
+/// Returns a partition at feature level 3 that contains the result of `writes` and a list at
+/// `target`, both written at `level`.
 fn partition_with(level: FeatureLevel, writes: &[Write]) -> Partition {
     let mut partition = Partition { level, ..Partition::default() };
     partition.run([Command { stamp: Timestamp(NOW), writes: writes.to_vec() }]);
@@ -107,8 +110,8 @@ fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page,
     Some(rows.and_then(|rows| copy.next_page(rows)))
 }
 
-/// Locks both keys, and returns the pages and the `Prepare` that rename `k` to `target` beside so
-/// many other participants.
+/// Locks both keys, and returns the pages and the `Prepare` that rename `k` to `target` in a
+/// transaction with `others` additional participants.
 fn begin(partition: &mut Partition, others: u16) -> (Vec<TransactionWrite>, TransactionWrite) {
     lock(partition);
     let mut workspace = workspace();
@@ -127,12 +130,12 @@ fn stage(partition: &mut Partition, pages: &[TransactionWrite]) {
     }
 }
 
-/// The names of all keys, after a check of rows, indexes and sizes.
+/// Checks the rows, indexes and sizes, and returns the names of all keys.
 fn keys(partition: &Partition) -> Vec<Bytes> {
     partition.records().into_keys().map(Bytes::from).collect()
 }
 
-/// The elements of all keys, under their names.
+/// Returns the element rows of all keys, keyed by the keys' names.
 fn elements(partition: &Partition) -> Vec<Row> {
     let mut rows = Vec::new();
     let take = |page| Row::decode_page(page).map(|page| rows.extend(page));
@@ -143,19 +146,21 @@ fn elements(partition: &Partition) -> Vec<Row> {
 
 #[test]
 fn record_is_never_installed_without_all_its_elements() {
-    // The leader takes the coordinator for dead after so many pages, and a late `Lock` brings the
-    // transaction back.
+    // After `lost` pages, the leader assumes that the coordinator has died. A late `Lock` then
+    // revives the transaction.
     for lost in 1..=7 {
         let mut partition = with_list();
         let before = elements(&partition);
         let (pages, prepare) = begin(&mut partition, 0);
         stage(&mut partition, &pages[..lost]);
+
         step(&mut partition, ID.nonce, TransactionWrite::Unlock);
         lock(&mut partition);
         for page in &pages[lost..] {
             assert_eq!(step(&mut partition, ID.nonce, page.clone()), Status::Aborted);
         }
         stage(&mut partition, &pages[..1]);
+
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Aborted);
         assert_eq!(keys(&partition), ["k", "target"]);
         assert!(elements(&partition) == before);
@@ -165,7 +170,7 @@ fn record_is_never_installed_without_all_its_elements() {
 #[test]
 fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
     let cases = values().into_iter().flat_map(|writes| [(writes.clone(), 2), (writes, 3)]);
-    // Strings have chunks only from level 3 on.
+    // Strings are only chunked at feature level 3 and above.
     let cases =
         cases.filter(|(writes, level)| *level == 3 || !matches!(writes[0], Write::SetRange { .. }));
     for (writes, level) in cases {
@@ -173,7 +178,7 @@ fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
         expected.write(NOW, Write::Rename { key: "k".into(), to: "target".into() });
         let header = |partition: &Partition| partition.records()[&b"target"[..]].header();
 
-        // Replicas cut their log into different runs, and each page arrives twice.
+        // Replicas split their log into different runs, and each page arrives twice.
         for (others, run) in [(0, 1), (1, 1), (1, 2), (1, usize::MAX)] {
             let mut partition = partition_with(FeatureLevel(level), &writes);
             let (pages, prepare) = begin(&mut partition, others);
@@ -186,6 +191,7 @@ fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
             for run in steps.map(command).collect::<Vec<_>>().chunks(run) {
                 partition.run(run.to_vec());
             }
+
             assert_eq!(keys(&partition), ["target"]);
             assert_eq!(header(&partition), header(&expected));
             assert!(
@@ -214,6 +220,7 @@ fn whatever_ends_the_transaction_removes_its_pages() {
         if is_prepared {
             assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Prepared);
         }
+
         assert_eq!(partition.state.keys, 3);
         step(&mut partition, ID.nonce, end);
         assert_eq!(step(&mut partition, ID.nonce, pages[0].clone()), Status::Aborted);
@@ -255,7 +262,8 @@ fn flush_during_the_copy_is_not_undone_by_it() {
     let flush = PrepareFlush { participants, read_index, database: None };
     step(&mut partition, 2, TransactionWrite::PrepareFlush(flush.into()));
     assert_eq!(step(&mut partition, 2, COMMIT), Status::Committed);
-    // As a coordinator does after the last page.
+
+    // Refresh the read index, as a coordinator does after the last page.
     let TransactionWrite::Prepare(share) = &mut prepare else { panic!("{prepare:?}") };
     share.read_index = partition.state.applied;
     assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Aborted);
@@ -287,6 +295,7 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
                 assert_eq!(transaction.rename(&key.into(), &"target".into()), Ok(true));
             }
         }
+
         assert!(workspace.paged_copy().is_none());
         let prepare = TransactionWrite::Prepare(only_share(workspace).into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
@@ -360,7 +369,7 @@ fn whole_pop_of_a_list_from_before_format_3_names_no_value_in_its_prepare() {
         let popped = workspace.transaction(&partition).write(pop).unwrap();
 
         let mut values: Vec<_> =
-            (0..200).map(|it| Reply::Bytes(format!("{it:1500}").into())).collect();
+            (0..200).map(|number| Reply::Bytes(format!("{number:1500}").into())).collect();
         if end == End::Back {
             values.reverse();
         }

@@ -1,4 +1,5 @@
-//! A partition under test: a sorted map as its engine, and its record beside it.
+//! A partition under test, which uses a sorted map as its storage engine and keeps its state record
+//! alongside.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -13,10 +14,11 @@ use flin_data::read::{ReadOutcome, read_partition};
 use flin_storage::engine::{Reader, Result, RowEdit, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 
-/// The partition that all tests use; its neighbours hold a key each that must stay.
+/// The partition that all tests use. Each of its neighbours holds one key that must remain
+/// untouched.
 pub const PARTITION: PartitionId = PartitionId(7);
 
-/// Sorted pairs.
+/// A storage engine that is just a sorted map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store(pub BTreeMap<Vec<u8>, Bytes>);
 
@@ -33,7 +35,7 @@ impl Store {
     }
 }
 
-/// What the hash index has for `record`.
+/// Returns the hash index entry that is expected for `record`.
 fn index_entry(record: &Record) -> Record {
     let has_length = record.version.is_some() && !record.header().has_elements();
     let length = has_length.then(|| (record.value.len() as u32).to_be_bytes().to_vec());
@@ -67,7 +69,7 @@ impl Reader for Store {
 pub struct Partition {
     pub store: Store,
     pub state: PartitionState,
-    /// The level of its next entries.
+    /// The feature level of the partition's next entries.
     pub level: FeatureLevel,
 }
 
@@ -82,7 +84,7 @@ impl Default for Partition {
     }
 }
 
-/// Replies as another node gets them that has forwarded the operations.
+/// Round-trips replies through the codec, as if another node had forwarded the operations.
 fn forwarded(replies: Vec<Reply>) -> Vec<Reply> {
     let received =
         Reply::decode_all(Reply::encode_all(&replies)).expect("replies can be forwarded");
@@ -91,14 +93,14 @@ fn forwarded(replies: Vec<Reply>) -> Vec<Reply> {
 }
 
 impl Partition {
-    /// An empty partition whose entries are of feature level 3.
+    /// Creates an empty partition whose entries are at feature level 3.
     pub fn of_format_3() -> Self {
         let mut partition = Partition { level: FeatureLevel::THIRD, ..Partition::default() };
         partition.state.separate();
         partition
     }
 
-    /// The same at level 4.
+    /// Creates an empty partition whose entries are at feature level 4.
     pub fn of_format_4() -> Self {
         Partition { level: FeatureLevel::FOURTH, ..Partition::of_format_3() }
     }
@@ -120,9 +122,11 @@ impl Partition {
                 apply.entry(PARTITION, self.level, entry).expect("the store does not fail");
             replies.push(forwarded(entry_replies));
         }
+
         let mut batch = WriteBatch::default();
         apply.finish(&mut batch, |_, after| self.state = after).expect("the store does not fail");
         self.store.write(batch);
+
         assert_eq!(self.state.applied, index);
         let loaded = PartitionState::load(&self.store, PARTITION).expect("readable");
         assert_eq!(loaded.as_ref(), Some(&self.state));
@@ -144,7 +148,7 @@ impl Partition {
         }
     }
 
-    /// Reads as a node does: expires first where it has to.
+    /// Executes a read the way a node does, expiring keys first if necessary.
     pub fn read(&mut self, now: u64, read: &Read) -> Reply {
         if let ReadOutcome::Reply(reply) = self.try_read(now, read) {
             return reply;
@@ -156,7 +160,8 @@ impl Partition {
         }
     }
 
-    /// The records by user key, after a check that indexes and count agree with them exactly.
+    /// Checks that the indexes and counts match the records exactly, and returns the records by
+    /// user key.
     pub fn records(&self) -> BTreeMap<Vec<u8>, Record> {
         let mut records = BTreeMap::new();
         let mut hashes = Vec::new();
@@ -186,27 +191,33 @@ impl Partition {
                 other => panic!("{other:?} does not belong here"),
             }
         }
+
         let without_value =
             |(key, record): (&Vec<u8>, &Record)| (hash_of(key), key.clone(), index_entry(record));
         let mut expected: Vec<_> = records.iter().map(without_value).collect();
         expected.sort_by_key(|(hash, key, _)| (Database::of(key), *hash, key.clone()));
         assert_eq!(hashes, expected);
+
         let moment = |(key, record): (&Vec<u8>, &Record)| Some((record.expires?, key.clone()));
         let mut expected: Vec<_> = records.iter().filter_map(moment).collect();
         expected.sort();
         assert_eq!(expiries, expected);
-        let firsts = records.iter().filter_map(|(key, it)| Some((&key[..], it.first_timer()?)));
+
+        let firsts =
+            records.iter().filter_map(|(key, record)| Some((&key[..], record.first_timer()?)));
         assert_eq!(field_expiries, firsts.collect());
         assert_eq!(self.state.keys, records.len() as u64);
+
         let collections = records.iter().filter(|(_, record)| record.header().has_elements());
         let extent = |(key, record): (&Vec<u8>, &Record)| {
             let (extent, _) = Extent::decode(record.value.clone()).expect("an extent");
             (record.namespace.as_deref().unwrap_or(key).to_vec(), (extent.count, extent.bytes))
         };
-        // A queue without messages stays if it has settings.
-        let extents_told = collections.map(extent).filter(|(_, extent)| *extent != (0, 0));
-        assert_eq!(extents.len(), extents_told.clone().count(), "each has its own namespace");
-        assert_eq!(extents, extents_told.collect());
+        // A queue without messages continues to exist if it has settings.
+        let recorded_extents = collections.map(extent).filter(|(_, extent)| *extent != (0, 0));
+        assert_eq!(extents.len(), recorded_extents.clone().count(), "each has its own namespace");
+        assert_eq!(extents, recorded_extents.collect());
+
         let counted = records.iter().filter(|(key, _)| !Database::is_staging_key(key));
         let bytes: u64 = counted.map(|(key, record)| key.len() as u64 + record.data_bytes()).sum();
         assert_eq!(self.state.data_bytes().unwrap_or(bytes), bytes);

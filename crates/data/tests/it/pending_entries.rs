@@ -1,4 +1,5 @@
-//! From format 3 on a consumer group knows where its pending entries begin. That changes no reply.
+//! Tests that tracking a consumer group's first pending entry, which format 3 introduces, does not
+//! change any reply.
 
 use flin_data::operation::{
     Claim, ConsumerGroupWrite, EntryId, NewEntryId, Read, StartPosition, StreamRead, StreamWrite,
@@ -36,7 +37,7 @@ pub fn acknowledge(ms: impl IntoIterator<Item = u64>) -> Write {
     group(ConsumerGroupWrite::Acknowledge { ids: ms.into_iter().map(id).collect() })
 }
 
-/// What consumers send to find the pending entries, from the first one on.
+/// Returns the requests that consumers send to find pending entries, starting from the first one.
 pub fn searches() -> [Write; 4] {
     let consumer = || "c".into();
     let from = id(0);
@@ -68,8 +69,8 @@ fn entries_that_become_pending_again_are_found_however_old_they_are() {
     let mut old = Partition::default();
     let mut new = Partition::default();
     for round in 0..240_u64 {
-        // An embedded database may restore such a group, and writes it with entries of the first
-        // level.
+        // An embedded database may restore such a consumer group and then modify it with level 1
+        // entries.
         new.level =
             if (20..200).contains(&round) { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
         let last = 5 * round + 5;
@@ -92,6 +93,7 @@ fn entries_that_become_pending_again_are_found_however_old_they_are() {
         let summary =
             Read::Stream { key: "k".into(), read: StreamRead::Pending { group: "g".into() } };
         writes.extend(searches().into_iter().chain([Write::Ask(summary)]));
+
         let batch = Write::Atomic(writes);
         assert!(new.write(1, batch.clone()) == old.write(1, batch), "round {round}");
     }

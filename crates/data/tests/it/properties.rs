@@ -1,4 +1,5 @@
-//! Random histories: the partition does what the model does, however its log is cut into runs.
+//! Runs random histories to check that a partition matches the model, regardless of how its log is
+//! split into runs.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -11,7 +12,8 @@ use crate::model::{Held, Model};
 use crate::partition::Partition;
 use crate::strategies::{commands, key, read, single_write};
 
-/// Replies as the model can know them: how many keys an `ExpireDue` finds is looked at elsewhere.
+/// Normalizes a reply to what the model can predict. The number of keys that an `ExpireDue` removes
+/// is tested elsewhere.
 fn comparable(write: &Write, reply: &Reply) -> Reply {
     match (write, reply) {
         (Write::ExpireDue { .. }, Reply::Int(_)) => Reply::Int(0),
@@ -58,19 +60,20 @@ proptest! {
             let answers = partition.run(decoded);
             for (command, replies) in run.iter().zip(answers) {
                 prop_assert_eq!(command.writes.len(), replies.len());
-                // Time goes on even where a command holds no write.
+                // Time advances even if a command contains no writes.
                 model.now = model.now.max(command.stamp.0 as i64);
                 for (write, reply) in command.writes.iter().zip(replies) {
                     let expected = model.write(command.stamp.0 as i64, write);
                     prop_assert_eq!(comparable(write, &reply), expected, "{:?}", write);
                 }
             }
+
             let now = partition.state.last_time;
-            let mut there = partition.records();
-            there.retain(|_, record| !record.is_due(now));
+            let mut records = partition.records();
+            records.retain(|_, record| !record.is_due(now));
             let live = model.live_keys();
-            prop_assert_eq!(there.keys().cloned().collect::<Vec<_>>(), live);
-            for (key, record) in there {
+            prop_assert_eq!(records.keys().cloned().collect::<Vec<_>>(), live);
+            for (key, record) in records {
                 let (held, at) = &model.keys[&key];
                 prop_assert_eq!(record.kind, held.kind());
                 if let Held::String(value) = held {
@@ -79,6 +82,7 @@ proptest! {
                 prop_assert_eq!(record.expires, at.map(|at| Timestamp(at as u64)));
             }
         }
+
         let neighbours = partition.store.0.values().filter(|value| value.ends_with(b"untouched"));
         prop_assert_eq!(neighbours.count(), 2);
     }
@@ -94,11 +98,13 @@ proptest! {
             command.writes.iter().for_each(|w| drop(model.write(command.stamp.0 as i64, w)));
         }
         partition.run(commands);
+
         let mut now = model.now;
         for (step, read) in reads {
             now += step - 10;
             let reply = partition.read(now.unsigned_abs(), &read);
-            // What was once answered as expired stays so, even for a clock that is behind.
+            // Once a key has been reported as expired, it stays expired, even for a reader whose
+            // clock is behind.
             model.now = model.now.max(partition.state.last_time.0 as i64);
             prop_assert_eq!(reply, model.read(now, &read), "{:?} at {}", read, now);
             model.now = partition.state.last_time.0 as i64;
@@ -116,6 +122,7 @@ proptest! {
             command.writes.iter().for_each(|w| drop(model.write(command.stamp.0 as i64, w)));
         }
         partition.run(commands);
+
         let now = partition.state.last_time.0;
         let Reply::Int(mark) = partition.read(now, &Read::Mark { key: key.clone() }) else {
             panic!("a mark is a number")
@@ -127,6 +134,7 @@ proptest! {
             model.write(now as i64, &write);
             partition.write(now, write);
         }
+
         let marks = vec![(key.clone(), mark as u64)];
         let done = vec![Write::set("done", "1")];
         let reply = partition.write(now, Write::IfUnchanged { marks, writes: done });
@@ -148,6 +156,7 @@ proptest! {
             command.writes.iter().for_each(|w| drop(model.write(command.stamp.0 as i64, w)));
         }
         partition.run(commands);
+
         let now = partition.state.last_time.0 + step;
         model.now = now as i64;
         let mut keys = page_through(&mut partition, now, count);
@@ -180,13 +189,14 @@ proptest! {
         for other in 0..20 {
             partition.write(1, Write::set(format!("other{other}"), "x"));
         }
+
         let mut position = 0;
-        let mut met = 0;
+        let mut times_seen = 0;
         let mut others = others.into_iter();
         loop {
             let read = Read::ScanByHash { position, count: 2, pattern: None, kind: None };
             let Reply::Keys(page) = partition.read(1, &read) else { panic!("no page") };
-            met += page.keys.iter().filter(|key| **key == stays).count();
+            times_seen += page.keys.iter().filter(|key| **key == stays).count();
             if let Some(write) = others.next().filter(|write| *write != Write::Flush) {
                 partition.write(1, write);
                 partition.write(1, Write::set(stays.clone(), "still here"));
@@ -194,7 +204,8 @@ proptest! {
             let Some(next) = page.next else { break };
             position = next;
         }
-        prop_assert_eq!(met, 1);
+
+        prop_assert_eq!(times_seen, 1);
     }
 
     #[test]
@@ -209,6 +220,7 @@ proptest! {
             }
             partition.write(0, write);
         }
+
         let mut due = lives.iter().filter(|life| **life as u64 <= at).count() as i64;
         while due > 0 {
             let removed = due.min(i64::from(limit));
@@ -230,7 +242,8 @@ proptest! {
         let last_time = partition.state.last_time.0;
         let early = partition.try_read(last_time, &read);
         prop_assert_ne!(&early, &ReadOutcome::ExpireFirst);
-        // Without an expiry between, an answer later says no less is there than one before.
+        // Unless an expiry is applied in between, a key that was absent in the earlier read must
+        // also be absent in the later read.
         if let (ReadOutcome::Reply(Reply::Nil), ReadOutcome::Reply(late)) =
             (early, partition.try_read(last_time + step, &read))
         {

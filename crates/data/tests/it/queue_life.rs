@@ -1,4 +1,4 @@
-//! When a queue is there and when not, and what outlives a message.
+//! Tests when a queue exists, and which state outlives its messages.
 
 use flin_data::operation::{
     ExpireCondition, ExpireTime, Message, QueueSetting, QueueWrite, Receipt, Refusal, Reply, Write,
@@ -26,6 +26,7 @@ fn a_queue_without_messages_or_settings_is_not_there() {
         ttl_ms: None,
         to_shard: false,
     };
+
     partition.write(1, queue(push));
     assert_eq!(partition.records().len(), 1);
     partition.write(1, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0) }));
@@ -39,14 +40,19 @@ fn a_queue_without_messages_or_settings_is_not_there() {
 fn a_queue_is_gone_once_it_has_forgotten_the_words_of_its_last_message() {
     let mut partition = Partition::default();
     let queue = |write| Write::Queue { key: "jobs".into(), write };
-    let words = Some("report-7".into());
+    let deduplication_id = Some("report-7".into());
     let push = QueueWrite::Push {
-        messages: vec![Message { payload: "a".into(), deduplication: words, ..Message::default() }],
+        messages: vec![Message {
+            payload: "a".into(),
+            deduplication: deduplication_id,
+            ..Message::default()
+        }],
         priority: 0,
         delay_ms: 0,
         ttl_ms: None,
         to_shard: false,
     };
+
     partition.write(1, queue(push));
     partition.write(2, queue(QueueWrite::Lease { count: 1, visible_ms: Some(0) }));
     assert_eq!(partition.records().len(), 1, "it knows the words");
@@ -65,6 +71,7 @@ fn a_shard_that_was_deleted_does_not_come_back() {
         ttl_ms: None,
         to_shard: true,
     };
+
     assert_eq!(partition.write(1, queue(push())), Refusal::NoShard.into());
     let settings = vec![(QueueSetting::Shards, 2)];
     partition.write(1, queue(QueueWrite::Configure { settings }));
@@ -85,6 +92,7 @@ fn a_queue_does_not_leave_its_other_shards_behind() {
         let condition = ExpireCondition::Always;
         Write::Expire { key, at, condition }
     };
+
     let settings = vec![(QueueSetting::MaxLength, 5)];
     partition.write(1, queue(QueueWrite::Configure { settings }));
     assert_eq!(partition.write(1, expire()), Reply::Int(1));
@@ -92,6 +100,7 @@ fn a_queue_does_not_leave_its_other_shards_behind() {
     partition.write(1, Write::Persist { key: "jobs".into() });
     assert_eq!(partition.write(1, queue(spread())), Reply::Ok);
     assert_eq!(partition.write(1, expire()), Refusal::SpreadQueue.into());
+
     let delete = Write::Delete { keys: vec!["other".into(), "jobs".into()] };
     assert_eq!(partition.write(1, delete), Refusal::SpreadQueue.into());
     let pairs = vec![("other".into(), "1".into()), ("jobs".into(), "1".into())];

@@ -1,4 +1,5 @@
-//! Random lives of a queue: it does what the simplest one would do, and keeps exact books.
+//! Runs random operations on a queue to check that it matches a simple model and keeps accurate
+//! counts.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ struct Held {
     place: Place,
 }
 
-/// All messages in the order of their ids.
+/// A model queue that keeps all of its messages in id order.
 #[derive(Default)]
 struct Model {
     messages: Vec<Held>,
@@ -39,14 +40,14 @@ struct Model {
     now: u64,
 }
 
-/// A change, with receipts chosen among all that there ever were.
+/// A queue operation whose receipts are chosen from all receipts issued so far.
 #[derive(Clone, Debug)]
 enum Step {
     Plain(QueueWrite),
     Acknowledge(Vec<usize>),
     Return(Vec<usize>, u64),
     Extend(Vec<usize>, u64),
-    /// Of a message that was leased before, whatever its state is now.
+    /// Redrives a message that was leased earlier, regardless of its current state.
     RedriveOne(usize),
     RemoveDead(usize),
 }
@@ -57,7 +58,7 @@ impl Model {
         self.settings.get(&setting).copied().unwrap_or_else(default)
     }
 
-    /// Goes on to `now`, one event after the other.
+    /// Advances the clock to `now`, processing due events one at a time.
     fn settle(&mut self, now: u64) {
         self.now = now;
         loop {
@@ -72,6 +73,7 @@ impl Model {
             let Some((_, what, id)) = returns.chain(ends).filter(|due| due.0 <= now).min() else {
                 return;
             };
+
             let at = self.messages.iter().position(|held| held.id == id).expect("it is there");
             if what == 1 {
                 self.messages.remove(at);
@@ -92,9 +94,9 @@ impl Model {
     }
 
     fn take_back(&mut self, at: usize, delay_ms: u64, reason: &'static str) {
-        let most = self.setting(QueueSetting::MaxDeliveries);
+        let limit = self.setting(QueueSetting::MaxDeliveries);
         let held = &mut self.messages[at];
-        if most > 0 && u64::from(held.deliveries - held.forgiven) >= most {
+        if limit > 0 && u64::from(held.deliveries - held.forgiven) >= limit {
             held.place = Place::Dead(reason);
         } else if delay_ms > 0 && held.expires.is_none_or(|moment| moment > self.now) {
             held.place = Place::Delayed(self.now + delay_ms);
@@ -103,7 +105,7 @@ impl Model {
         }
     }
 
-    /// The places of messages that are ready, in the order in which they go.
+    /// Returns the indexes of the ready messages, in the order in which they will be leased.
     fn ready(&self) -> Vec<usize> {
         let is_ready = |at: &usize| self.messages[*at].place == Place::Ready;
         let mut ready: Vec<_> = (0..self.messages.len()).filter(is_ready).collect();
@@ -115,7 +117,7 @@ impl Model {
         self.messages.iter().filter(|held| counts(held.place)).count()
     }
 
-    /// The message whose receipt this is, if it is still good.
+    /// Returns the index of the message that `receipt` refers to, if the receipt is still valid.
     fn good(&self, receipt: Receipt) -> Option<usize> {
         let at = self.messages.iter().position(|held| held.id == receipt.id)?;
         let held = &self.messages[at];
@@ -123,7 +125,7 @@ impl Model {
         (is_leased && held.deliveries == receipt.delivery).then_some(at)
     }
 
-    /// Does a change; `ids` are those that the partition has given.
+    /// Applies a write. `ids` are the message ids that the partition assigned.
     fn change(&mut self, write: &QueueWrite, mut ids: impl Iterator<Item = u64>) -> Reply {
         match write {
             QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
@@ -167,7 +169,7 @@ impl Model {
                 model.messages[at].place = Place::Leased(model.now + visible_ms.max(&1));
             }),
             QueueWrite::Redrive { count, after, reason } => {
-                let words = std::str::from_utf8(reason).expect("words");
+                let reason_part = std::str::from_utf8(reason).expect("words");
                 let mut dead = Vec::new();
                 let mut last = 0;
                 let mut all = self.messages.iter().filter_map(|held| match &held.place {
@@ -180,7 +182,7 @@ impl Model {
                         break true;
                     }
                     last = id;
-                    dead.extend(reason.contains(words).then_some(id));
+                    dead.extend(reason.contains(reason_part).then_some(id));
                 };
                 for id in &dead {
                     let at = self.messages.iter().position(|held| held.id == *id).expect("there");
@@ -191,8 +193,11 @@ impl Model {
                 Reply::Array(vec![Reply::Int(dead.len() as i64), Reply::Int(last)])
             }
             QueueWrite::RedriveOne { id } | QueueWrite::RemoveDead { id } => {
-                let is_it = |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
-                let Some(at) = self.messages.iter().position(is_it) else { return Reply::Int(0) };
+                let is_target =
+                    |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
+                let Some(at) = self.messages.iter().position(is_target) else {
+                    return Reply::Int(0);
+                };
                 if let QueueWrite::RedriveOne { .. } = write {
                     if self.messages[at].expires.is_some_and(|expires| expires <= self.now) {
                         return Reply::Int(-1);
@@ -210,12 +215,12 @@ impl Model {
                 Reply::Int(std::mem::take(&mut self.messages).len() as i64)
             }
             QueueWrite::Delete => {
-                let was_there = !self.messages.is_empty() || !self.known.is_empty();
+                let existed = !self.messages.is_empty() || !self.known.is_empty();
                 let is_set = QueueSetting::ALL
                     .into_iter()
-                    .any(|it| self.setting(it) != QueueSettings::default().get(it));
+                    .any(|setting| self.setting(setting) != QueueSettings::default().get(setting));
                 (self.messages, self.known, self.settings) = Default::default();
-                Reply::Int(i64::from(was_there || is_set))
+                Reply::Int(i64::from(existed || is_set))
             }
             QueueWrite::Configure { settings } => {
                 let shards = self.setting(QueueSetting::Shards);
@@ -239,14 +244,15 @@ impl Model {
         ttl_ms: Option<u64>,
         id: u64,
     ) -> Result<u64, Refusal> {
-        if let Some(words) = &message.deduplication
-            && let Some((until, id)) = self.known.get(words)
+        if let Some(deduplication_id) = &message.deduplication
+            && let Some((until, id)) = self.known.get(deduplication_id)
             && *until > self.now
         {
             return Ok(*id);
         }
-        let most = self.setting(QueueSetting::MaxLength);
-        if most > 0 && self.count(|place| !matches!(place, Place::Dead(_))) as u64 >= most {
+
+        let limit = self.setting(QueueSetting::MaxLength);
+        if limit > 0 && self.count(|place| !matches!(place, Place::Dead(_))) as u64 >= limit {
             let ready = self.ready();
             let lowest = ready.last().map(|at| self.messages[*at].priority);
             let oldest = ready.iter().find(|at| Some(self.messages[**at].priority) == lowest);
@@ -255,10 +261,12 @@ impl Model {
                 None => return Err(Refusal::QueueFull),
             }
         }
-        if let Some(words) = &message.deduplication {
+
+        if let Some(deduplication_id) = &message.deduplication {
             let until = self.now + self.setting(QueueSetting::DeduplicationMs);
-            self.known.insert(words.clone(), (until, id));
+            self.known.insert(deduplication_id.clone(), (until, id));
         }
+
         let kept_ms = ttl_ms.unwrap_or(self.setting(QueueSetting::RetentionMs));
         let place = if delay_ms > 0 { Place::Delayed(self.now + delay_ms) } else { Place::Ready };
         self.messages.push(Held {
@@ -274,17 +282,17 @@ impl Model {
     }
 
     fn each(&mut self, receipts: &[Receipt], mut act: impl FnMut(&mut Self, usize)) -> Reply {
-        let mut good = 0;
+        let mut valid_count = 0;
         for receipt in receipts {
             if let Some(at) = self.good(*receipt) {
                 act(self, at);
-                good += 1;
+                valid_count += 1;
             }
         }
-        Reply::Int(good)
+        Reply::Int(valid_count)
     }
 
-    /// The lengths as they are seen at `now` without anything being moved.
+    /// Returns the lengths as observed at `now`, without moving any messages.
     fn lengths(&self, now: u64) -> Reply {
         let ready = self.count(|place| match place {
             Place::Ready => true,
@@ -309,17 +317,17 @@ fn told(held: &Held, note: Option<String>) -> Reply {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let words = prop::option::weighted(0.3, prop::sample::select(vec!["one", "other"]));
-    (any::<u8>(), words).prop_map(|(payload, words)| Message {
+    let deduplication_id = prop::option::weighted(0.3, prop::sample::select(vec!["one", "other"]));
+    (any::<u8>(), deduplication_id).prop_map(|(payload, deduplication_id)| Message {
         payload: Bytes::from(payload.to_string()),
         headers: Vec::new(),
-        deduplication: words.map(Bytes::from),
+        deduplication: deduplication_id.map(Bytes::from),
         group: None,
     })
 }
 
 fn settings() -> impl Strategy<Value = (QueueSetting, u64)> {
-    let older = QueueSetting::ALL.into_iter().filter(|it| !it.is_of_level_4());
+    let older = QueueSetting::ALL.into_iter().filter(|setting| !setting.is_of_level_4());
     let setting = prop::sample::select(older.into_iter().collect::<Vec<_>>());
     (setting, 0..4_u64).prop_map(|(setting, value)| match setting {
         QueueSetting::VisibilityMs | QueueSetting::DeduplicationMs => (setting, value * 10 + 1),
@@ -334,7 +342,7 @@ fn step() -> impl Strategy<Value = Step> {
     let receipts = || prop::collection::vec(0..40_usize, 1..4);
     let plain = prop_oneof![
         8 => (
-            // Now and then more than the queue names in its record.
+            // Occasionally push more messages than the queue can list in its record.
             prop_oneof![
                 7 => prop::collection::vec(message(), 1..4),
                 1 => prop::collection::vec(message(), 15..40),
@@ -363,7 +371,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The receipts in an answer to a lease.
+/// Extracts the receipts from the reply to a lease.
 fn receipts(reply: &Reply) -> Vec<Receipt> {
     let Reply::Array(messages) = reply else { return Vec::new() };
     let receipt = |message: &Reply| match message {
@@ -376,14 +384,14 @@ fn receipts(reply: &Reply) -> Vec<Receipt> {
     messages.iter().filter_map(receipt).collect()
 }
 
-/// The ids in an answer to a push.
+/// Extracts the ids from the reply to a push.
 fn ids(reply: &Reply) -> Vec<u64> {
     let Reply::Array(ids) = reply else { return Vec::new() };
     let id = |id: &Reply| if let Reply::Int(id) = id { id.unsigned_abs() } else { 0 };
     ids.iter().map(id).collect()
 }
 
-/// The ids of all messages in a state, from pages of three.
+/// Returns the ids of all messages in a state, fetching them in pages of three.
 fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
     let number = |reply: &Reply| reply.to_integer().expect("a number").unsigned_abs();
     let mut ids = Vec::new();
@@ -403,7 +411,7 @@ fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
 }
 
 impl Model {
-    /// The ids of all messages in a state, in the order in which they are listed.
+    /// Returns the ids of all messages in a state, in listing order.
     fn listed(&self, state: MessageState, now: u64) -> Vec<u64> {
         let order = |held: &Held| match (held.place, state) {
             (Place::Ready, MessageState::Ready) => Some(u64::from(9 - held.priority)),
@@ -452,6 +460,7 @@ proptest! {
                     QueueWrite::Extend { receipts: pick(chosen), visible_ms }
                 }
             };
+
             let reply = partition.write(now, Write::Queue { key: key.clone(), write: write.clone() });
             model.settle(now);
             let expected = model.change(&write, ids(&reply).into_iter());
@@ -459,6 +468,7 @@ proptest! {
             if let QueueWrite::Lease { .. } = write {
                 given.extend(receipts(&reply));
             }
+
             let records = partition.records();
             let empty = model.messages.is_empty() && model.known.is_empty();
             prop_assert!(!records.is_empty() || empty);

@@ -1,5 +1,6 @@
-//! What was removed costs nothing. An engine keeps a mark in the place of each removed key for a
-//! while, and whoever looks for the next key that is there passes over all marks before it.
+//! Tests that removed data does not slow down later operations. A storage engine temporarily keeps
+//! a tombstone in place of each removed key, and a scan for the next live key has to skip all
+//! tombstones before it.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -19,16 +20,18 @@ use flin_storage::ids::{FeatureLevel, Term, Timestamp};
 
 use crate::partition::{PARTITION, Store};
 
-/// How many messages and entries are worked on.
+/// The number of rounds, each of which processes a message or entry.
 const ROUNDS: u64 = 300;
-/// How many marks and elements one round may pass, whatever went before it.
+/// The maximum number of tombstones and elements that one round may scan, regardless of earlier
+/// rounds.
 const PASSED_MAX: usize = 20;
 
 #[derive(Default)]
 struct Marked {
     store: Store,
     removed: BTreeSet<Vec<u8>>,
-    /// The marks that scans have passed, and the elements that they have visited.
+    /// The number of tombstones that scans have skipped, plus the number of elements that they have
+    /// visited.
     passed: Cell<usize>,
 }
 
@@ -67,8 +70,8 @@ impl Reader for Marked {
     }
 }
 
-/// Does `round` again and again, its commands in one run as on a follower that has something to
-/// catch up on. It is told the number of its first entry in the log.
+/// Runs `round` repeatedly, applying each round's commands in a single run, as a follower does when
+/// it catches up. `round` receives the log index of its first entry.
 fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
     let mut engine = Marked::default();
     let mut state = PartitionState::initial();
@@ -86,6 +89,7 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
             let is_done = !matches!(replies[0], Reply::Refused(_) | Reply::Int(0));
             assert!(is_done, "{replies:?} in round {number}");
         }
+
         let mut batch = WriteBatch::default();
         apply.finish(&mut batch, |_, after| state = after).expect("the store does not fail");
         let passed = engine.passed.get();
@@ -94,14 +98,15 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
     }
 }
 
-/// A worker has a message from one run to the next. The queue is empty in between if it is done
-/// with that before another comes.
+/// Simulates a worker that holds a message from one run to the next. If the worker finishes that
+/// message before the next one arrives, the queue is empty in between.
 fn work(is_empty_between: bool) {
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let mut held = None;
     play(|entry| {
         let messages = vec![Message { payload: "a".into(), ..Message::default() }];
-        // The message is pushed by the first entry, or by the second if something is done before.
+        // The first entry pushes the message, or the second entry if an acknowledgement comes
+        // first.
         let id = (entry + u64::from(is_empty_between && held.is_some())) << 20;
         let before = held.replace(Receipt { id, delivery: 1 });
         let done = before.map(|receipt| QueueWrite::Acknowledge { receipts: vec![receipt] });
@@ -139,7 +144,7 @@ fn expired_keys_cost_nothing_however_many_there_were() {
             condition: Condition::Always,
             return_old: false,
         };
-        // What was set in the round before is due now.
+        // The key that was set in the previous round is due by this point.
         let expire = last.replace(entry).map(|_| Write::ExpireDue { limit: 10 });
         expire.into_iter().chain([set]).collect()
     });
@@ -177,10 +182,10 @@ fn list_costs_the_same_however_many_values_went_through_it() {
     let push = || ListWrite::Push { end: End::Back, values: vec!["a".into()], if_present: false };
     let pop = || ListWrite::Pop { end: End::Front, count: 1 };
     for leftovers in [0, 3] {
-        let mut there = 0;
+        let mut length = 0;
         play(|_| {
-            let missing = leftovers + 1 - there;
-            there = leftovers;
+            let missing = leftovers + 1 - length;
+            length = leftovers;
             (0..missing).map(|_| list(push())).chain([list(pop())]).collect()
         });
     }
@@ -189,11 +194,11 @@ fn list_costs_the_same_however_many_values_went_through_it() {
 #[test]
 fn search_does_not_pass_what_was_popped_behind_the_end_of_a_list() {
     let list = |write| Write::List { key: "active".into(), write };
-    let mut there = 0;
+    let mut length = 0;
     play(|_| {
-        let mut values = vec![Bytes::from("running"); 6 - there];
+        let mut values = vec![Bytes::from("running"); 6 - length];
         values.push("done".into());
-        there = 5;
+        length = 5;
         let round = [
             ListWrite::Push { end: End::Front, values, if_present: false },
             ListWrite::Remove { count: 0, value: "done".into() },

@@ -1,5 +1,6 @@
-//! The deepest replies that operations have, inside batches too. [`Partition`] sends every reply
-//! through the codec, as one that another node has forwarded.
+//! Tests the most deeply nested replies that operations produce, including inside batches.
+//! [`Partition`] passes every reply through the codec, as if another node had forwarded the
+//! operation.
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
@@ -22,7 +23,8 @@ fn topic(write: TopicWrite) -> Write {
     Write::Topic { key: "orders".into(), write }
 }
 
-/// A stream with an entry and a batch, all of them delivered, and a topic with a group.
+/// Creates a partition with a stream whose single entry and batch have both been delivered, and a
+/// topic with a consumer group.
 fn partition() -> Partition {
     let mut partition = Partition::default();
     let field = Field { name: "field".into(), value: "value".into() };
@@ -33,6 +35,7 @@ fn partition() -> Partition {
         session_ms: 10_000,
         start: Some(Start::After(EntryId::default())),
     };
+
     for write in [
         stream(StreamWrite::Add {
             id: NewEntryId::Now,
@@ -59,7 +62,7 @@ fn partition() -> Partition {
     partition
 }
 
-/// Operations whose replies are deep, each with the number of arrays inside each other.
+/// Returns operations with deeply nested replies, each with the expected nesting depth.
 fn deep() -> Vec<(Write, usize)> {
     let claim = Claim::default();
     let consumer = Bytes::from("two");
@@ -87,7 +90,7 @@ fn deep() -> Vec<(Write, usize)> {
     ]
 }
 
-/// How many arrays are inside each other.
+/// Returns the nesting depth of the arrays in a reply.
 fn depth(reply: &Reply) -> usize {
     match reply {
         Reply::Array(replies) => 1 + replies.iter().map(depth).max().unwrap_or(0),

@@ -1,5 +1,6 @@
-//! Results have the replies that released nodes send. One list of fields serves both directions, so
-//! only replies that are written out here can show that two fields have changed places.
+//! Tests that result types match the replies that released nodes send. A single field list drives
+//! both encoding and decoding, so only the replies spelled out here can detect that two fields were
+//! swapped.
 
 use std::fmt::Debug;
 

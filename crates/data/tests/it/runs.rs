@@ -1,4 +1,5 @@
-//! Replicas cut their log into runs at different places, and must end with the same rows.
+//! Tests that replicas end up with the same rows, even though they split their log into runs at
+//! different points.
 
 use flin_data::command::Command;
 use flin_data::operation::{NewEntryId, Reply, StreamWrite, Write};
@@ -13,11 +14,11 @@ use crate::partition::{PARTITION, Partition};
 use crate::strategies::{any_write, commands, key, transaction_write};
 use crate::transactions::NOW;
 
-/// A write, or what it takes to compute one from the partition.
+/// A write, or the inputs needed to compute a write from the partition's state.
 #[derive(Clone, Debug)]
 enum Step {
     Write(Write),
-    /// The `Prepare` of a transaction with these writes, and with another participant or none.
+    /// The `Prepare` of a transaction with these writes, with or without a second participant.
     Prepare(u64, Vec<Write>, bool),
 }
 
@@ -69,7 +70,8 @@ fn empty(is_format_3: bool) -> Partition {
     if is_format_3 { Partition::of_format_3() } else { Partition::default() }
 }
 
-/// `apart` has applied each of `commands` in a run of its own, and has given these `replies`.
+/// Checks that applying `commands` in a single run matches `apart`, which applied each command in a
+/// separate run and produced `replies`.
 fn assert_same_in_one_run(apart: &Partition, commands: Vec<Command>, replies: &[Vec<Reply>]) {
     let mut whole = empty(apart.state.is_separate());
     assert_eq!(whole.run(commands), replies);
@@ -79,7 +81,8 @@ fn assert_same_in_one_run(apart: &Partition, commands: Vec<Command>, replies: &[
 
 fn assert_same_however_cut(commands: Vec<Command>, is_format_3: bool) {
     let mut apart = empty(is_format_3);
-    let replies: Vec<_> = commands.iter().flat_map(|it| apart.run([it.clone()])).collect();
+    let replies: Vec<_> =
+        commands.iter().flat_map(|command| apart.run([command.clone()])).collect();
     assert_same_in_one_run(&apart, commands, &replies);
 }
 

@@ -1,4 +1,4 @@
-//! Sorted sets against a model, and what their operations cost.
+//! Tests sorted sets against a model, and checks the cost of their operations.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ const KEY: Bytes = Bytes::from_static(b"z");
 
 type Members = Vec<(Bytes, Score)>;
 
-/// Operations go through their binary form.
+/// Applies a write after round-tripping it through its binary encoding.
 fn write(partition: &mut Partition, write: SortedSetWrite) -> Reply {
     let encoded = Write::encode_all(&[Write::SortedSet { key: KEY, write }]);
     partition.write(1, Write::decode_all(encoded).expect("a valid reply").remove(0))
@@ -47,8 +47,8 @@ fn sorted(members: impl IntoIterator<Item = (Bytes, Score)>) -> Members {
     members
 }
 
-/// Members have common prefixes and lengths around the limits of the layout. A few hundred make a
-/// tree of three levels.
+/// Generates writes whose members share prefixes and have lengths near the layout's limits. A few
+/// hundred such members produce a tree with three levels.
 fn any_write() -> impl Strategy<Value = SortedSetWrite> {
     let width = || prop::sample::select(vec![1_usize, 32, 33, 127, 128, 129, 300]);
     let member = || (0..200, width()).prop_map(|(n, width)| Bytes::from(format!("{n:0width$}")));
@@ -124,7 +124,7 @@ proptest! {
     }
 }
 
-/// Counts point reads, and allows no scans.
+/// A reader that counts point reads and does not allow scans.
 struct PointReads<'a>(&'a Store, Cell<usize>);
 
 impl Reader for PointReads<'_> {

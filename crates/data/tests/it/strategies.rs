@@ -1,4 +1,5 @@
-//! Random operations over few keys and moments, so that they meet.
+//! Strategies that generate random operations over a small set of keys and times, so that the
+//! operations interact.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -99,7 +100,7 @@ fn members_write() -> impl Strategy<Value = MembersWrite> {
         2 => keys().prop_map(|members| MembersWrite::Remove { members }),
         1 => (key(), prop_oneof![-3..4_i64, any::<i64>()])
             .prop_map(|(member, by)| MembersWrite::Increment { member, by }),
-        // With fewer than all, the choice is random.
+        // Always pop every member, because popping fewer would be random.
         1 => any::<u64>().prop_map(|dice| MembersWrite::Pop { count: 1_000, dice }),
     ]
 }
@@ -154,7 +155,7 @@ pub fn write() -> impl Strategy<Value = Write> {
     prop_oneof![8 => single_write(), 1 => batch]
 }
 
-/// Commands whose stamps mostly grow and sometimes go back.
+/// Generates commands whose timestamps usually increase but sometimes go backwards.
 pub fn commands() -> impl Strategy<Value = Vec<Command>> {
     let command = (-10..40_i64, prop::collection::vec(write(), 0..5));
     prop::collection::vec(command, 1..20).prop_map(|steps| {
@@ -167,7 +168,7 @@ pub fn commands() -> impl Strategy<Value = Vec<Command>> {
     })
 }
 
-/// Reads without pages.
+/// Generates non-paginated reads.
 pub fn read() -> impl Strategy<Value = Read> {
     let unit = prop::sample::select(vec![TtlUnit::Seconds, TtlUnit::Milliseconds]);
     prop_oneof![
@@ -231,7 +232,7 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
     ]
 }
 
-/// Every write, for the codec.
+/// Generates every kind of write, for the codec tests.
 pub fn any_write() -> impl Strategy<Value = Write> {
     prop_oneof![
         3 => write(),
@@ -246,7 +247,8 @@ pub fn any_write() -> impl Strategy<Value = Write> {
     ]
 }
 
-/// Any write that a transaction can make: it names its keys, and is no batch.
+/// Generates any write that a transaction can execute, meaning a write that names its keys and is
+/// not a batch.
 pub fn transaction_write() -> impl Strategy<Value = Write> {
     any_write().prop_filter("no transaction makes it", |write| {
         !matches!(write, Write::Atomic(_) | Write::IfUnchanged { .. }) && !write.keys().is_empty()
@@ -324,7 +326,7 @@ fn topic_read() -> impl Strategy<Value = TopicRead> {
     ]
 }
 
-/// Every read, for the codec.
+/// Generates every kind of read, for the codec tests.
 pub fn any_read() -> impl Strategy<Value = Read> {
     prop_oneof![
         3 => read(),

@@ -1,4 +1,4 @@
-//! Random changes of a stream.
+//! Strategies that generate random stream writes.
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
@@ -8,7 +8,7 @@ use flin_data::operation::{
 };
 use proptest::prelude::*;
 
-/// Few names, so that they meet.
+/// Generates ids from a small set, so that operations often refer to the same entries.
 pub fn id() -> impl Strategy<Value = EntryId> {
     (0..14_u64, 0..3_u64).prop_map(|(ms, sequence)| EntryId { ms: ms * 10, sequence })
 }
@@ -25,7 +25,7 @@ fn trim() -> impl Strategy<Value = Trim> {
     let keep =
         prop_oneof![(0..8_u64).prop_map(TrimStrategy::Length), id().prop_map(TrimStrategy::From)];
     (keep, any::<bool>(), 0..4_u64).prop_map(|(keep, roughly, most)| {
-        // Which entries that leaves of a batch has a test of its own.
+        // A separate test covers which of a batch's entries an approximate trim by id keeps.
         let roughly = roughly && matches!(keep, TrimStrategy::Length(_));
         Trim { keep, roughly, most }
     })

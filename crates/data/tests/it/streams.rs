@@ -1,4 +1,5 @@
-//! Random lives of a stream: it does what the simplest one would do, and keeps exact books.
+//! Runs random operations on a stream to check that it matches a simple model and keeps accurate
+//! counts.
 
 use std::collections::BTreeMap;
 
@@ -27,14 +28,14 @@ struct Group {
     pending: BTreeMap<EntryId, Pending>,
 }
 
-/// A stream that remembers everything.
+/// A model stream that keeps all of its state in memory.
 #[derive(Debug, Default)]
 struct Model {
     is_there: bool,
     entries: BTreeMap<EntryId, Vec<Bytes>>,
     last: EntryId,
     groups: BTreeMap<Bytes, Group>,
-    /// What each producer said last.
+    /// The last sequence number of each producer.
     producers: BTreeMap<Bytes, u64>,
     now: u64,
 }
@@ -104,7 +105,7 @@ impl Model {
                     }
                     self.producers.insert(producer.name.clone(), producer.sequence);
                 }
-                // Without compaction keys mean nothing.
+                // Keys have no effect without compaction.
                 let mut add = |(_, fields): &(Bytes, Vec<Bytes>)| {
                     let id = NewEntryId::Now;
                     let fields = fields.clone();
@@ -117,10 +118,10 @@ impl Model {
             }
             StreamWrite::Trim(trim) => Reply::Int(self.trim(trim)),
             StreamWrite::Delete { ids } => {
-                let there: Vec<_> =
+                let deleted: Vec<_> =
                     ids.iter().filter(|id| self.entries.remove(id).is_some()).collect();
 
-                Reply::Int(there.len() as i64)
+                Reply::Int(deleted.len() as i64)
             }
             StreamWrite::Group { name, write } => self.change_group(name, write),
         }
@@ -131,9 +132,9 @@ impl Model {
             TrimStrategy::Length(length) => self.entries.len().saturating_sub(length as usize),
             TrimStrategy::From(id) => self.entries.range(..id).count(),
         };
-        let most = if trim.most == 0 { usize::MAX } else { trim.most as usize };
+        let limit = if trim.most == 0 { usize::MAX } else { trim.most as usize };
         let is_rough = trim.roughly && matches!(trim.keep, TrimStrategy::Length(_));
-        let count = if is_rough { 0 } else { excess.min(most) };
+        let count = if is_rough { 0 } else { excess.min(limit) };
         (0..count).for_each(|_| drop(self.entries.pop_first()));
         count as i64
     }
@@ -155,9 +156,10 @@ impl Model {
             self.is_there = true;
             return Reply::Ok;
         }
+
         let now = self.now;
         let entries = &self.entries;
-        let Some(there) = self.groups.get_mut(group) else {
+        let Some(state) = self.groups.get_mut(group) else {
             return match write {
                 ConsumerGroupWrite::Acknowledge { .. } => Reply::Int(0),
                 ConsumerGroupWrite::Delete if self.is_there => Reply::Int(0),
@@ -172,6 +174,7 @@ impl Model {
                 _ => Refusal::NoGroup.into(),
             };
         };
+
         match write {
             ConsumerGroupWrite::Create { .. } => unreachable!("done above"),
             ConsumerGroupWrite::SetEntriesRead { .. } => Reply::Ok,
@@ -185,7 +188,7 @@ impl Model {
                     delivered_ms: now,
                     deliveries,
                 };
-                let mut idle: Vec<_> = there.pending.iter_mut().collect();
+                let mut idle: Vec<_> = state.pending.iter_mut().collect();
                 let mut rows = Vec::new();
                 idle.retain(|(id, old)| {
                     entries.contains_key(id) && now - old.delivered_ms >= *idle_ms
@@ -196,18 +199,18 @@ impl Model {
                     *old = delivered(old.deliveries + 1);
                 }
                 for (id, _) in entries
-                    .range(there.last.next().expect("not the greatest")..)
+                    .range(state.last.next().expect("not the greatest")..)
                     .take(at_most(*count) - rows.len())
                 {
                     rows.push(row(id, [0, 0]));
-                    there.last = *id;
-                    there.pending.extend((!acknowledged).then(|| (*id, delivered(1))));
+                    state.last = *id;
+                    state.pending.extend((!acknowledged).then(|| (*id, delivered(1))));
                 }
-                there.consumers.extend((!rows.is_empty()).then(|| (consumer.clone(), now)));
+                state.consumers.extend((!rows.is_empty()).then(|| (consumer.clone(), now)));
                 if rows.is_empty() { Reply::Nil } else { Reply::Array(rows) }
             }
             ConsumerGroupWrite::Set { since } => {
-                there.last = match since {
+                state.last = match since {
                     StartPosition::Now => self.last,
                     StartPosition::After(id) => *id,
                 };
@@ -218,32 +221,32 @@ impl Model {
                 Reply::Int(1)
             }
             ConsumerGroupWrite::CreateConsumer { consumer } => {
-                let is_new = !there.consumers.contains_key(consumer);
-                there.consumers.entry(consumer.clone()).or_insert(now);
+                let is_new = !state.consumers.contains_key(consumer);
+                state.consumers.entry(consumer.clone()).or_insert(now);
                 Reply::Int(i64::from(is_new))
             }
             ConsumerGroupWrite::DeleteConsumer { consumer } => {
-                let before = there.pending.len();
-                there.consumers.remove(consumer);
-                there.pending.retain(|_, pending| pending.consumer != consumer);
-                Reply::Int((before - there.pending.len()) as i64)
+                let before = state.pending.len();
+                state.consumers.remove(consumer);
+                state.pending.retain(|_, pending| pending.consumer != consumer);
+                Reply::Int((before - state.pending.len()) as i64)
             }
             ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
-                let from = there.last.next().expect("no test gives the greatest");
+                let from = state.last.next().expect("no test gives the greatest");
                 let found: Vec<_> = entries.range(from..).take(at_most(*count)).collect();
                 let Some((last, _)) = found.last() else { return Reply::Nil };
-                there.last = **last;
-                there.consumers.insert(consumer.clone(), now);
+                state.last = **last;
+                state.consumers.insert(consumer.clone(), now);
                 for (id, _) in found.iter().filter(|_| !acknowledged) {
                     let consumer = consumer.clone();
                     let pending = Pending { consumer, delivered_ms: now, deliveries: 1 };
-                    there.pending.insert(**id, pending);
+                    state.pending.insert(**id, pending);
                 }
                 Reply::Array(found.into_iter().map(|(id, f)| told(*id, Some(f))).collect())
             }
             ConsumerGroupWrite::Redeliver { consumer, after, count } => {
-                there.consumers.insert(consumer.clone(), now);
-                let own = there
+                state.consumers.insert(consumer.clone(), now);
+                let own = state
                     .pending
                     .iter_mut()
                     .filter(|(id, p)| p.consumer == consumer && *id > after);
@@ -256,30 +259,31 @@ impl Model {
                 Reply::Array(again.collect())
             }
             ConsumerGroupWrite::Acknowledge { ids } => {
-                let done = ids.iter().filter(|id| there.pending.remove(id).is_some());
+                let done = ids.iter().filter(|id| state.pending.remove(id).is_some());
                 Reply::Int(done.count() as i64)
             }
             ConsumerGroupWrite::Claim { consumer, ids, claim, last } => {
-                there.last = there.last.max(*last);
+                state.last = state.last.max(*last);
                 let claimed =
-                    ids.iter().filter_map(|id| there.claim(consumer, *id, claim, entries, now));
+                    ids.iter().filter_map(|id| state.claim(consumer, *id, claim, entries, now));
                 Reply::Array(claimed.collect())
             }
             ConsumerGroupWrite::ClaimAll { consumer, from, count, claim } => {
                 let mut claimed = vec![];
                 let mut gone = vec![];
                 let mut next = EntryId::default();
-                let ids: Vec<_> = there.pending.range(from..).map(|(id, _)| *id).collect();
-                for (look, id) in ids.into_iter().enumerate() {
-                    if claimed.len() + gone.len() >= *count as usize || look == *count as usize * 10
+                let ids: Vec<_> = state.pending.range(from..).map(|(id, _)| *id).collect();
+                for (examined, id) in ids.into_iter().enumerate() {
+                    if claimed.len() + gone.len() >= *count as usize
+                        || examined == *count as usize * 10
                     {
                         next = id;
                         break;
                     }
                     if entries.contains_key(&id) {
-                        claimed.extend(there.claim(consumer, id, claim, entries, now));
+                        claimed.extend(state.claim(consumer, id, claim, entries, now));
                     } else {
-                        there.pending.remove(&id);
+                        state.pending.remove(&id);
                         gone.push(name(id));
                     }
                 }
@@ -302,12 +306,14 @@ impl Group {
             self.pending.remove(&id);
             return None;
         };
+
         let before = self.pending.get(&id).cloned();
         match &before {
             None if !claim.force => return None,
             Some(pending) if now - pending.delivered_ms < claim.idle_ms => return None,
             _ => {}
         }
+
         let counted = before.map_or(1, |pending| pending.deliveries) + u64::from(!claim.names_only);
         let pending = Pending {
             consumer: consumer.clone(),
@@ -324,7 +330,7 @@ impl Group {
     }
 }
 
-/// The entries in an answer that may have batches.
+/// Returns the entries in a reply, unpacking any batches.
 fn unpacked(reply: Reply) -> Vec<Reply> {
     let Reply::Array(parts) = reply else { panic!("{reply:?}") };
     let unpack = |part: Reply| match &part {
@@ -357,7 +363,7 @@ proptest! {
         let mut model = Model::default();
         let key = Bytes::from_static(b"events");
         let ask = |read| Read::Stream { key: Bytes::from_static(b"events"), read };
-        for (write, later, one, other) in steps {
+        for (write, later, cursor, other_id) in steps {
             model.now += later;
             let now = model.now;
             let reply = partition.write(now, Write::Stream { key: key.clone(), write: write.clone() });
@@ -367,8 +373,8 @@ proptest! {
             let length = Reply::Int(model.entries.len() as i64);
             prop_assert_eq!(partition.read(now, &ask(StreamRead::Length)), length);
             prop_assert_eq!(partition.read(now, &ask(StreamRead::Last)), name(model.last));
-            let from = one.min(other);
-            let to = one.max(other);
+            let from = cursor.min(other_id);
+            let to = cursor.max(other_id);
             let mut range: Vec<_> =
                 model.entries.range(from..=to).map(|(id, fields)| told(*id, Some(fields))).collect();
             for reversed in [false, true] {
@@ -379,27 +385,28 @@ proptest! {
                 prop_assert_eq!(partition.read(now, &ask(read)), Reply::Array(two));
                 range.reverse();
             }
-            let behind = || model.entries.range(one..).filter(|(id, _)| **id > one);
+
+            let behind = || model.entries.range(cursor..).filter(|(id, _)| **id > cursor);
             let told = || behind().map(|(id, fields)| told(*id, Some(fields)));
-            let read = StreamRead::Batches { id: one, count: 0 };
+            let read = StreamRead::Batches { id: cursor, count: 0 };
             prop_assert_eq!(unpacked(partition.read(now, &ask(read))), told().collect::<Vec<_>>());
-            let two = unpacked(partition.read(now, &ask(StreamRead::Batches { id: one, count: 2 })));
+            let two = unpacked(partition.read(now, &ask(StreamRead::Batches { id: cursor, count: 2 })));
             prop_assert!(two.len() >= told().count().min(2));
             prop_assert!(told().zip(&two).all(|(entry, found)| entry == *found));
             let lag = Reply::Int(behind().count() as i64);
-            let said = partition.read(now, &ask(StreamRead::Behind { id: one }));
-            prop_assert_eq!(said, lag, "behind {}", one);
+            let reported_lag = partition.read(now, &ask(StreamRead::Behind { id: cursor }));
+            prop_assert_eq!(reported_lag, lag, "behind {}", cursor);
 
-            let wait = Read::Await { key: key.clone(), what: WaitFor::Entry { after: one }, ms: 0 };
-            let comes = model.entries.range(one..).any(|(id, _)| *id > one);
-            let expected = if comes { Reply::Int(0) } else { Reply::Nil };
+            let wait = Read::Await { key: key.clone(), what: WaitFor::Entry { after: cursor }, ms: 0 };
+            let is_available = model.entries.range(cursor..).any(|(id, _)| *id > cursor);
+            let expected = if is_available { Reply::Int(0) } else { Reply::Nil };
             prop_assert_eq!(partition.read(now, &wait), expected);
 
             for (name, group) in &model.groups {
                 let what = WaitFor::Delivery { group: name.clone() };
                 let wait = Read::Await { key: key.clone(), what, ms: 0 };
-                let comes = model.entries.keys().any(|id| *id > group.last);
-                let expected = if comes { Reply::Int(0) } else { Reply::Nil };
+                let is_available = model.entries.keys().any(|id| *id > group.last);
+                let expected = if is_available { Reply::Int(0) } else { Reply::Nil };
                 prop_assert_eq!(partition.read(now, &wait), expected);
 
                 let pending = |(id, pending): (&EntryId, &Pending)| {
@@ -422,6 +429,7 @@ proptest! {
                         StreamRead::PendingRange { group, consumer, from, to, count: 5, idle_ms: 0 };
                     prop_assert_eq!(partition.read(now, &ask(read)), Reply::Array(own));
                 }
+
                 let consumers = group.consumers.iter().map(|(name, seen)| {
                     let own = group.pending.values().filter(|pending| pending.consumer == name);
                     Reply::Array(vec![

@@ -1,5 +1,5 @@
-//! Time passes in queues and streams that nobody writes, and nothing is destroyed with a reply of
-//! success.
+//! Tests that timers fire in queues and streams that receive no writes, and that a write never
+//! replies with success while it destroys a message.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -12,7 +12,8 @@ use flin_storage::ids::{FeatureLevel, Timestamp};
 use crate::fifo_groups::{Jobs, REDRIVE, nack, push};
 use crate::partition::{PARTITION, Partition};
 
-/// Does what a leader does at `now`, and returns how many entries that has logged.
+/// Expires everything that is due at `now`, as a leader would. Returns the number of log entries
+/// that this took.
 fn sweep(partition: &mut Partition, now: u64) -> usize {
     let mut entries = 0;
     while has_due(&partition.store, PARTITION, partition.state.due_from, Timestamp(now))
@@ -80,7 +81,7 @@ fn expired_messages_go_in_steps_even_if_they_are_of_one_group() {
 fn queue_comes_down_to_a_lowered_limit() {
     let mut jobs = Jobs::new(&[]);
     jobs.push_many(2_500, push(None, 0, None));
-    // Between two times of the index.
+    // Move to a time that falls between two ticks of the timer index.
     jobs.now += 1;
     let settings = vec![(QueueSetting::MaxLength, 10), (QueueSetting::DropOldest, 1)];
     jobs.write(QueueWrite::Configure { settings });
@@ -164,8 +165,10 @@ fn queues_and_streams_of_level_3_are_found_among_many_keys() {
     jobs.take(1, 100);
     jobs.apply(stream(StreamWrite::Limit([None, Some(100), None, None])));
     add(&mut jobs.partition, jobs.now, 3);
+
     let pairs = (0..2_500).map(|number| (number.to_string().into(), "v".into())).collect();
     jobs.apply(Write::SetMany { pairs });
+
     assert_eq!(jobs.pass(5_000), 0, "an older node would not know the rows of an index");
 
     jobs.partition.level = FeatureLevel::FOURTH;

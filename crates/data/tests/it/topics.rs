@@ -1,5 +1,5 @@
-//! Random lives of groups that share the shards of a topic: whatever members do, each entry is done
-//! once.
+//! Randomized tests of consumer groups that share the shards of a topic. Whatever the members do,
+//! each entry must be processed exactly once.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,17 @@ use proptest::prelude::*;
 use crate::partition::Partition;
 
 const SHARDS: u32 = 7;
-/// How many entries each shard has; their names are 1-0, 2-0 and so on.
+/// The number of entries in each shard. Their ids are 1-0, 2-0 and so on.
 const ENTRIES: u64 = 30;
 const SESSION_MS: u64 = 10_000;
 
-/// What a member knows of a shard of its own.
+/// A member's view of a shard that it owns.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Share {
     generation: u64,
-    /// Up to where it has committed.
+    /// The last entry that the member has committed.
     committed: u64,
-    /// Up to where it has read.
+    /// The last entry that the member has read.
     read: u64,
     wanted: bool,
 }
@@ -33,7 +33,7 @@ struct World {
     partition: Partition,
     now: u64,
     members: BTreeMap<&'static str, BTreeMap<u32, Share>>,
-    /// How many entries of each shard are done and noted as such.
+    /// The number of entries that have been processed and committed, per shard.
     done: BTreeMap<u32, u64>,
 }
 
@@ -56,10 +56,12 @@ impl World {
     fn join(&mut self, name: &'static str) {
         let start = Some(Start::After(EntryId::default()));
         let member = Bytes::from(name);
-        let told = self.change(TopicGroupWrite::Join { member, session_ms: SESSION_MS, start });
-        let Reply::Array(told) = told else { panic!("{told:?}") };
+        let assignment =
+            self.change(TopicGroupWrite::Join { member, session_ms: SESSION_MS, start });
+        let Reply::Array(assignment) = assignment else { panic!("{assignment:?}") };
+
         let before = self.members.remove(name).unwrap_or_default();
-        let shares = told.into_iter().map(|row| {
+        let shares = assignment.into_iter().map(|row| {
             let Reply::Array(row) = row else { panic!("{row:?}") };
             let [shard, Reply::Bytes(stream), generation, Reply::Bytes(position), wanted] =
                 &row[..]
@@ -84,7 +86,7 @@ impl World {
         }
     }
 
-    /// Notes what a member has done and gives back what others wait for.
+    /// Commits the member's progress and releases the shards that other members are waiting for.
     fn commit(&mut self, name: &'static str) {
         let Some(shares) = self.members.get(name).cloned() else { return };
         let position = |(shard, share): (&u32, &Share)| Position {
@@ -94,15 +96,16 @@ impl World {
             release: share.wanted,
         };
         let positions = shares.iter().map(position).collect();
-        let Reply::Array(good) = self.change(TopicGroupWrite::Commit { positions }) else {
+        let Reply::Array(accepted) = self.change(TopicGroupWrite::Commit { positions }) else {
             panic!()
         };
+
         let own = self.members.get_mut(name).expect("it was there");
-        for ((shard, share), good) in shares.into_iter().zip(good) {
-            if good == Reply::Int(1) {
+        for ((shard, share), accepted) in shares.into_iter().zip(accepted) {
+            if accepted == Reply::Int(1) {
                 *self.done.entry(shard).or_default() += share.read - share.committed;
             }
-            if good == Reply::Int(0) || share.wanted {
+            if accepted == Reply::Int(0) || share.wanted {
                 own.remove(&shard);
             } else {
                 own.insert(shard, Share { committed: share.read, ..share });
@@ -110,7 +113,8 @@ impl World {
         }
     }
 
-    /// Lets everybody do this until nothing changes any more.
+    /// Makes every member join, read `count` entries and commit, repeatedly, until the assignment
+    /// is stable.
     fn settle(&mut self, names: &[&'static str], count: u64) {
         for _ in 0..2 * SHARDS {
             for name in names {
@@ -140,7 +144,7 @@ enum Step {
     Read(u64),
     Commit,
     Leave,
-    /// It forgets everything and may come back under its name.
+    /// The member loses all its state, and may rejoin under the same name.
     Crash,
 }
 
@@ -179,9 +183,11 @@ proptest! {
                 Step::Crash => drop(world.members.remove(name)),
             }
         }
+
         world.settle(&["ada", "eve"], ENTRIES);
         world.now += SESSION_MS;
         world.settle(&["ada", "eve"], ENTRIES);
+
         let all: BTreeMap<u32, u64> = (0..SHARDS).map(|shard| (shard, ENTRIES)).collect();
         prop_assert_eq!(&world.done, &all);
         let owned = |name: &str| world.members[name].len();
@@ -199,9 +205,11 @@ fn only_what_must_moves() {
     }
     let moved =
         |one: &[Reply], other: &[Reply]| one.iter().zip(other).filter(|(a, b)| a != b).count();
+
     world.settle(&["ada", "bob", "eve", "zoe"], 1);
     let four = world.owners();
     assert_eq!(moved(&three, &four), 3);
+
     assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(1));
     assert_eq!(moved(&four, &world.owners()), 3);
     assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(0));
@@ -233,7 +241,7 @@ fn what_cannot_be_is_refused() {
     };
     assert_eq!(world.change(join("ada", 999)), Refusal::SessionOutOfRange.into());
 
-    // A group that comes back under its name is another one.
+    // A group that is recreated with the same name is a different group.
     world.read("ada", 1);
     assert_eq!(world.change(TopicGroupWrite::Delete), Reply::Int(1));
     world.commit("ada");
@@ -257,10 +265,12 @@ fn whoever_speaks_late_keeps_what_nobody_else_has() {
     world.now += 2 * SESSION_MS;
     world.commit("ada");
     assert_eq!(world.done, BTreeMap::from([(0, 3), (1, 3)]));
+
     let before = world.members["ada"].clone();
     world.now += 2 * SESSION_MS;
     world.join("ada");
     assert_eq!(world.members["ada"], before, "the same generations");
+
     world.now += 2 * SESSION_MS;
     world.join("bob");
     assert_eq!(world.members["bob"].len(), 2, "somebody else was there first");

@@ -1,4 +1,4 @@
-//! Transactions as one partition sees them.
+//! Tests of transactions from the point of view of a single partition.
 
 use bytes::Bytes;
 use flin_data::command::Command;
@@ -36,7 +36,8 @@ impl Source for Partition {
     }
 }
 
-/// Runs a transaction that has another participant; returns its replies and its `Prepare`.
+/// Runs `writes` in a transaction that has a second participant. Returns the replies and the
+/// transaction's `Prepare`.
 pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
     let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
     let mut transaction = workspace.transaction(partition);
@@ -77,19 +78,21 @@ proptest! {
         mut writes in vec(strategies::single_write(), 0..20),
         reads in vec(strategies::read(), 30),
     ) {
-        let [mut plain, mut other] = [Partition::default(), Partition::default()];
-        for partition in [&mut plain, &mut other] {
+        let [mut plain, mut transactional] = [Partition::default(), Partition::default()];
+        for partition in [&mut plain, &mut transactional] {
             partition.run([Command { stamp: Timestamp(NOW), writes: before.clone() }]);
         }
+
         writes.retain(|write| !write.keys().is_empty());
         let expected: Vec<Reply> = writes.iter().map(|write| plain.write(NOW, write.clone())).collect();
-        let (replies, prepare) = run(&other, writes);
+        let (replies, prepare) = run(&transactional, writes);
+
         prop_assert_eq!(replies, expected);
-        prop_assert_eq!(step(&mut other, 1, prepare), Status::Prepared);
-        prop_assert_eq!(step(&mut other, 1, COMMIT), Status::Committed);
-        prop_assert!(other.store.0.keys().eq(plain.store.0.keys()));
+        prop_assert_eq!(step(&mut transactional, 1, prepare), Status::Prepared);
+        prop_assert_eq!(step(&mut transactional, 1, COMMIT), Status::Committed);
+        prop_assert!(transactional.store.0.keys().eq(plain.store.0.keys()));
         for read in reads.into_iter().filter(|read| !matches!(read, Read::Mark { .. })) {
-            prop_assert_eq!(reply(&other, read.clone()), reply(&plain, read));
+            prop_assert_eq!(reply(&transactional, read.clone()), reply(&plain, read));
         }
     }
 }
@@ -157,8 +160,10 @@ fn locked_key_keeps_its_elements_although_it_expires() {
             condition: ExpireCondition::Always,
         },
     );
+
     let (_, prepare) = run(&partition, vec![push("b"), Write::Persist { key: key.clone() }]);
     step(&mut partition, 1, prepare);
+
     assert_eq!(partition.write(NOW + 10, Write::ExpireDue { limit: 10 }), Reply::Int(0));
     step(&mut partition, 1, COMMIT);
     let values =

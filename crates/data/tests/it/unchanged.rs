@@ -1,4 +1,4 @@
-//! WATCH aborts for the writes that Redis counts as changes, and for no others.
+//! Tests that WATCH aborts on exactly those writes that Redis counts as changes.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -14,7 +14,7 @@ use crate::partition::Partition;
 use crate::transactions::{self, NOW};
 
 const KEY: Bytes = Bytes::from_static(b"k");
-/// A bitmap with this bit is stored in chunks.
+/// A bit offset that is large enough for the bitmap to be stored in chunks.
 const FAR_BIT: u32 = 1 << 20;
 
 fn names(count: usize) -> impl Iterator<Item = Bytes> {
@@ -70,7 +70,7 @@ fn trim_before(ms: u64) -> Write {
     trim(TrimStrategy::From(EntryId { ms, sequence: 0 }))
 }
 
-/// Pairs of a write that creates the key, and one that leaves it as it is.
+/// Returns pairs of writes. The first write creates the key, and the second leaves it unchanged.
 fn without_change() -> Vec<(Write, Write)> {
     let count_one =
         || Write::String { key: KEY, write: StringWrite::AddToHyperLogLog { hashes: vec![7] } };
@@ -87,7 +87,7 @@ fn without_change() -> Vec<(Write, Write)> {
         (add_entry(), stream(StreamWrite::Delete { ids: vec![EntryId { ms: 6, sequence: 0 }] })),
     ];
 
-    // Small collections are in their records, and large ones in rows.
+    // Small collections are stored inline in their records, and large collections in separate rows.
     for count in [3, 1_000] {
         let pivot = "x".into();
         let value = "y".into();
@@ -108,17 +108,18 @@ fn without_change() -> Vec<(Write, Write)> {
     pairs
 }
 
-/// Lets a leader execute each of `writes` in an entry, and a follower apply them. Returns whether
-/// the last one has changed the mark of the key, and its reply.
+/// Executes each of `writes` on a leader, one per log entry, and applies the entries on a follower.
+/// Returns whether the last write changed the key's version, along with that write's reply.
 fn lead(writes: &[Write]) -> (bool, Reply) {
     let mut leader = Replica::new();
     let mut follower = Replica::new();
     let mut has_changed = false;
     let mut reply = Reply::Nil;
+
     for (write, stamp) in writes.iter().zip((NOW..).step_by(10)) {
         let mark = leader.read(&Read::Mark { key: KEY });
         let entry = leader.lead(stamp, |entry| {
-            run(entry, |transaction| transaction.write(write.clone()).map(|it| reply = it));
+            run(entry, |transaction| transaction.write(write.clone()).map(|result| reply = result));
         });
         has_changed = leader.read(&Read::Mark { key: KEY }) != mark;
 

@@ -1,4 +1,4 @@
-//! From feature level 3 on, WATCH sees every write of its key.
+//! Tests that WATCH detects every write to the watched key, at feature level 3 and above.
 
 use flin_data::operation::{Condition, Expiry, Message, QueueWrite, Read, Reply, Write};
 use flin_data::partitioner::Partitioner;
@@ -34,13 +34,15 @@ fn watch(partition: &mut Partition, now: u64) -> u64 {
         .cast_unsigned()
 }
 
-/// Whether EXEC runs after `during`. Each write comes 10 ms after the one before.
+/// Returns whether EXEC runs if the writes in `during` happen after WATCH. The writes are 10 ms
+/// apart.
 fn runs(before: &[Write], during: &[Write]) -> bool {
     let mut partition = Partition::of_format_3();
     let mut times = (NOW..).step_by(10);
     let mut now = || times.next().expect("endless");
-    // The last write moves the time on, and leaves expired records where they are.
+    // A final no-op write advances the clock without removing expired records.
     let idle = [delete("absent")];
+
     before.iter().chain(&idle).for_each(|write| drop(partition.write(now(), write.clone())));
     let mark = watch(&mut partition, now());
     during.iter().chain(&idle).for_each(|write| drop(partition.write(now(), write.clone())));
@@ -151,7 +153,8 @@ fn push_in_a_transaction_does_not_watch_its_other_absent_keys() {
     assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);
 }
 
-/// A transaction can copy such a key into a partition whose leader has not learnt of level 3 yet.
+/// A transaction can copy a key with blocks into a partition whose leader has not learnt of level 3
+/// yet.
 #[test]
 fn entry_of_a_lower_level_changes_the_mark_of_a_key_with_blocks() {
     let mut partition = Partition::of_format_3();

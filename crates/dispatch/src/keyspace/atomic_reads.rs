@@ -1,8 +1,10 @@
-//! Reads of several partitions that see every transaction whole or not at all, without a log entry.
+//! Reads several partitions atomically without writing a log entry. Such a read sees each
+//! transaction either completely or not at all.
 //!
-//! Each partition counts the transactions that have changed it. If all counts are those that were
-//! known before a read began, every transaction that it saw had committed by then, and so the other
-//! partitions showed it too.
+//! Each partition counts the transactions that have changed it, and returns that count with the
+//! read. If every count equals the count that this node knew before the read began, then every
+//! transaction that the read saw had already committed at that point. All the other partitions
+//! therefore showed the transaction too.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::{Acquire, Release};
@@ -15,10 +17,10 @@ use flin_storage::ids::PartitionId;
 
 use super::{Keyspace, Result, checked, only};
 
-/// How often reads are tried before a transaction has to do them.
+/// The number of attempts before the reads fall back to a transaction.
 const ATTEMPTS: usize = 3;
 
-/// The counts that this node has seen.
+/// The latest commit count that this node has seen for each partition.
 pub struct CommitCounts(Vec<AtomicI64>);
 
 impl Default for CommitCounts {
@@ -28,19 +30,24 @@ impl Default for CommitCounts {
 }
 
 impl Keyspace<'_> {
-    /// Executes one read in each of some partitions. If transactions keep changing these, the reads
-    /// become a transaction too.
+    /// Executes `reads` atomically, each on a different partition. If transactions keep changing
+    /// these partitions, the reads fall back to running as a transaction themselves.
     pub(crate) async fn read_atomically(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
-        let partitions: Vec<_> = reads.iter().map(|it| self.partition_of(&it.keys()[0])).collect();
-        let count = |it: &PartitionId| &self.services.commit_counts.0[usize::from(it.0)];
+        let partitions: Vec<_> =
+            reads.iter().map(|read| self.partition_of(&read.keys()[0])).collect();
+        let count =
+            |partition: &PartitionId| &self.services.commit_counts.0[usize::from(partition.0)];
         let batch = |(partition, read): (&PartitionId, &Read)| {
             let reads = vec![Read::Transaction(TransactionRead::Commits), read.clone()];
             Batch { partition: *partition, operations: Operations::Reads(reads), route: self.route }
         };
+
         for _ in 0..ATTEMPTS {
-            let before: Vec<_> = partitions.iter().map(|it| count(it).load(Acquire)).collect();
+            let before: Vec<_> =
+                partitions.iter().map(|partition| count(partition).load(Acquire)).collect();
             let batches = partitions.iter().zip(&reads).map(batch).collect();
             let results = self.services.router.run_all(batches).await;
+
             let mut after = Vec::new();
             let mut replies = Vec::new();
             for (partition, result) in partitions.iter().zip(results) {
@@ -50,10 +57,12 @@ impl Keyspace<'_> {
                 after.push(commits);
                 replies.push(only(found)?);
             }
+
             if after == before {
                 return Ok(replies);
             }
         }
+
         let replies = self.run(Operations::Reads(reads)).await?;
         replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect()
     }

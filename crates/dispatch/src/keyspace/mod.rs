@@ -1,5 +1,5 @@
-//! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC
-//! share.
+//! Presents all partitions as a single keyspace, with the key, queue and topic operations that RESP
+//! and gRPC share.
 
 pub(crate) mod atomic_reads;
 pub(crate) mod partitions;
@@ -31,50 +31,51 @@ use crate::part::{Answer, Part};
 use crate::transaction::submission::{Origin, Submission};
 use crate::{Services, errors};
 
-/// The keys of a cluster, wherever their partitions are led.
+/// Access to all keys of the cluster, regardless of which nodes lead their partitions.
 #[derive(Clone, Copy)]
 pub struct Keyspace<'a> {
-    /// Those of this node.
+    /// This node's services.
     pub services: &'a Arc<Services>,
     /// The number of partitions.
     pub partitions: u16,
-    /// Which node may execute the operations.
+    /// The route, which determines the nodes that may execute the operations.
     pub route: Route,
-    /// The only database that may be used; `None` if the caller has checked its keys.
+    /// The only database that operations may use, or `None` if the caller has already checked the
+    /// keys.
     pub database: Option<Database>,
 }
 
-/// The result of operations.
+/// The result of a keyspace operation.
 pub(crate) type Result<T, E = OperationError> = std::result::Result<T, E>;
 
-/// Why an operation has no reply.
+/// The reason why an operation failed.
 #[derive(Clone, Debug, derive_more::From)]
 pub enum OperationError {
-    /// The state machine refused it: nothing was changed, and trying again does not help.
+    /// The state machine rejected the operation. Nothing was changed, and retrying will not help.
     #[from]
     Refused(Refusal),
-    /// The request failed on its way.
+    /// The request that carried the operation failed.
     Failed {
-        /// How it failed.
+        /// The cause of the failure.
         error: RequestError,
-        /// Whether it would have changed something.
+        /// Whether the operation would have changed data.
         is_write: bool,
     },
 }
 
 impl OperationError {
-    /// The same error after an earlier step has changed something: it must not say that nothing was
-    /// done.
+    /// Converts the error to an unknown outcome. Use this when an earlier step has already changed
+    /// data, because the error must not claim that nothing was done.
     pub fn after_a_change(self) -> Self {
         Self::unknown(format!("a part of the request may be done: {}", self.reason()))
     }
 
-    /// A write that may have taken effect.
+    /// Creates the error for a write that may or may not have taken effect.
     fn unknown(words: String) -> Self {
         OperationError::Failed { error: RequestError::Unknown(words), is_write: true }
     }
 
-    /// What went wrong, in words.
+    /// Returns a human-readable description of the error.
     pub fn reason(&self) -> String {
         match self {
             OperationError::Refused(refusal) => refusal.to_string(),
@@ -82,7 +83,7 @@ impl OperationError {
         }
     }
 
-    /// The error reply to the `command` that the operation was a step of.
+    /// Returns the error reply for `command`, which ran the failed operation as one of its steps.
     pub fn reply(
         &self,
         command: &Command,
@@ -98,49 +99,54 @@ impl OperationError {
         }
     }
 
-    /// Whether the operation has changed nothing and never will.
+    /// Returns whether the operation has definitely changed nothing and never will.
     fn is_surely_undone(&self) -> bool {
         !matches!(self, OperationError::Failed { error: RequestError::Unknown(_), is_write: true })
     }
 }
 
 impl<'a> Keyspace<'a> {
-    /// The keyspace as a linearizable client sees it.
+    /// Returns a linearizable view of the keyspace.
     pub fn new(services: &'a Arc<Services>) -> Self {
         let partitions = services.router.topology().partitions();
         Keyspace { services, partitions, route: Route::LEADER, database: None }
     }
 
-    /// Executes a write of keys.
+    /// Executes a single write and returns its reply.
     pub async fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
         only(self.run(Operations::Writes(vec![write])).await?)
     }
 
-    /// Executes a read of keys.
+    /// Executes a single read and returns its reply.
     pub async fn read(&self, read: Read) -> Result<Reply> {
         read.check()?;
         only(self.run(Operations::Reads(vec![read])).await?)
     }
 
-    /// Executes `operations` on keys at one moment. Their replies may be refusals.
+    /// Executes `operations` atomically. Individual replies may be rejections.
     pub async fn run(&self, operations: Operations) -> Result<Vec<Reply>> {
         self.run_each(vec![operations]).await.pop().ok_or_else(reply::unexpected)?
     }
 
-    /// Executes several of those, independently of each other.
+    /// Executes several sets of operations. Each set is atomic, and the sets are independent of
+    /// each other.
     pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>>> {
-        let shapes: Vec<_> = all.iter().map(|it| (it.count(), it.are_writes())).collect();
+        let shapes: Vec<_> =
+            all.iter().map(|operations| (operations.count(), operations.are_writes())).collect();
         let check = |(result, (count, is_write))| checked(result, count, is_write);
+
         match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await {
             Ok(results) => results.into_iter().zip(shapes).map(check).collect(),
             Err(refusal) => vec![Err(refusal.into()); shapes.len()],
         }
     }
 
-    /// Applies writes of any partitions: those of one partition together, in their order. Returns
-    /// the replies in the order of the writes, whose limits the caller has checked.
+    /// Applies writes to any number of partitions and returns the replies in the order of `writes`.
+    /// The writes to each partition are applied together and in order. The caller must have checked
+    /// that the writes are within the size limits.
     pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>> {
+        // Group the writes by partition, and remember their positions to reorder the replies.
         let mut replies = vec![Reply::Nil; writes.len()];
         let mut by_partition: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
         let topology = self.services.router.topology();
@@ -152,16 +158,18 @@ impl<'a> Keyspace<'a> {
         }
 
         let (positions, writes): (Vec<_>, Vec<_>) = by_partition.into_values().unzip();
-        let found =
+        let results =
             all_writes(self.run_each(writes.into_iter().map(Operations::Writes).collect()).await)?;
-        for (position, reply) in positions.into_iter().flatten().zip(found.into_iter().flatten()) {
+
+        for (position, reply) in positions.into_iter().flatten().zip(results.into_iter().flatten())
+        {
             replies[position] = reply;
         }
         Ok(replies)
     }
 
-    /// Applies `writes` of any partitions as one transaction, if the reads of the `conditions` have
-    /// the expected replies. Otherwise it returns `None`.
+    /// Applies `writes` to any number of partitions as one transaction, provided that each read in
+    /// `conditions` returns its expected reply. Returns `None` if a condition does not hold.
     pub async fn write_if(
         &self,
         conditions: Vec<(Read, Reply)>,
@@ -172,16 +180,19 @@ impl<'a> Keyspace<'a> {
         let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
         let mut result = self.run_typed(vec![request]).await?.remove(0);
 
+        // If the conditions hold, the replies end with an extra marker. Otherwise there are no
+        // replies at all.
         if has_conditions && result.as_mut().is_ok_and(|replies| replies.pop().is_none()) {
             return Ok(None);
         }
+
         let replies = checked(result, count, true)?;
         let is_restoring = replies.contains(&Refusal::Restoring.into());
         if is_restoring { Err(Refusal::Restoring.into()) } else { Ok(Some(replies)) }
     }
 
-    /// Runs a command without a connection, and returns its reply in the form of RESP2. `None` if
-    /// one of the `watched` keys has another version.
+    /// Runs a command without a connection and returns its reply in RESP2 form. Returns `None` if
+    /// the version of a `watched` key has changed.
     pub async fn call(&self, call: Call, watched: Vec<(Bytes, u64)>) -> Option<Value> {
         let exec = Content::Exec(Exec { steps: vec![Step::Call(call)], watched });
         match self.run_part(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
@@ -191,15 +202,17 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Executes a read that is no request on keys, such as a scan, or one that waits at the leader.
+    /// Sends a read directly to `partition`. This is for reads that do not address specific keys,
+    /// such as scans, and for reads that wait on the leader.
     pub async fn read_partition(&self, partition: PartitionId, read: Read) -> Result<Reply> {
         read.check()?;
         read.keys().iter().try_for_each(|key| self.check_database(key))?;
+
         let reads = Operations::Reads(vec![read]);
         only(checked(self.services.router.run(partition, reads, self.route).await, 1, false)?)
     }
 
-    /// The partition that has `key`.
+    /// Returns the partition that stores `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
         self.services.router.topology().partitioner.partition_of(key)
     }
@@ -223,7 +236,7 @@ impl<'a> Keyspace<'a> {
         Ok(answers.into_iter().map(result).collect())
     }
 
-    /// Returns the answers in the order of the requests.
+    /// Runs `contents` as a request batch and returns the replies in request order.
     async fn run_part(&self, contents: Vec<Content>) -> Vec<Answer> {
         let topology = self.services.router.topology();
         let Route { forward, stale_reads } = self.route;
@@ -231,39 +244,43 @@ impl<'a> Keyspace<'a> {
             PartRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
         };
         let requests = contents.into_iter().enumerate().map(request).collect();
+
         let mode = if forward { Mode::Proxy } else { Mode::Redirect };
         let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
 
-        // The callers count the replies as the memory of their own clients.
+        // The callers charge the replies to their own clients' memory, so do not count them here.
         let uncounted = self.services.memory.reservation_above(u64::MAX);
         let part = Part::new(Arc::new(submission), topology, requests);
-        // Boxed, so that the loops over shards do not each carry its size.
+        // Box the future so that it does not inflate every future that loops over shards.
         let mut finished = Box::pin(part.run_all(&uncounted)).await;
+
         finished.sort_unstable_by_key(|finished| finished.place);
         finished.into_iter().map(|finished| finished.answer).collect()
     }
 }
 
-/// The replies to `count` operations.
+/// Unwraps a batch result and checks that it contains one reply for each of `count` operations.
 fn checked(result: BatchResult, count: usize, is_write: bool) -> Result<Vec<Reply>> {
     let failed = |error| OperationError::Failed { error, is_write };
     let replies = result.map_err(failed)?;
     if replies.len() != count {
-        let words = format!("{} replies came for {count} operations", replies.len());
-        return Err(failed(RequestError::Unknown(words)));
+        let message = format!("{} replies came for {count} operations", replies.len());
+        return Err(failed(RequestError::Unknown(message)));
     }
     Ok(replies)
 }
 
+/// Returns the reply to a single operation, turning a rejection into an error.
 fn only(mut replies: Vec<Reply>) -> Result<Reply> {
     Ok(replies.pop().ok_or_else(reply::unexpected)?.accepted()?)
 }
 
-/// The replies to writes that are parts of one request, or the error of the whole request.
+/// Combines the results of the writes that make up one request. Returns all replies, or one error
+/// for the whole request.
 ///
-/// An error other than [`RequestError::Unknown`] promises that nothing was done, so it is only
-/// returned if that is true of every part. Otherwise a client that tries again would repeat what
-/// was done already.
+/// Any error other than [`RequestError::Unknown`] promises that nothing was done, so such an error
+/// is only returned if none of the writes took effect. Otherwise a client that retries would repeat
+/// the writes that succeeded.
 pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let total = results.len();
     let mut done = Vec::with_capacity(total);
@@ -274,21 +291,26 @@ pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
             Err(error) => errors.push(error),
         }
     }
+
     if errors.is_empty() {
         return Ok(done);
     }
+
+    // Prefer an error with an unknown outcome, because the other errors claim that nothing was
+    // done.
     let unknown = errors.iter().position(|error| !error.is_surely_undone());
     let error = errors.swap_remove(unknown.unwrap_or(0));
     if done.is_empty() {
         return Err(error);
     }
-    let words = format!(
+
+    let message = format!(
         "{} of {total} partitions did their part, {} did not: {}; read before trying again",
         done.len(),
         total - done.len(),
         error.reason()
     );
-    Err(OperationError::unknown(words))
+    Err(OperationError::unknown(message))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Whole partitions, as a user sees them.
+//! Provides operations on whole partitions, restricted to the keys that a user may see.
 
 use bytes::Bytes;
 use flin_acl::User;
@@ -12,15 +12,16 @@ use flin_storage::ids::PartitionId;
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
 
+/// The cluster's partitions, filtered by a user's permissions.
 pub(crate) struct VisiblePartitions<'a> {
     pub(crate) keyspace: Keyspace<'a>,
     pub(crate) user: Option<&'a User>,
-    /// Includes only the partitions that this node leads there.
+    /// If set, only the partitions that this node leads in this topology are included.
     pub(crate) only_led: Option<&'a Topology>,
 }
 
 impl Keyspace<'_> {
-    /// The queues or topics of database 0 that `user` sees, in order.
+    /// Returns the sorted names of the queues or topics in database 0 that `user` may see.
     pub async fn names(self, kind: Kind, user: &User) -> Result<Vec<Bytes>> {
         let partitions = VisiblePartitions { keyspace: self, user: Some(user), only_led: None };
         let filter = Filter { database: Database::DEFAULT, pattern: None, kind: Some(kind) };

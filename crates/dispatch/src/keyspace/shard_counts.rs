@@ -8,23 +8,25 @@ use bytes::Bytes;
 use flin_storage::mutex::lock;
 use tokio::time::Instant;
 
-/// How long it is remembered how many shards a queue has, and of how many queues.
+/// How long a cached shard count stays valid.
 const KNOWN_TIME: Duration = Duration::from_secs(5);
+
+/// The maximum number of queues in the cache.
 const KNOWN_MAX: usize = 10_000;
 
-/// A cache of the number of shards of each queue.
+/// A cache of each queue's shard count.
 #[derive(Debug, Default)]
 pub struct ShardCounts(Mutex<HashMap<Bytes, (u32, Instant)>>);
 
 impl ShardCounts {
-    /// The number of shards of `queue`, if it was read lately.
+    /// Returns the shard count of `queue`, if it was read recently.
     pub fn shards(&self, queue: &Bytes) -> Option<u32> {
         let known = lock(&self.0);
         let (shards, until) = known.get(queue)?;
         (Instant::now() < *until).then_some(*shards)
     }
 
-    /// The number that was read last, however long ago.
+    /// Returns the most recently read shard count of `queue`, even if it has expired.
     pub(super) fn stale(&self, queue: &Bytes) -> Option<u32> {
         lock(&self.0).get(queue).map(|(shards, _)| *shards)
     }
@@ -34,7 +36,8 @@ impl ShardCounts {
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
-        // The name is a part of the request that it came with, which is not to be kept.
+        // Copy the name, because it is a slice of the request buffer and would keep that buffer
+        // alive.
         known.insert(Bytes::copy_from_slice(queue), (shards, Instant::now() + KNOWN_TIME));
     }
 

@@ -1,4 +1,4 @@
-//! The gRPC status for an operation without a reply. [`crate::errors`] does the same for RESP.
+//! Converts operation errors to gRPC statuses. [`crate::errors`] does the same for RESP.
 
 use flin_data::operation::Refusal;
 use flin_groups::routing::requests::RequestError;
@@ -6,7 +6,8 @@ use tonic::{Code, Status};
 
 use super::OperationError;
 
-/// What a refused operation is told: a broken limit or shape, or a value that is not what it needs.
+/// Returns the status for a rejected operation, which either violates a limit, is malformed, or
+/// finds a stored value that it cannot work with.
 pub fn refusal(refusal: Refusal) -> Status {
     let code = match refusal {
         Refusal::NotAnInteger | Refusal::Overflow | Refusal::WrongType | Refusal::QueueFull => {
@@ -28,21 +29,22 @@ pub fn refusal(refusal: Refusal) -> Status {
     Status::new(code, refusal.to_string())
 }
 
-/// What a failed request is told; only [`Code::Unknown`] leaves open whether it was done.
+/// Returns the status for a failed request. Only [`Code::Unknown`] means that the request may have
+/// taken effect.
 fn failure(error: RequestError) -> Status {
-    let words = error.to_string();
+    let message = error.to_string();
     match error {
-        RequestError::NotLeader { .. } | RequestError::TryLater(_) => Status::unavailable(words),
-        RequestError::NoSpace(_) => Status::resource_exhausted(words),
-        RequestError::Unknown(_) => Status::unknown(words),
-        RequestError::Refused(_) => Status::invalid_argument(words),
+        RequestError::NotLeader { .. } | RequestError::TryLater(_) => Status::unavailable(message),
+        RequestError::NoSpace(_) => Status::resource_exhausted(message),
+        RequestError::Unknown(_) => Status::unknown(message),
+        RequestError::Refused(_) => Status::invalid_argument(message),
     }
 }
 
 impl From<OperationError> for Status {
     fn from(error: OperationError) -> Self {
         match error {
-            OperationError::Refused(why) => refusal(why),
+            OperationError::Refused(reason) => refusal(reason),
             OperationError::Failed { error, .. } => failure(error),
         }
     }

@@ -1,4 +1,5 @@
-//! The keyspace as the store of queues and topics: each of their steps is a request of its own.
+//! Implements the store for queues and topics on top of the keyspace. Each step of a queue or topic
+//! operation runs as a separate request.
 
 use bytes::Bytes;
 use flin_commands::shards::Store;
@@ -13,16 +14,17 @@ use super::take::LAST_GRACE;
 use super::{Keyspace, OperationError, Result, all_writes};
 
 impl Keyspace<'_> {
-    /// Its queues.
+    /// Returns the queues in this keyspace.
     pub fn queues(self) -> Queues<Self> {
         Queues { store: self, chosen: None }
     }
 
-    /// Its topics.
+    /// Returns the topics in this keyspace.
     pub fn topics(self) -> Topics<Self> {
         Topics { store: self, chosen: None }
     }
 
+    /// Reads the shard count of `queue` from its settings and caches it.
     async fn count_shards(&self, queue: &Bytes) -> Result<u32> {
         let read = Read::Queue { key: queue.clone(), read: QueueRead::Settings };
         let shards = Keyspace::read(self, read).await?.parse::<QueueSettings>()?.shards();
@@ -74,16 +76,19 @@ impl Store for Keyspace<'_> {
         if let Some(shards) = self.services.shard_counts.shards(queue) {
             return Ok(shards);
         }
-        let Some(before) = self.services.shard_counts.stale(queue) else {
+
+        let Some(cached) = self.services.shard_counts.stale(queue) else {
             return self.count_shards(queue).await;
         };
+
         match timeout(LAST_GRACE, self.count_shards(queue)).await {
             Ok(Ok(shards)) => Ok(shards),
             Ok(Err(refused @ OperationError::Refused(_))) => Err(refused),
-            // An unavailable first shard must not hold up the others.
+            // The first shard stores the count. If it is unavailable, keep using the cached count
+            // so that the other shards are not blocked.
             Ok(Err(OperationError::Failed { .. })) | Err(_) => {
-                self.services.shard_counts.note(queue, before);
-                Ok(before)
+                self.services.shard_counts.note(queue, cached);
+                Ok(cached)
             }
         }
     }

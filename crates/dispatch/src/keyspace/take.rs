@@ -1,4 +1,4 @@
-//! Waiting for the messages of a queue, at all its shards.
+//! Waits for messages on all shards of a queue.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -15,23 +15,23 @@ use tokio::time::{sleep, timeout};
 use super::reply::array;
 use super::{Deadline, Keyspace, OperationError, Result};
 
-/// How long each of several shards is asked to wait at a time. While one client waits at all of
-/// them, each may wake this client and no other for a new message, though it has taken one
-/// elsewhere.
+/// How long each shard of a multi-shard queue is asked to wait per round. The time is short because
+/// a client waits on all shards concurrently. A shard may wake this client, and no other, for a new
+/// message even though the client has already taken a message from another shard.
 const SLICE_OF_SEVERAL: Duration = Duration::from_millis(500);
 
-/// How much longer than asked one of several shards may take to reply, while others could have
-/// messages.
+/// The extra time that a shard gets to reply, on top of the requested wait. It is short because
+/// other shards may have messages in the meantime.
 const GRACE: Duration = Duration::from_millis(100);
-/// The same in the last round, after which no other shard is asked.
+/// The extra time in the last round, after which no other shard is queried.
 pub(super) const LAST_GRACE: Duration = Duration::from_secs(1);
 
-/// How long to wait after a look that failed.
+/// The pause after a failed attempt to find a message.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Keyspace<'_> {
-    /// Leases messages of one shard, as soon as one has some or until `wait` is over. `gone` ends
-    /// the waiting too.
+    /// Leases messages from the first shard that has any, waiting for up to `wait`. The wait also
+    /// ends when `gone` resolves.
     pub async fn take(
         &self,
         queue: &Bytes,
@@ -43,23 +43,26 @@ impl Keyspace<'_> {
         let queues = self.queues();
         let mut gone = pin!(gone);
         let mut shards = self.queue_shards(queue).await?;
+
         if shards == 1 {
             if gone.as_mut().now_or_never().is_some() {
                 return Ok(Reply::Array(Vec::new()));
             }
-            // One request: the leader looks for a message and leases it.
+            // With a single shard, one request is enough: the leader finds a message and leases it.
             let taken = array(queues.write_shard(queue, 0, lease.clone()).await?)?;
             if !taken.is_empty() || deadline.has_passed() {
                 return Ok(Reply::Array(taken));
             }
         }
-        // A busy queue has messages in every shard. Each request starts at another one, so that
-        // none is starved.
+
+        // A busy queue has messages in every shard. Each request starts with a different shard, so
+        // that no shard is starved.
         let first = pick_shard(shards);
         let mut among = first..first + 1;
         let mut slice = Duration::ZERO;
-        // A shard that reports a message may only have to notice that a lease has expired.
+        // A shard may report a message when it merely has an expired lease to process.
         let mut false_alarms_left = shards;
+
         loop {
             let is_last = among.len() == shards as usize && deadline.has_passed();
             let grace = if is_last { LAST_GRACE } else { GRACE };
@@ -68,6 +71,7 @@ impl Keyspace<'_> {
                 found = self.find_message(queue, among, slice, time_limit) => found,
                 () = &mut gone => return Ok(Reply::Array(Vec::new())),
             };
+
             match found {
                 Ok(Some(shard)) => {
                     let mut taken = array(queues.write_shard(queue, shard, lease.clone()).await?)?;
@@ -75,7 +79,7 @@ impl Keyspace<'_> {
                         add_shard_to_receipts(&mut taken, shard);
                         return Ok(Reply::Array(taken));
                     }
-                    // Another client was faster, or there was no message.
+                    // Another client took the message first, or there was no message after all.
                     false_alarms_left = false_alarms_left.saturating_sub(1);
                     if is_last && false_alarms_left == 0 {
                         return Ok(Reply::Array(Vec::new()));
@@ -84,18 +88,20 @@ impl Keyspace<'_> {
                 Ok(None) if is_last => return Ok(Reply::Array(Vec::new())),
                 Ok(None) => {}
                 Err(error) if is_last || shards == 1 => return Err(error),
-                // A shard that cannot be reached does not hold up the others.
+                // An unreachable shard must not block the other shards.
                 Err(_) => sleep(PAUSE).await,
             }
-            // The queue may have been configured meanwhile.
+
+            // Wait on all shards in the next round. The queue may have been reconfigured in the
+            // meantime, so refresh the shard count.
             shards = self.queue_shards(queue).await.unwrap_or(shards);
             let slice_max = if shards > 1 { SLICE_OF_SEVERAL } else { Duration::MAX };
             (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
         }
     }
 
-    /// The first of some shards that has a message within `time`. A shard that does not reply
-    /// within `time_limit` counts as failed.
+    /// Returns the first shard in `among` that has a message within `time`. A shard that does not
+    /// reply within `time_limit` counts as failed.
     async fn find_message(
         &self,
         queue: &Bytes,

@@ -1,8 +1,8 @@
-//! Waiting until a key has something to take or to read.
+//! Waits until a key has something to pop or read.
 //!
-//! Looking costs a read, taking costs an entry in a log. So a waiting command first asks the
-//! leaders of its keys to reply once there is something, and tries to take it then; if another
-//! client was faster it waits again.
+//! Checking a key only costs a read, whereas popping costs a Raft log entry. A blocking command
+//! therefore first asks the leaders of its keys to reply once data is available, and only then
+//! tries to pop it. If another client got there first, the command waits again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{Keyspace, Result};
 
-/// How long a leader is asked to wait at a time. A change that it does not notice is seen after
-/// this time at the latest.
+/// The maximum time that a leader is asked to wait per request. If the leader misses a change, the
+/// command sees it after this time at the latest.
 const SLICE: Duration = Duration::from_secs(2);
 
-/// Until when a command waits.
+/// The point in time at which a command stops waiting.
 pub struct Deadline {
     clock: Arc<dyn Clock>,
     start_us: u64,
@@ -26,31 +26,34 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// After `limit` from now, by the monotonic time of `clock`.
+    /// Creates a deadline that is `limit` from now, measured by the monotonic time of `clock`.
     pub fn after(clock: &Arc<dyn Clock>, limit: Duration) -> Self {
         Deadline { clock: clock.clone(), start_us: clock.monotonic_us(), limit }
     }
 
-    /// How long leaders are asked to wait next; zero once the time is over.
+    /// Returns how long leaders should wait in the next request, or zero if the deadline has
+    /// passed.
     pub fn next_slice(&self) -> Duration {
         let elapsed =
             Duration::from_micros(self.clock.monotonic_us().saturating_sub(self.start_us));
         self.limit.saturating_sub(elapsed).min(SLICE)
     }
 
-    /// Whether the time is over.
+    /// Returns whether the deadline has passed.
     pub fn has_passed(&self) -> bool {
         self.next_slice().is_zero()
     }
 }
 
 impl Keyspace<'_> {
-    /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if
-    /// none had within `time`. A `waiter` joins the wait queues of the keys, and has to leave them
-    /// when it is done.
+    /// Waits until one of `sources` has the awaited data, and returns its position. Returns `None`
+    /// if no source has data within `time`.
+    ///
+    /// If `waiter` is given, it joins the wait queue of each key, and the caller must remove it
+    /// from these queues when it is done.
     ///
     /// # Errors
-    /// If no source had something and one could not be asked.
+    /// Fails if no source had data and at least one source could not be queried.
     pub async fn wait_for_any(
         &self,
         waiter: Option<WaiterId>,
@@ -67,12 +70,14 @@ impl Keyspace<'_> {
             };
             (position, self.read_partition(partition, read).await)
         };
+
         let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
         let mut outcome = Ok(None);
+
         while let Some((position, found)) = looks.next().await {
             match found {
                 Ok(Reply::Int(0)) => return Ok(Some(position)),
-                // It may have been removed from that queue.
+                // The waiter may have been removed from this key's wait queue.
                 Ok(_) if waiter.is_some() => break,
                 Ok(_) => {}
                 Err(error) if waiter.is_some() => return Err(error),

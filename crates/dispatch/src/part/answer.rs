@@ -1,4 +1,4 @@
-//! The reply to a request of a part, in the form in which it has arrived.
+//! The reply to a request in a batch, kept in the form in which it was produced.
 
 use bytes::{Bytes, BytesMut};
 use flin_data::operation::Reply;
@@ -10,20 +10,21 @@ use prost::Message as _;
 
 /// The reply to a request.
 pub(crate) enum Answer {
+    /// A reply that has not been encoded yet.
     Value(Value),
-    /// In the protocol of its client, from another node.
+    /// A reply from another node, already encoded in the client's protocol.
     Encoded(Bytes),
-    /// That of a [typed request](super::typed).
+    /// The result of a [typed request](super::typed).
     Typed(BatchResult),
 }
 
 impl Answer {
-    /// The answer to a typed request from its `encoded` form.
+    /// Decodes the `encoded` reply to a typed request.
     pub(super) fn decode_typed(encoded: Bytes) -> Option<Answer> {
         result_of(ForwardResult::decode(encoded).ok()?.result?).ok().map(Answer::Typed)
     }
 
-    /// About its size.
+    /// Returns the approximate size of the reply in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             Answer::Value(value) => value.approximate_bytes(),
@@ -32,7 +33,7 @@ impl Answer {
         }
     }
 
-    /// Appends it to `out`, in the `protocol` of its request.
+    /// Appends the reply to `out`, encoded in the request's `protocol`.
     pub(crate) fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
         match self {
             Answer::Value(value) => value.encode(protocol, out),
@@ -44,7 +45,7 @@ impl Answer {
         }
     }
 
-    /// What a client of this `protocol` decodes.
+    /// Returns the value that a client using `protocol` would decode from this reply.
     pub(crate) fn decoded(&self, protocol: Protocol) -> Option<Value> {
         let limits = Limits {
             request_bytes_max: usize::MAX,
@@ -53,6 +54,7 @@ impl Answer {
             arguments_max: usize::MAX,
             inline_bytes_max: usize::MAX,
         };
+
         let mut encoded = BytesMut::new();
         self.encode(protocol, &mut encoded);
         ReplyDecoder::new(limits).decode(&mut encoded).ok()?

@@ -1,7 +1,8 @@
-//! The client's node brings each part to where it can run, and looks for the leader meanwhile.
+//! Runs on the client's node, and sends each request batch to a node that can execute it, searching
+//! for the Raft group's leader if necessary.
 //!
-//! A future is as large as the largest one that it awaits, and is copied at each level. So all but
-//! the steps on this node are boxed.
+//! A future is as large as the largest future that it awaits, and is copied at each level of
+//! nesting. To keep the futures small, everything except the local steps is boxed.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +20,14 @@ use crate::client_memory::{Exhausted, MemoryReservation};
 use crate::errors;
 
 impl Part {
-    /// Runs the requests of a pipeline, which may be of any groups. `reservation` grows with their
-    /// replies, which are returned in any order.
+    /// Runs the requests of a pipeline, which may belong to any Raft groups. Returns the replies in
+    /// no particular order, and grows `reservation` by their size.
     pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
         self.report_enqueues();
 
         while let Some(first) = self.requests.front().map(|request| request.location.group) {
-            // A request over several groups waits for all before it, and holds up all after it.
+            // A request that spans several groups is a barrier, so it runs alone. Otherwise, take
+            // all requests up to the next barrier.
             let groups = || self.requests.iter().map_while(|request| request.location.group);
             let count = groups().count().max(1);
 
@@ -41,7 +43,8 @@ impl Part {
         self.finished
     }
 
-    /// Runs the requests of several groups, as concurrently as their order allows.
+    /// Runs requests that belong to several Raft groups, as concurrently as the ordering rules
+    /// allow.
     async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<Finished> {
         let mut finished = Vec::with_capacity(self.requests.len());
         for round in self.into_rounds() {
@@ -54,9 +57,10 @@ impl Part {
         finished
     }
 
-    /// For each round, one part for each of its groups.
+    /// Splits the batch into rounds, each of which has one batch per Raft group.
     fn into_rounds(self) -> Vec<Vec<Part>> {
-        // A cluster-aware client sends its requests to several nodes, in no order.
+        // A cluster-aware client sends its requests to several nodes in no particular order, so
+        // only the proxying port needs rounds.
         let mut rounds = (self.submission.mode == Mode::Proxy).then(Rounds::default);
         let mut parts = BTreeMap::<usize, BTreeMap<_, Part>>::new();
 
@@ -72,10 +76,11 @@ impl Part {
             let part = parts.entry(round).or_default().entry((request.location.group, partition));
             part.or_insert_with(new).requests.push_back(request);
         }
+
         parts.into_values().map(|round| round.into_values().collect()).collect()
     }
 
-    /// Finishes at least the first `count` requests, in their order.
+    /// Finishes at least the first `count` requests, in order.
     async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
         let later = self.requests.len() - count;
         while self.requests.len() > later {
@@ -86,18 +91,22 @@ impl Part {
             }
 
             self.advance(reservation).await;
-            // Reads from memory never wait, and would keep the event loop for the whole pipeline.
+
+            // Reads from memory never suspend. Yield, or they would occupy the event loop until the
+            // whole pipeline is done.
             if self.requests.len() > later {
                 yield_now().await;
             }
         }
     }
 
-    /// Finishes at least one request.
+    /// Runs steps until at least one request has finished, retrying while the leader is unknown or
+    /// changing.
     async fn advance(&mut self, reservation: &MemoryReservation) {
         let services = self.submission.services.clone();
         let earlier = self.finished.len();
         let mut search = LeaderSearch::new(&services.router, self.may_forward(&self.requests[0]));
+
         while self.finished.len() == earlier {
             self.locate(services.router.topology());
             let reason = match self.step().await {
@@ -110,15 +119,17 @@ impl Part {
                 }
             };
 
+            // Pause before the next attempt. The search fails when it is time to give up.
             let location = self.requests[0].location;
             let seen = self.topology.clone();
             let partition = location.partition.unwrap_or_default();
             if let Err(error) = Box::pin(search.pause(partition, &seen, &reason)).await {
-                // The next requests of the group would only wait as long again.
+                // After a timeout, fail the group's following requests too, because each of them
+                // would only wait just as long.
                 let groups = self.requests.iter().map(|request| request.location.group);
                 let count = match error {
                     RequestError::TryLater(_) => {
-                        groups.take_while(|it| *it == location.group).count()
+                        groups.take_while(|group| *group == location.group).count()
                     }
                     _ => self.step_len(),
                 };
@@ -130,7 +141,7 @@ impl Part {
         reserve(&mut self.finished[earlier..], reservation);
     }
 
-    /// Makes one attempt for the first requests, at the best place for them.
+    /// Makes one attempt to run the requests at the front of the batch, wherever they can run best.
     async fn step(&mut self) -> Result<(), StepError> {
         let count = self.step_len();
         let location = self.requests[0].location;
@@ -139,14 +150,17 @@ impl Part {
         let failed = |error| StepError::Failed { count, error };
         self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;
 
+        // Requests that need no particular leader run on this node as an optimistic transaction.
         let Some(partition) = location.partition.filter(|_| self.needs_leader(count)) else {
             return Box::pin(self.run_optimistically(count)).await;
         };
+
         let leader = self.topology.leader_of(partition);
         if leader == Some(self.topology.node) {
             return self.run_as_leader(count).await;
         }
 
+        // This node is a follower, but its replica may be recent enough to serve reads.
         if location.group.is_some() && self.only_reads(count) {
             let route = Route { forward: may_forward, stale_reads };
             if self.read_here(count, route).await?.done > 0 {
@@ -154,6 +168,7 @@ impl Part {
             }
         }
 
+        // Everything else has to go to the leader.
         let Some(leader) = leader else {
             return Err(StepError::Retry("no leader is known".into()));
         };
@@ -166,12 +181,13 @@ impl Part {
         }
     }
 
-    /// Whether the first `count` requests run on the leader of the first key.
+    /// Returns whether the first `count` requests should run on the leader of the first key.
     ///
-    /// Requests over several groups stay, and share a commit with those of this node's other
-    /// clients: `MSET` is a quarter slower otherwise. But the scripts or `MULTI` blocks of a job
-    /// queue begin with the same key. So while transactions conflict here, these meet on one node,
-    /// and stop conflicting.
+    /// Requests that span several Raft groups normally stay on the client's node, where they share
+    /// a commit with the requests of other clients. Forwarding them would make `MSET` 25% slower.
+    /// The exception is scripts and `MULTI` blocks while this node's transactions are conflicting.
+    /// A job queue's transactions all start with the same key, so sending them to that key's leader
+    /// brings them together on one node, where they no longer conflict.
     fn needs_leader(&self, count: usize) -> bool {
         let first = &self.requests[0];
         first.location.group.is_some()
@@ -180,26 +196,29 @@ impl Part {
                 && self.submission.services.transactions.coordinator.is_contended())
     }
 
-    /// Ends the first `count` requests in `error`. If that leaves the outcome open, the reads
-    /// behind the last write are sent again. Earlier ones could see a write that follows them.
+    /// Fails the first `count` requests with `error`.
+    ///
+    /// If the outcome is unknown, the reads after the last write stay in the batch and are retried.
+    /// Earlier reads fail too, because a retry could let them see a write that comes after them.
     pub(super) fn fail(&mut self, count: usize, error: &RequestError) {
         let last_write = self.requests.iter().take(count).rposition(|request| !request.only_reads);
         let count = match (error, last_write) {
             (RequestError::Unknown(_), Some(position)) => position + 1,
             _ => count,
         };
+
         for _ in 0..count {
             self.answer_first(self.error_reply(&self.requests[0], error));
         }
     }
 }
 
-/// Counts replies as memory of their client. Reads are refused if there is no room. The effects of
-/// writes are there, so their replies are sent whatever the memory, and the next requests are
-/// refused.
+/// Charges replies to the client's memory reservation. The reply to a read is replaced with an
+/// error if it does not fit. A write has already taken effect, so its reply is sent regardless of
+/// the limit, and the following requests are rejected instead.
 pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation) {
-    for run in finished.chunk_by_mut(|one, next| one.only_reads == next.only_reads) {
-        let bytes = reservation.bytes() + run.iter().map(|it| it.bytes as u64).sum::<u64>();
+    for run in finished.chunk_by_mut(|previous, next| previous.only_reads == next.only_reads) {
+        let bytes = reservation.bytes() + run.iter().map(|reply| reply.bytes as u64).sum::<u64>();
         if !run[0].only_reads {
             reservation.resize(bytes);
         } else if let Err(exhausted) = reservation.try_resize(bytes) {
@@ -211,7 +230,7 @@ pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation
     }
 }
 
-/// The answer to a request for whose reply there is no memory.
+/// Returns the error reply for a request that is rejected because there is no memory for its reply.
 fn refusal(is_typed: bool, exhausted: Exhausted) -> Answer {
     match is_typed {
         true => Answer::Typed(Err(RequestError::TryLater(exhausted.to_string()))),

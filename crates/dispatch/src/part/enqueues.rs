@@ -1,4 +1,4 @@
-//! Recognizes pipelines that enqueue a job without a transaction.
+//! Detects pipelines that enqueue a job without using a transaction.
 
 use flin_commands::Mode;
 
@@ -7,8 +7,9 @@ use super::joint::JointWork;
 use super::request::{Content, PartRequest};
 
 impl Part {
-    /// Reports each `SADD` that is directly followed by a push as joint work. Sidekiq and Resque
-    /// enqueue a job in this way, and across groups the push would wait for a second commit.
+    /// Reports each `SADD` that is immediately followed by a push as joint work. Sidekiq and Resque
+    /// enqueue jobs this way. If the two keys are in different Raft groups, the push has to wait
+    /// for a second commit.
     pub(super) fn report_enqueues(&self) {
         if self.submission.mode != Mode::Proxy {
             return;
@@ -18,6 +19,7 @@ impl Part {
             Content::Call(call) => names.contains(&call.command.name),
             Content::Exec(_) | Content::Typed(_) => false,
         };
+
         for (first, second) in self.requests.iter().zip(self.requests.iter().skip(1)) {
             if is_any(first, &["sadd"]) && is_any(second, &["lpush", "rpush"]) {
                 let partitions = [first, second].map(|request| request.location.partition);

@@ -1,4 +1,4 @@
-//! What the commands of one run see of their client and of this node.
+//! Gives running commands access to their client and to this node.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use flin_storage::ids::Timestamp;
 use crate::transaction::submission::{Origin, Submission};
 use crate::usage::Bucket;
 
-/// One run of a request.
+/// The environment for one run of a request.
 pub(super) struct RunEnvironment<'a> {
     pub(super) submission: &'a Submission,
     pub(super) scheduling: Scheduling,
     pub(super) allows_bulk: bool,
-    /// Computes the request's [kind](flin_commands::Call::kind), which only transactions need.
+    /// A function that computes the request's [kind](flin_commands::Call::kind). It is lazy because
+    /// only transactions need the kind.
     pub(super) kind: &'a dyn Fn() -> u64,
 }
 
@@ -26,7 +27,8 @@ impl Environment for RunEnvironment<'_> {
         self.scheduling
     }
 
-    /// A kind that executors have declined lately makes no attempt there.
+    /// Returns false in the executor if executors have recently declined this kind of transaction,
+    /// because another attempt would probably be wasted.
     fn may_begin(&self) -> bool {
         let services = &self.submission.services;
         if self.scheduling == Scheduling::Executor && services.declined.skips((self.kind)()) {
@@ -77,19 +79,23 @@ impl Environment for RunEnvironment<'_> {
     }
 
     fn reads_everything(&self) -> bool {
-        self.submission.user().is_some_and(|it| it.reads_all_under(b"") && it.sees_all_channels())
+        self.submission
+            .user()
+            .is_some_and(|user| user.reads_all_under(b"") && user.sees_all_channels())
     }
 
     fn authorize(&self, command: &'static Command, request: &[Bytes]) -> Option<Result<(), Value>> {
-        let denied = |why| Value::error(format!("ERR ACL failure in script: {why}"));
+        let denied = |reason| Value::error(format!("ERR ACL failure in script: {reason}"));
         match &self.submission.origin {
             Origin::Client(None) => Some(Err(NOAUTH)),
             Origin::Client(Some(caller)) => {
                 Some(caller.authorize_call(command, request).map_err(denied))
             }
-            // The client's node has the logs of refusals and of administration.
+            // Denials and administrative commands are logged on the client's node, so return `None`
+            // to have the request handed back.
             Origin::Peer { .. } => {
-                let is_logged = command.innermost(request).is_none_or(|it| it.has(Flag::Admin));
+                let is_logged =
+                    command.innermost(request).is_none_or(|innermost| innermost.has(Flag::Admin));
                 (self.allows(request) && !is_logged).then_some(Ok(()))
             }
         }

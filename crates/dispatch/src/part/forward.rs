@@ -1,10 +1,11 @@
-//! Sends a part to the node that leads its group, and serves the parts of other nodes.
+//! Forwards a request batch to the leader of its Raft group, and serves the batches that other
+//! nodes forward.
 //!
-//! The leader returns the encoded replies of the first requests. It may *hand back* the next one,
-//! undone, and the client's node runs that as an optimistic transaction. That happens if a script
-//! asks about that node, changes the stored scripts, or is refused a right, which is logged there.
-//! It also happens to requests without a time limit that take long, such as the copy of a large
-//! key.
+//! The leader returns the encoded replies for a prefix of the batch. It may also roll back the next
+//! request and *hand it back*, in which case the client's node runs it as an optimistic
+//! transaction. The leader hands back a script that queries the client's node, changes the stored
+//! scripts, or is denied a permission (denials are logged on the client's node). It also hands back
+//! slow requests that have no time limit, such as copying a large key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,33 +32,36 @@ use crate::Services;
 use crate::client_memory::MemoryReservation;
 use crate::transaction::submission::{Origin, Submission};
 
-/// A larger part would fit into no message. It runs on the client's node, which refuses it unless
-/// it writes less.
+/// The maximum encoded size of a forwarded batch. A larger batch would not fit into a message, so
+/// it runs on the client's node, which rejects it unless it writes less data than this.
 const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
-/// A leader begins no further step after so long. The next step may be a slow script, which needs
-/// the rest of the time that the sender waits.
+/// The time after which a leader starts no further steps for a forwarded batch. The next step could
+/// be a slow script, which would need the rest of the sender's timeout.
 const SERVING_US_GOAL: u64 = 500_000;
-/// A longer request might not fit into a message with the others. A `RESTORE` or an `EXEC` can be
-/// that long.
+
+/// The maximum size of a forwarded request. A larger request might not fit into one message
+/// together with the rest of its batch. `RESTORE` and `EXEC` can exceed this size.
 const REQUEST_BYTES_MAX: usize = 48 << 20;
 
-/// Replies of so many bytes are returned however short memory is.
+/// The number of reply bytes that are always returned, even when memory is exhausted.
 const FREE_REPLY_BYTES: u64 = 16 << 10;
 
 impl Part {
-    /// How many of the first `count` requests another node can run. The reply to an `EXEC` with
-    /// steps that the connection has answered is decoded here, and that of a script may be too deep
-    /// for it.
+    /// Returns how many of the first `count` requests can be forwarded to another node.
+    ///
+    /// Oversized requests stay on this node. So does an `EXEC` that contains both a script and
+    /// steps that the connection has already answered. This node would have to decode the leader's
+    /// reply to merge in those steps, and a script's reply may be nested too deeply to decode.
     pub(super) fn forwardable(&self, count: usize) -> usize {
-        let stays = |it: &PartRequest| {
-            it.location.bytes > REQUEST_BYTES_MAX
-                || (known_steps(it).is_some() && it.content.has_script())
+        let stays = |request: &PartRequest| {
+            request.location.bytes > REQUEST_BYTES_MAX
+                || (known_steps(request).is_some() && request.content.has_script())
         };
         self.requests.iter().take(count).take_while(|request| !stays(request)).count()
     }
 
-    /// Lets the `leader` run some of the first `count` requests.
+    /// Forwards the first `count` requests to `leader`, which runs some or all of them.
     pub(super) async fn forward(&mut self, leader: NodeId, count: usize) -> Result<(), StepError> {
         let message = self.encode(count);
         if message.encoded_len() > MESSAGE_BYTES_MAX {
@@ -67,14 +71,15 @@ impl Part {
         let run = Run::Part(message.encode_to_vec().into());
         drop(message);
         let (done, is_handed_back) = self.send(leader, count, run).await?;
+
         match is_handed_back && done < count {
             true => Box::pin(self.run_declined(count - done)).await,
             false => Ok(()),
         }
     }
 
-    /// Sends the first `count` requests as `run`. Returns how many are done, and whether the leader
-    /// has handed the next one back.
+    /// Sends the first `count` requests to `leader`, encoded as `run`. Returns the number of
+    /// requests that finished, and whether the leader handed back the next request.
     async fn send(
         &mut self,
         leader: NodeId,
@@ -98,12 +103,13 @@ impl Part {
             let error = RequestError::Unknown("the reply of the leader is malformed".into());
             return Err(StepError::Failed { count, error });
         };
+
         self.finished.reserve(done);
         answers.into_iter().for_each(|answer| self.answer_first(answer));
         Ok((done, is_handed_back))
     }
 
-    /// The message with the first `count` requests.
+    /// Encodes the first `count` requests as a message for another node.
     fn encode(&self, count: usize) -> peer::Part {
         let encode_call = |call: &Call| peer::Call {
             database: call.database.number().into(),
@@ -127,12 +133,14 @@ impl Part {
         };
         let requests = || self.requests.iter().take(count);
 
-        // This node has checked the rights for the keys that a request names.
+        // This node has already authorized the keys that the requests name. The leader only needs
+        // the user's permissions if a request may access other keys.
         let may_use_others =
             |call: &Call| call.command.group == Group::Scripting || call.keys().next().is_none();
         let needs_rights =
             requests().flat_map(|request| request.content.calls()).any(may_use_others);
         let user = self.submission.user().filter(|_| needs_rights);
+
         peer::Part {
             rights: user.map_or_else(Vec::new, User::rights),
             requests: requests().map(encode_request).collect(),
@@ -141,14 +149,15 @@ impl Part {
         }
     }
 
-    /// Runs requests of another node until it is time to reply.
+    /// Runs requests that another node has forwarded, until they are done or it is time to reply.
     async fn serve(&mut self) -> Result<(), RequestError> {
         let services = self.submission.services.clone();
         let received_us = self.submission.received_us;
+
         while !self.requests.is_empty() && !self.submission.is_handed_back() {
             self.locate(services.router.topology());
             let partition = self.requests[0].location.partition;
-            let Some(partition) = partition.filter(|it| self.topology.leads(*it)) else {
+            let Some(partition) = partition.filter(|id| self.topology.leads(*id)) else {
                 return Err(RequestError::NotLeader { leader: None });
             };
 
@@ -162,10 +171,14 @@ impl Part {
                 {
                     self.fail(count, &error)
                 }
-                // The cause may lie in this node, which may be stopping.
+                // The cause may be local to this node (it may be shutting down), so let the sender
+                // look for the leader again.
                 Err(_) => return Err(RequestError::NotLeader { leader: None }),
             }
-            if self.finished.iter().map(|it| it.bytes).sum::<usize>() >= STEP_BYTES_MAX
+
+            // Reply early if the replies are large or the sender has waited for a while. The sender
+            // resends the remaining requests.
+            if self.finished.iter().map(|reply| reply.bytes).sum::<usize>() >= STEP_BYTES_MAX
                 || services.clock.monotonic_us() > received_us + SERVING_US_GOAL
             {
                 break;
@@ -175,15 +188,19 @@ impl Part {
     }
 }
 
-/// Runs the first requests of a part that another node has forwarded. Returns their encoded
-/// replies, and after these [`Reply::Nil`] if the next one is handed back.
+/// Runs a prefix of a batch that another node has forwarded. Returns the encoded replies, followed
+/// by [`Reply::Nil`] if the next request is handed back.
 ///
 /// # Errors
-/// [`RequestError::NotLeader`], and then nothing is done; [`RequestError::Unknown`].
+/// Returns [`RequestError::NotLeader`] if this node is not the leader and has executed nothing, and
+/// [`RequestError::Unknown`] if the outcome is unknown.
 pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult {
-    // A newer node may know other commands and rules.
+    // A newer node may send commands or ACL rules that this node does not know. Hand such a batch
+    // back.
     let Some(mut part) = decode(services, message) else { return Ok(vec![Reply::Nil]) };
     let protocols: Vec<_> = part.requests.iter().map(|request| request.protocol).collect();
+
+    // If this node loses the leadership midway, it still returns the replies that it has.
     let served = part.serve().await;
     match served {
         Err(RequestError::NotLeader { .. }) if !part.finished.is_empty() => {}
@@ -199,11 +216,14 @@ pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult
     Ok(replies)
 }
 
+/// Decodes a forwarded batch. Returns `None` if this node does not understand the message.
 fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
     let peer::Part { rights, requests, has_flushed_scripts } = peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
+
     let decode_call = |peer::Call { database, arguments, shard }| {
-        let command = Command::find(arguments.first()?).filter(|it| it.accepts(arguments.len()))?;
+        let command =
+            Command::find(arguments.first()?).filter(|found| found.accepts(arguments.len()))?;
         Some(Call { command, database: Database::new(database.into())?, arguments, shard })
     };
     let decode_request = |(place, request)| {
@@ -212,7 +232,7 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
             Content::Typed(TypedRequest::decode(typed)?)
         } else if is_exec {
             let steps = calls.into_iter().map(|call| decode_call(call).map(Step::Call));
-            let watched = watched.into_iter().map(|it| (it.key, it.mark)).collect();
+            let watched = watched.into_iter().map(|entry| (entry.key, entry.mark)).collect();
             Content::Exec(Exec { steps: steps.collect::<Option<_>>()?, watched })
         } else {
             Content::Call(decode_call(calls.pop()?)?)
@@ -220,6 +240,7 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
         let protocol = if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         Some(PartRequest::new(place, content, protocol, false, &topology))
     };
+
     let requests = requests.into_iter().enumerate().map(decode_request);
     let requests = requests.collect::<Option<VecDeque<_>>>()?;
 
@@ -230,29 +251,32 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
     Some(Part::new(submission, topology, requests))
 }
 
-/// Encodes replies into one buffer, which holds their `reservation` until it is sent.
+/// Encodes the replies into one buffer, which keeps `reservation` alive until the buffer has been
+/// sent.
 fn encode_replies(
     finished: Vec<Finished>,
     protocols: &[Protocol],
     reservation: MemoryReservation,
 ) -> Vec<Reply> {
-    let mut out = BytesMut::with_capacity(finished.iter().map(|it| it.bytes).sum());
+    let mut out = BytesMut::with_capacity(finished.iter().map(|reply| reply.bytes).sum());
     let mut ranges = Vec::with_capacity(finished.len());
     for Finished { place, answer, .. } in finished {
         let start = out.len();
         answer.encode(protocols[place], &mut out);
         ranges.push(start..out.len());
     }
+
     let out = attach_guard(out.freeze(), reservation);
     ranges.into_iter().map(|range| Reply::Bytes(out.slice(range))).collect()
 }
 
-/// The answer to `request` from the `encoded` reply of a leader. That has not seen the steps of an
-/// `EXEC` that the connection has answered.
+/// Builds the reply to `request` from the leader's `encoded` reply. The leader never sees the
+/// `EXEC` steps that the connection has already answered, so their replies are merged in here.
 fn complete(request: &PartRequest, encoded: Bytes) -> Option<Answer> {
     if let Content::Typed(_) = request.content {
         return Answer::decode_typed(encoded);
     }
+
     let answer = Answer::Encoded(encoded);
     let Some(steps) = known_steps(request) else { return Some(answer) };
     let Value::Array(replies) = answer.decoded(request.protocol)? else { return Some(answer) };
@@ -265,7 +289,7 @@ fn complete(request: &PartRequest, encoded: Bytes) -> Option<Answer> {
     steps.iter().map(reply).collect::<Option<_>>().map(Value::Array).map(Answer::Value)
 }
 
-/// The steps of an `EXEC`, if the connection has answered some of them.
+/// Returns the steps of an `EXEC` request if the connection has already answered some of them.
 fn known_steps(request: &PartRequest) -> Option<&[Step]> {
     let Content::Exec(exec) = &request.content else { return None };
     (exec.calls().count() < exec.steps.len()).then_some(&exec.steps)

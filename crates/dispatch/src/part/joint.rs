@@ -1,20 +1,22 @@
-//! Reports joint work: requests that use keys of several partitions atomically (ADR 70).
+//! Reports joint work, which is a request that uses keys in several partitions atomically
+//! (docs/internals/placement.md).
 
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_groups::routing::router::Router;
 use flin_resp::Value;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
-/// The partitions that one run of a request has used together. There are none, or at least two.
+/// The partitions that one run of a request used together. The list is either empty or has at least
+/// two partitions.
 #[derive(Default)]
 pub(super) struct JointWork {
     partitions: Vec<PartitionId>,
-    /// Whether the request has run as a bulk script, which needs all its keys in one group.
+    /// Whether the request ran as a bulk script, which needs all its keys in one Raft group.
     is_bulk: bool,
 }
 
 impl JointWork {
-    /// The work of a request that has used `partitions`, which may be repeated.
+    /// Creates the joint work of a request that used `partitions`. The list may contain duplicates.
     pub(super) fn new(mut partitions: Vec<PartitionId>, is_bulk: bool) -> Self {
         partitions.sort_unstable();
         partitions.dedup();
@@ -22,13 +24,14 @@ impl JointWork {
         if partitions.len() > 1 { JointWork { partitions, is_bulk } } else { JointWork::default() }
     }
 
-    /// Whether the partitions are in several groups.
+    /// Returns whether the partitions belong to more than one Raft group.
     pub(super) fn spans_groups(&self, topology: &Topology) -> bool {
-        let groups = |pair: &[PartitionId]| [pair[0], pair[1]].map(|one| topology.group_of(one));
-        self.partitions.windows(2).map(groups).any(|[one, next]| one != next)
+        let groups =
+            |pair: &[PartitionId]| [pair[0], pair[1]].map(|partition| topology.group_of(partition));
+        self.partitions.windows(2).map(groups).any(|[previous, next]| previous != next)
     }
 
-    /// Reports the work of a request that has committed.
+    /// Reports the joint work of a committed request to the balancer.
     pub(super) fn report(&self, router: &Router) {
         router.count_joint_work(&self.partitions, 1);
         if self.is_bulk {
@@ -36,15 +39,17 @@ impl JointWork {
         }
     }
 
-    /// Reports the work of a script that has timed out after fetching `keys` keys, and
-    /// returns its `error` with the cause, if that may be the layout.
+    /// Reports the joint work of a script that timed out after fetching `keys` keys, and returns
+    /// its `error`. If the script's keys span Raft groups, which may have caused the timeout, the
+    /// error is extended with that explanation and a remedy.
     pub(super) fn report_timeout(&self, router: &Router, keys: usize, error: Value) -> Value {
         let topology = router.topology();
         let (Value::Error(text), true) = (&error, self.spans_groups(&topology)) else {
             return error;
         };
 
-        // The balancer compares joint work with all operations, which include these fetches.
+        // The balancer compares joint work with the total number of operations. That total includes
+        // these fetches, so count them here too.
         router.count_joint_work(&self.partitions, (keys / self.partitions.len()) as u64);
         router.require_tie(&self.partitions);
 

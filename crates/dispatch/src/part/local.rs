@@ -1,5 +1,5 @@
-//! The steps that run on this node: on a snapshot, in the executor, or as an optimistic
-//! transaction.
+//! Runs the steps of a request batch on this node: on a snapshot, in the executor, or as an
+//! optimistic transaction.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -17,13 +17,16 @@ use crate::part::request::{Bulk, Content, PartRequest};
 use crate::transaction::optimistic::WorkspaceJob;
 
 impl Part {
-    /// Runs some of the first `count` requests. This node leads the partition of their first key.
+    /// Runs some of the first `count` requests. This node must be the leader of the first key's
+    /// partition.
     pub(super) async fn run_as_leader(&mut self, count: usize) -> Result<(), StepError> {
         if self.requests[0].location.group.is_none() {
             return Box::pin(self.run_optimistically(count)).await;
         }
 
-        let reads = self.requests.iter().take(count).take_while(|it| it.only_reads).count();
+        // Serve the leading reads from a snapshot, and use the executor if that makes no progress.
+        let reads =
+            self.requests.iter().take(count).take_while(|request| request.only_reads).count();
         let mut progress = JobProgress::default();
         if reads > 0 {
             progress = self.read_here(reads, Route::LOCAL).await?;
@@ -38,9 +41,11 @@ impl Part {
         Ok(())
     }
 
-    /// Runs the first request, which this node's executor has declined.
+    /// Runs the first request after this node's executor has declined it.
     async fn run_slow(&mut self, count: usize) -> Result<(), StepError> {
-        // The scripts of an `EXEC` would each get the time of one.
+        // Allow the request to come back as a bulk script, unless that has recently failed for its
+        // kind. An `EXEC` with scripts never qualifies, because each of its scripts would get the
+        // full time limit.
         let first = &mut self.requests[0];
         if (matches!(first.content, Content::Call(_)) || !first.content.has_script())
             && !self
@@ -52,11 +57,13 @@ impl Part {
             first.bulk = Bulk::Possible;
         }
 
+        // The optimistic transaction stops early if the request turns out to be a bulk script.
         let mut result = self.run_declined(count).await.map(|()| JobProgress::default());
         if result.is_ok() && self.is_bulk() {
             result = self.execute(1).await;
         }
 
+        // If the executor declines the bulk script too, fall back to an optimistic transaction.
         self.requests.iter_mut().take(1).for_each(|request| request.bulk = Bulk::No);
         match result?.is_declined && !self.submission.is_handed_back() {
             true => self.run_optimistically(1).await,
@@ -64,7 +71,8 @@ impl Part {
         }
     }
 
-    /// Runs some of the first `count` requests, which only read, on this node's replica.
+    /// Runs some of the first `count` requests on this node's replica. The requests must be
+    /// read-only.
     pub(super) async fn read_here(
         &mut self,
         count: usize,
@@ -86,8 +94,9 @@ impl Part {
         StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
     }
 
-    /// Runs the first request, which a leader would not, as an optimistic transaction. The next
-    /// ones of its kind among the first `count` would fare no better, and share its commit.
+    /// Runs the first request as an optimistic transaction after a leader has declined it.
+    /// Consecutive requests of the same kind among the first `count` would be declined too, so they
+    /// join the same commit.
     pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), StepError> {
         let kind_of = |request: &PartRequest| request.content.kind(&self.topology.partitioner);
         let kind = kind_of(&self.requests[0]);
@@ -101,7 +110,7 @@ impl Part {
         let done = loop {
             match self.commit_together(count).await {
                 Ok(done) => break done,
-                // They may be too large together.
+                // The requests may be too large together, so retry with half as many.
                 Err(RequestError::Refused(_)) if count > 1 => count /= 2,
                 Err(error) => return Err(StepError::Failed { count, error }),
             }
@@ -110,15 +119,18 @@ impl Part {
         let committed = self.requests.iter().take(done);
         let spanning = committed.filter(|request| request.spans_groups(&self.topology)).count();
         self.submission.services.metrics.spanning.inc_by(spanning as u64);
+
         self.finish_first(done);
         Ok(())
     }
 
-    /// Returns how many of the first `count` requests have committed.
+    /// Submits the first `count` requests as one optimistic transaction, and returns how many of
+    /// them committed.
     async fn commit_together(&mut self, count: usize) -> Result<usize, RequestError> {
         let mut keys = Vec::new();
         (0..count)
             .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
+
         let job = Arc::new(Mutex::new(self.split_front(count)));
         let result = self.submission.services.transactions.run(keys, job.clone()).await;
 
@@ -126,12 +138,13 @@ impl Part {
         result
     }
 
-    /// Puts the requests of a `job` in front again. If it `may_still_commit`, it keeps them too,
-    /// because their effects follow the commit.
+    /// Moves the requests of `job` back to the front of this batch. If the job `may_still_commit`,
+    /// it keeps its requests and this batch gets copies, because the job has to run their effects
+    /// after the commit.
     fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
         let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
         let mut front: VecDeque<_> = match may_still_commit {
-            // It may still be running, and keep its lock for long.
+            // The job may still be running and hold its lock for a long time.
             true => self.submission.services.router.blocking().run(duplicates),
             false => mem::take(&mut lock(job).requests),
         };
@@ -152,26 +165,31 @@ impl WorkspaceJob for Part {
             return Ok(0);
         }
 
-        // What takes long commits by itself, and the others return to the executor.
+        // A slow request commits alone, and the requests after it return to the executor.
         let count = if scheduling == Scheduling::Alone { 1 } else { self.requests.len() };
         let mut done = 0;
         let mut reply_bytes = 0;
+
         let result = self.requests.iter_mut().take(count).try_for_each(|request| {
-            // All replies have to fit into one message.
+            // The replies to a forwarded batch must all fit into one message.
             if submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX {
                 return Ok(());
             }
+
             reply_bytes += request.run(transaction, scheduling, submission, partitioner)?;
             done += 1;
+
             match transaction.has_paged_copy() {
-                // A large copy may take longer than the sender of a part waits.
+                // A large copy may take longer than the forwarding node is willing to wait.
                 true if submission.is_forwarded() => Err(submission.hand_back()),
                 true if scheduling == Scheduling::Batched => Err(Interrupt::Slow),
                 _ => Ok(()),
             }
         });
+
         match submission.is_handed_back() {
-            // The others of the batch go on without them.
+            // Restart the transaction, so that the other clients' requests in it commit without
+            // these.
             true => Err(Abort::Restart.into()),
             false => result.map(|()| done),
         }

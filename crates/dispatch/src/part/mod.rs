@@ -1,9 +1,9 @@
-//! How the requests of a client reach their data (ADR 59).
+//! Delivers a client's requests to the nodes that store their data (docs/internals/execution.md).
 //!
-//! The requests of a pipeline are divided by Raft group, in their order, into one *part* for each
-//! group. The parts are sent concurrently. A part goes to the leader of its group as the client's
-//! own arguments, and the leader runs the commands one after the other. gRPC, the console and the
-//! loops over shards put [typed operations](typed) into parts in the same way.
+//! A pipeline is split into one *request batch* (a `Part`) per Raft group, and each batch keeps its
+//! requests in pipeline order. The batches are sent concurrently. A batch carries the client's
+//! original arguments to the group's leader, which runs the commands one after another. gRPC, the
+//! console and loops over shards send [typed operations](typed) in batches in the same way.
 //!
 //! ```text
 //!                        this node leads         +--> only reads: a snapshot
@@ -14,23 +14,26 @@
 //!                      +--> only reads, and this node's replica is up to date: a snapshot
 //! ```
 //!
-//! Take `SET a 1`, `GET b`, `EVAL slow 1 c` and `DEL a` through a follower. The leader runs the
-//! first two in its open entry, and undoes the script when its time slice is over. After the commit
-//! it runs the script on a thread of its own, and then gives `DEL` to the executor. It returns the
-//! four replies, or fewer if that takes long, and the follower sends the rest again.
+//! For example, suppose that a client sends `SET a 1`, `GET b`, `EVAL slow 1 c` and `DEL a` to a
+//! follower. The leader runs the first two commands in its open log entry. It starts the script
+//! there too, but rolls it back when its time slice expires. After the entry has committed, the
+//! leader reruns the script on a dedicated thread, and then passes `DEL` to the executor. Finally
+//! it returns the four replies. If all this takes too long, it returns fewer replies, and the
+//! follower resends the remaining requests.
 //!
-//! A slow script that turns out to write and to use tens of thousands of keys returns to the
-//! executor as a [bulk script](Scheduling::Bulk). If it needs another group there, it runs on its
-//! thread after all.
+//! If a slow script turns out to write and to use tens of thousands of keys, it returns to the
+//! executor as a [bulk script](Scheduling::Bulk). If it then needs another Raft group, it falls
+//! back to the dedicated thread.
 //!
-//! So every *step* does some of the first requests and leaves the others untouched. That gives the
-//! invariants:
+//! A batch thus advances in *steps*. Each step finishes a prefix of the batch and leaves the
+//! remaining requests untouched. This guarantees two invariants:
 //!
-//! - **Within a group, a request begins only after those before it have run**, reads included. A
-//!   request over several groups, or without keys, waits for all before it and holds up all after
-//!   it. Between groups, only scripts and pushes have an order ([rounds]).
-//! - **A write is sent again only if it was surely not done.** If its outcome is lost, its reply
-//!   says so. The reads behind it are sent again.
+//! - **Within a Raft group, a request starts only after all earlier requests have run**, including
+//!   reads. A request that spans several groups or has no keys is a barrier: it waits for all
+//!   earlier requests and blocks all later ones. Across groups, only scripts and pushes are ordered
+//!   ([rounds]).
+//! - **A write is only retried if it definitely had no effect.** If its outcome is unknown, its
+//!   reply says so. The reads that follow it are retried.
 
 mod answer;
 mod dispatch;
@@ -62,41 +65,44 @@ use self::request::{Bulk, Content, Location, PartRequest};
 use crate::errors;
 use crate::transaction::submission::Submission;
 
-/// The most requests in one optimistic transaction: those of other clients wait for them.
+/// The maximum number of requests from one batch in an optimistic transaction. The limit bounds how
+/// long other clients wait.
 const OPTIMISTIC_REQUESTS_MAX: usize = 256;
 
-/// Requests of one client that run in their order.
+/// A request batch: requests from one client that run in order.
 pub(crate) struct Part {
     submission: Arc<Submission>,
-    /// The cluster as the locations of the requests assume it.
+    /// The topology that was used to locate the requests.
     topology: Arc<Topology>,
-    /// Those that are not done.
+    /// The requests that have not finished yet, in pipeline order.
     requests: VecDeque<PartRequest>,
     finished: Vec<Finished>,
-    /// Whether finished requests have published messages that other nodes may not have yet.
+    /// Whether finished requests have published messages that may not have reached the other nodes
+    /// yet.
     has_published: bool,
 }
 
-/// A request that is done.
+/// A finished request and its reply.
 pub(crate) struct Finished {
     /// See [`PartRequest::place`].
     pub(crate) place: usize,
     pub(crate) answer: Answer,
-    /// About the size of the answer.
+    /// The approximate size of the reply.
     bytes: usize,
     only_reads: bool,
 }
 
-/// Why a step has done nothing, or nothing that is known.
+/// The reason why a step made no progress, or none that is known.
 enum StepError {
-    /// The group may have another leader, for this reason.
+    /// The Raft group may have a different leader, so the step should be retried. Contains the
+    /// reason.
     Retry(String),
-    /// So many first requests end in the error.
+    /// The first `count` requests of the batch fail with `error`.
     Failed { count: usize, error: RequestError },
 }
 
 impl StepError {
-    /// The result of an `attempt` for the first `count` requests.
+    /// Converts an `attempt` to run the first `count` requests into the result of a step.
     fn of<T>(attempt: Attempt<T>, count: usize) -> Result<T, StepError> {
         match attempt {
             Attempt::Done(result) => result.map_err(|error| StepError::Failed { count, error }),
@@ -106,7 +112,7 @@ impl StepError {
 }
 
 impl Part {
-    /// `requests` are located by `topology`.
+    /// Creates a batch from `requests`, which must have been located with `topology`.
     pub(crate) fn new(
         submission: Arc<Submission>,
         topology: Arc<Topology>,
@@ -115,7 +121,8 @@ impl Part {
         Part { submission, topology, requests, finished: Vec::new(), has_published: false }
     }
 
-    /// Follows a change of the cluster, such as the split of a group.
+    /// Recomputes the request locations if the topology has changed, for example because a Raft
+    /// group was split.
     fn locate(&mut self, topology: Arc<Topology>) {
         if !Arc::ptr_eq(&self.topology, &topology) {
             let requests = self.requests.iter_mut();
@@ -125,24 +132,27 @@ impl Part {
         }
     }
 
-    /// How many of the first requests the next step may do; at least one.
+    /// Returns the maximum number of requests that the next step may run, which is at least 1.
     fn step_len(&self) -> usize {
         let first = &self.requests[0];
         let may_forward = self.may_forward(first);
+
         let mut bytes = 0;
         let together = self.requests.iter().take_while(|request| {
             let has_room = bytes < STEP_BYTES_MAX;
             bytes += request.location.bytes;
             has_room && request.goes_with(first) && self.may_forward(request) == may_forward
         });
+
         match first.location.group {
             Some(_) => together.count(),
             None => together.take(OPTIMISTIC_REQUESTS_MAX).count(),
         }
     }
 
-    /// Whether `request` is sent to its leader, rather than redirected. A client that routes by
-    /// slot cannot find the leader of a family key.
+    /// Returns whether `request` may be forwarded to its leader instead of being redirected. Keys
+    /// in a key family are always forwarded, because a client that routes by hash slot cannot find
+    /// their leader.
     fn may_forward(&self, request: &PartRequest) -> bool {
         self.submission.mode == Mode::Proxy || request.location.has_family
     }
@@ -151,14 +161,15 @@ impl Part {
         self.requests.iter().take(count).all(|request| request.only_reads)
     }
 
-    /// Makes a part of its own of the first `count` requests.
+    /// Moves the first `count` requests into a new batch.
     fn split_front(&mut self, count: usize) -> Part {
         let rest = self.requests.split_off(count);
         let front = mem::replace(&mut self.requests, rest);
         Part::new(self.submission.clone(), self.topology.clone(), front)
     }
 
-    /// Takes the replies of the first `count` requests, whose last runs are committed.
+    /// Finishes the first `count` requests with the replies from their latest runs, which must have
+    /// committed.
     fn finish_first(&mut self, count: usize) {
         self.finished.reserve(count);
         for mut request in self.requests.drain(..count) {
@@ -168,21 +179,23 @@ impl Part {
         }
     }
 
-    /// Returns once the other nodes have what was published. The client's next message may leave
-    /// from any node, and must not overtake it.
+    /// Waits until the other nodes have received the messages that this batch published. The
+    /// client's next message may be published on any node, and must not overtake them.
     async fn deliver_messages(&mut self) {
         if mem::take(&mut self.has_published) {
             self.submission.services.messages.delivered().await;
         }
     }
 
-    /// Ends the first request with `answer`.
+    /// Finishes the first request with `answer`.
     fn answer_first(&mut self, answer: Answer) {
         let bytes = answer.size_bytes();
-        self.finished.extend(self.requests.pop_front().map(|it| Finished::of(&it, answer, bytes)));
+        self.finished
+            .extend(self.requests.pop_front().map(|request| Finished::of(&request, answer, bytes)));
     }
 
-    /// The reply of `request` if it ends in `error`.
+    /// Returns the reply for a `request` that failed with `error`, and counts the failure if the
+    /// request is a transaction.
     fn error_reply(&self, request: &PartRequest, error: &RequestError) -> Answer {
         if request.may_be_transaction() {
             self.submission.services.metrics.count_failure(error);
@@ -192,10 +205,11 @@ impl Part {
         let is_write = !request.only_reads;
         let mode = if self.may_forward(request) { Mode::Proxy } else { Mode::Redirect };
         let topology = &self.topology;
+
         match (&request.content, error) {
-            // A read has no effect that could be unknown, so it can always be sent again.
-            (Content::Typed(_), RequestError::Unknown(words)) if request.only_reads => {
-                Answer::Typed(Err(RequestError::TryLater(words.clone())))
+            // A read has no effects, so it is safe to retry even if its outcome is unknown.
+            (Content::Typed(_), RequestError::Unknown(message)) if request.only_reads => {
+                Answer::Typed(Err(RequestError::TryLater(message.clone())))
             }
             (Content::Typed(_), _) => Answer::Typed(Err(error.clone())),
             _ => Answer::Value(errors::failed(error, is_write, slot, mode, topology)),
@@ -224,9 +238,10 @@ impl Job for Part {
 
     fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
         let PartRequest { content, location, .. } = &self.requests[position];
-        let only = location.partition.filter(|_| !location.spans_partitions);
-        let partition =
-            |key: &Bytes| only.unwrap_or_else(|| self.topology.partitioner.partition_of(key));
+        let sole_partition = location.partition.filter(|_| !location.spans_partitions);
+        let partition = |key: &Bytes| {
+            sole_partition.unwrap_or_else(|| self.topology.partitioner.partition_of(key))
+        };
         content.each_key(&mut |key| visit(partition(key), key));
     }
 
@@ -234,8 +249,9 @@ impl Job for Part {
         let request = &mut self.requests[position];
         let is_bulk = request.bulk == Bulk::Yes;
         let scheduling = if is_bulk { Scheduling::Bulk } else { Scheduling::Executor };
+
         request.run(transaction, scheduling, &self.submission, &self.topology.partitioner).map_err(
-            |why| match why {
+            |interrupt| match interrupt {
                 Interrupt::Aborted(abort) => abort,
                 Interrupt::Slow => Abort::Declined,
             },

@@ -1,4 +1,4 @@
-//! One request of a part: where its keys are, and one run of it.
+//! A single request in a batch: where its keys are located, and how it is run.
 
 use std::{mem, slice};
 
@@ -24,19 +24,19 @@ use crate::transaction::submission::Submission;
 const OVERDUE: Value =
     constant("TRYAGAIN the leader could not finish the request in time; nothing was written");
 
-/// A request on keys.
+/// A request that accesses keys.
 pub(crate) struct PartRequest {
-    /// The position of its reply in its pipeline.
+    /// The position of the request's reply in the pipeline.
     pub(crate) place: usize,
     pub(crate) content: Content,
     pub(crate) location: Location,
     pub(crate) only_reads: bool,
-    /// Whether a follower may answer it with older data.
+    /// Whether a follower may serve the request from stale data.
     pub(super) stale_reads: bool,
-    /// The protocol of its reply.
+    /// The protocol to encode the reply in.
     pub(super) protocol: Protocol,
     pub(super) bulk: Bulk,
-    /// It was undone for good, with this reply.
+    /// The final reply, if the request was rolled back and must not run again.
     rolled_back: Option<Box<Value>>,
     output: Option<Output>,
 }
@@ -45,12 +45,13 @@ pub(crate) struct PartRequest {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bulk {
     No,
-    /// It runs in a workspace on the leader of its group, whose executor could take it.
+    /// The request runs as an optimistic transaction on its Raft group's leader, so it could move
+    /// to that node's executor as a bulk script.
     Possible,
     Yes,
 }
 
-/// What a client has asked for.
+/// The content of a request: a single command, a `MULTI` block, or typed operations.
 #[derive(Clone)]
 pub(crate) enum Content {
     Call(Call),
@@ -58,27 +59,28 @@ pub(crate) enum Content {
     Typed(TypedRequest),
 }
 
-/// Where the keys of a request are.
+/// The location of a request's keys.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Location {
-    /// The slot and the partition of the first key.
+    /// The hash slot of the first key.
     pub(crate) slot: Option<u16>,
+    /// The partition of the first key.
     pub(crate) partition: Option<PartitionId>,
-    /// The group that has all keys, if there is one.
+    /// The Raft group that owns all the keys, or `None` if there is no such group.
     pub(crate) group: Option<GroupId>,
     pub(crate) spans_slots: bool,
     pub(crate) spans_partitions: bool,
-    /// Whether some key belongs to a key family.
+    /// Whether any of the keys belongs to a key family.
     pub(crate) has_family: bool,
     pub(crate) keys: usize,
-    /// The size of the arguments.
+    /// The total size of the request's arguments.
     pub(crate) bytes: usize,
 }
 
-/// The reply of a run, and what happens if it commits.
+/// The output of one run of a request: its reply, and the effects to apply if the run commits.
 pub(super) struct Output {
     pub(super) answer: Answer,
-    /// About the size of the answer.
+    /// The approximate size of the reply.
     pub(super) bytes: usize,
     pub(super) outcome: Outcome,
     joint_work: JointWork,
@@ -94,7 +96,7 @@ impl Content {
         call.iter().chain(exec.into_iter().flat_map(Exec::calls))
     }
 
-    /// Visits the keys that it watches or names, as they are stored.
+    /// Visits the keys that the request watches or names, in their stored form.
     pub(crate) fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
         match self {
             Content::Call(call) => call.each_key(visit),
@@ -110,7 +112,7 @@ impl Content {
         self.calls().any(|call| call.command.group == Group::Scripting)
     }
 
-    /// The same number for requests of one kind, such as the calls of one script.
+    /// Returns a hash that is equal for requests of the same kind, such as all calls of one script.
     pub(super) fn kind(&self, partitioner: &Partitioner) -> u64 {
         self.calls().map(|call| call.kind(partitioner)).fold(0, u64::wrapping_add)
     }
@@ -127,10 +129,12 @@ impl Location {
         content.each_key(&mut |key| {
             let KeyLocation { slot, partition, has_family } = topology.partitioner.locate(key);
             let group = topology.group_of(partition);
+
             if location.keys == 0 {
                 (location.slot, location.partition) = (Some(slot), Some(partition));
                 location.group = group;
             }
+
             location.keys += 1;
             location.has_family |= has_family;
             location.spans_slots |= location.slot != Some(slot);
@@ -154,14 +158,16 @@ impl PartRequest {
             Content::Typed(typed) => !typed.operations.are_writes(),
             _ => content.calls().all(Call::only_reads),
         };
-        // A follower may have applied a transaction to only some of its partitions. Only commands
-        // whose operations do not depend on each other, such as `MGET`, may see that.
+
+        // A follower may have applied a transaction to only some of its partitions. That is only
+        // acceptable for commands whose operations are independent of each other, such as `MGET`.
         let is_independent = |call: &Call| {
             matches!(call.procedure(&topology.partitioner), Ok(Some(Procedure::Operations(_))))
         };
         let stale_reads = stale_reads
             && only_reads
             && (!location.spans_partitions || content.calls().all(is_independent));
+
         PartRequest {
             place,
             content,
@@ -175,19 +181,20 @@ impl PartRequest {
         }
     }
 
-    /// The same request, which has not run yet.
+    /// Returns a copy of the request that has not run yet.
     pub(super) fn duplicate(&self) -> Self {
         PartRequest { content: self.content.clone(), rolled_back: None, output: None, ..*self }
     }
 
-    /// Whether it can be in the step that begins with `first`.
+    /// Returns whether the request can run in the same step as `first`.
     pub(super) fn goes_with(&self, first: &PartRequest) -> bool {
         match first.location.group {
             Some(_) => {
                 (self.location.group, self.stale_reads) == (first.location.group, first.stale_reads)
             }
-            // The keys of an `MSET` are in one group by chance, and that must not divide its
-            // pipeline. A `DEL` stays out, because a full disk refuses a transaction as a whole.
+            // An `MSET` may have all its keys in one group by chance, and that must not split up a
+            // pipeline of `MSET`s. A `DEL` does not join the step, because a full disk rejects a
+            // transaction as a whole.
             None => {
                 self.location.group.is_none()
                     || (self.writes_partitions_atomically() && !self.content.has_script())
@@ -195,21 +202,23 @@ impl PartRequest {
         }
     }
 
-    /// Whether it writes several partitions as one transaction, as `MSET` does and `DEL` does not.
+    /// Returns whether the request writes to several partitions in one transaction. `MSET` does,
+    /// for example, but `DEL` does not.
     fn writes_partitions_atomically(&self) -> bool {
         let is_each = |call: &Call| call.command.scope == Scope::PartitionEach;
         let is_each = matches!(&self.content, Content::Call(call) if is_each(call));
         self.location.spans_partitions && !self.only_reads && !is_each
     }
 
-    /// Whether it counts as a transaction, as far as that is known without running it.
+    /// Returns whether the request counts as a transaction, as far as that can be known without
+    /// running it.
     pub(super) fn may_be_transaction(&self) -> bool {
         self.location.group.is_none()
             || self.content.has_script()
             || (self.location.spans_partitions && !self.only_reads)
     }
 
-    /// Runs it once, and returns about the bytes of its reply.
+    /// Runs the request once, and returns the approximate size of its reply.
     pub(super) fn run(
         &mut self,
         transaction: &mut Transaction<'_>,
@@ -217,6 +226,7 @@ impl PartRequest {
         submission: &Submission,
         partitioner: &Partitioner,
     ) -> Result<usize, Interrupt> {
+        // A request that was rolled back does not run again. It only returns its saved reply.
         if let Some(reply) = self.rolled_back.as_deref().cloned() {
             submission.services.metrics.runs.inc();
             let outcome = Outcome { is_transaction: true, ..Outcome::default() };
@@ -230,6 +240,8 @@ impl PartRequest {
         let result = self.run_commands(&mut tx, &environment);
         let outcome = tx.outcome;
 
+        // Update the backoffs, so that later requests of this kind can skip attempts that are
+        // likely to fail.
         let is_declined = matches!(
             result,
             Err(Stop::Interrupted(Interrupt::Slow | Interrupt::Aborted(Abort::Declined)))
@@ -257,8 +269,8 @@ impl PartRequest {
                 Ok(bytes)
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
-            // It would run alone next, for longer than its sender waits. Only scripts and pops have
-            // a time limit.
+            // The request would run alone next, and could take longer than the forwarding node
+            // waits. Only scripts and large pops have a time limit, so hand back everything else.
             Err(Stop::Interrupted(Interrupt::Slow))
                 if submission.is_forwarded()
                     && scheduling != Scheduling::Executor
@@ -277,6 +289,7 @@ impl PartRequest {
                     let work = self.joint_work(transaction, scheduling);
                     reply = work.report_timeout(router, transaction.fetched_keys(), reply);
                 }
+
                 self.rolled_back = Some(reply.into());
                 Err(Abort::Restart.into())
             }
@@ -286,14 +299,16 @@ impl PartRequest {
         }
     }
 
-    /// The joint work of the run that has just ended in `transaction`.
+    /// Returns the joint work of the run that has just finished in `transaction`.
     fn joint_work(&self, transaction: &Transaction<'_>, scheduling: Scheduling) -> JointWork {
-        // `MGET` and `DEL` are hardly slower across groups, and would tie every cache.
+        // `MGET` and `DEL` are barely slower across groups, and counting them would tie the
+        // partitions of every cache together.
         let is_joint = match &self.content {
             Content::Exec(_) => true,
             Content::Call(call) if call.command.scope == Scope::PartitionEach => false,
             Content::Call(_) | Content::Typed(_) => !self.only_reads,
         };
+
         let used = transaction.used_partitions();
         let spans_partitions = self.location.spans_partitions
             || used.iter().any(|partition| Some(*partition) != self.location.partition);
@@ -301,14 +316,16 @@ impl PartRequest {
             return JointWork::default();
         }
 
-        // A key that is declared and not used still decides where the request runs.
+        // Include the declared keys, because they determine where the request runs even if it never
+        // uses them.
         let mut partitions = used.to_vec();
         let partitioner = transaction.partitioner();
         self.content.each_key(&mut |key| partitions.push(partitioner.partition_of(key)));
         JointWork::new(partitions, scheduling == Scheduling::Bulk)
     }
 
-    /// Whether its keys, declared or used in its last run, are in several groups.
+    /// Returns whether the keys that the request declares, or used in its latest run, belong to
+    /// more than one Raft group.
     pub(super) fn spans_groups(&self, topology: &Topology) -> bool {
         (self.location.keys > 0 && self.location.group.is_none())
             || self.output.as_ref().is_some_and(|output| output.joint_work.spans_groups(topology))
@@ -331,16 +348,18 @@ impl PartRequest {
             Content::Exec(exec) => Answer::Value(exec.run(tx)?),
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };
-        // A bulk script that is undone would hold up its group again. Its sender may lose the
-        // reply.
-        let may_be_undone = !self.only_reads && environment.scheduling != Scheduling::Bulk;
-        match may_be_undone && environment.submission.is_overdue() {
+
+        // Roll back an overdue write before its sender times out. Bulk scripts are exempt, because
+        // a retry would block their Raft group again. Their sender may lose the reply as a result.
+        let may_roll_back = !self.only_reads && environment.scheduling != Scheduling::Bulk;
+        match may_roll_back && environment.submission.is_overdue() {
             true => Err(Stop::Rollback(OVERDUE)),
             false => Ok(answer),
         }
     }
 
-    /// Its answer after it was undone with `reply`. A typed request can always be tried again then.
+    /// Converts the `reply` of a rolled-back request to an answer. For a typed request, the error
+    /// is always retryable.
     fn answer_of(&self, reply: Value) -> Answer {
         match (&self.content, reply) {
             (Content::Typed(_), Value::Error(text)) => {
@@ -350,35 +369,40 @@ impl PartRequest {
         }
     }
 
-    /// Keeps the output of a run, and returns about the bytes of its `answer`.
+    /// Stores the output of a run, and returns the approximate size of `answer`.
     pub(super) fn set_output(&mut self, answer: Answer, outcome: Outcome) -> usize {
         let joint_work = JointWork::default();
         self.output.insert(Output { bytes: answer.size_bytes(), answer, outcome, joint_work }).bytes
     }
 
-    /// Carries out the effects of its last run, which is committed.
+    /// Applies the effects of the request's latest run, which has committed.
     pub(super) fn committed(&mut self, services: &Services) {
         let Output { outcome, joint_work, .. } =
             self.output.as_mut().expect("what has committed has run");
+
         services.usage.add(outcome.lookups);
         if outcome.is_transaction {
             services.metrics.committed.inc();
             joint_work.report(&services.router);
         }
+
         mem::take(&mut outcome.effects).into_iter().for_each(|effect| effect());
     }
 
-    /// The output of its last run.
+    /// Takes the output of the request's latest run.
     pub(super) fn take_output(&mut self) -> Output {
         self.output.take().expect("what has committed has run")
     }
 }
 
-/// Whether `answer` can be returned to another node. That has to be certain before the commit.
+/// Returns whether `answer` is small enough to be sent to another node. This has to be known before
+/// the request commits.
 fn fits_into_message(answer: &Answer, protocol: Protocol) -> bool {
+    // Only encode the reply if its approximate size is anywhere near the limit.
     if answer.size_bytes() <= REPLY_BYTES_MAX / 4 {
         return true;
     }
+
     let mut encoded = BytesMut::new();
     answer.encode(protocol, &mut encoded);
     encoded.len() <= REPLY_BYTES_MAX + (1 << 20)

@@ -1,20 +1,21 @@
-//! Divides a pipeline into rounds, so that the order that programs rely on holds across Raft
+//! Splits a pipeline into rounds, so that the ordering that applications rely on holds across Raft
 //! groups.
 //!
-//! The parts of one round run concurrently, and a round begins when the previous one has ended.
-//! Each request goes into the earliest round that these rules allow:
+//! The request batches of one round run concurrently, and each round starts when the previous round
+//! has finished. A request is assigned to the earliest round that these rules allow:
 //!
-//! - The requests of one group keep their order.
+//! - Requests for the same Raft group keep their order.
 //! - A script may use any key, so it runs after all earlier requests and before all later ones.
-//!   A script whose declared keys share a hash tag or a family is treated like a plain write.
-//! - A push runs after the earlier writes, so that a worker finds the job whose id it receives.
-//!   It does not wait for other pushes, or a pipeline that feeds several queues would need a round
-//!   for each request. For the same reason it does not wait for an `LTRIM` or `EXPIRE` of a key
-//!   that the pipeline has pushed to.
-//! - An `EVALSHA` runs after an earlier `EVAL`, which may store its script.
+//!   However, a script whose declared keys share a hash tag or key family is treated like a plain
+//!   write.
+//! - A push runs after all earlier writes, so that a worker that receives a job's id also finds the
+//!   job. A push does not wait for other pushes, because a pipeline that feeds several queues would
+//!   then need one round per request. For the same reason, it does not wait for an `LTRIM` or
+//!   `EXPIRE` on a key that the pipeline has pushed to.
+//! - An `EVALSHA` runs after any earlier `EVAL`, because the `EVAL` may store the script.
 //!
-//! With jobs in group A and their queue in group B, `HSET, LPUSH, HSET, LPUSH` takes two rounds,
-//! however long it is.
+//! For example, if the jobs are in group A and their queue is in group B, a pipeline of the form
+//! `HSET, LPUSH, HSET, LPUSH` takes two rounds regardless of its length.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,23 +27,25 @@ use flin_storage::ids::GroupId;
 
 use super::request::{Content, PartRequest};
 
-/// Assigns the requests of a pipeline to rounds, one after the other.
+/// Assigns the requests of a pipeline to rounds, one request at a time.
 #[derive(Default)]
 pub(super) struct Rounds {
     requests: LastRounds,
     barriers: LastRounds,
-    /// The writes that a push waits for.
+    /// The writes that a push has to wait for.
     writes: LastRounds,
     evals: LastRounds,
     pushed_keys: BTreeSet<Bytes>,
 }
 
-/// The round of the last request of some kind in each group.
+/// For each Raft group, the round of the latest request of a particular kind.
 #[derive(Default)]
 struct LastRounds(BTreeMap<Option<GroupId>, usize>);
 
 impl LastRounds {
-    /// The first round in which a request for `group` runs after all of these.
+    /// Returns the earliest round in which a request for `group` runs after all the recorded
+    /// requests. It can share a round with requests for the same group, because a batch runs in
+    /// order.
     fn first_after(&self, group: Option<GroupId>) -> usize {
         let after =
             |(other, round): (&Option<GroupId>, &usize)| round + usize::from(*other != group);
@@ -51,7 +54,7 @@ impl LastRounds {
 }
 
 impl Rounds {
-    /// Returns the round of the next request, counted from 0.
+    /// Assigns the next request to a round, and returns that round's zero-based index.
     pub(super) fn assign(&mut self, request: &PartRequest, partitioner: &Partitioner) -> usize {
         let content = &request.content;
         let group = request.location.group;
@@ -62,6 +65,7 @@ impl Rounds {
             && !is_active(Bug::SkipScriptBarrier);
         let is_push = is_push(content);
 
+        // Find the earliest round that satisfies every rule that applies to the request.
         let mut round = self.requests.0.get(&group).copied().unwrap_or(0);
         for (applies, earlier) in [
             (true, &self.barriers),
@@ -74,6 +78,8 @@ impl Rounds {
             }
         }
 
+        // Later pushes wait for this request if it writes a key that the pipeline has not pushed
+        // to.
         let mut is_awaited = false;
         if is_push {
             content.each_key(&mut |key| _ = self.pushed_keys.insert(key.clone()));
@@ -81,6 +87,7 @@ impl Rounds {
             content.each_key(&mut |key| is_awaited |= !self.pushed_keys.contains(key));
         }
 
+        // Record the round for the requests that follow.
         for (applies, last) in [
             (true, &mut self.requests),
             (is_barrier, &mut self.barriers),
@@ -95,7 +102,7 @@ impl Rounds {
     }
 }
 
-/// Whether all declared keys have the same hash tag or family.
+/// Returns whether all declared keys have the same hash tag or key family.
 fn has_one_shared_part(content: &Content, partitioner: &Partitioner) -> bool {
     let mut keys = Vec::new();
     content.each_key(&mut |key| keys.push(key.clone()));
@@ -104,7 +111,8 @@ fn has_one_shared_part(content: &Content, partitioner: &Partitioner) -> bool {
     parts.next().flatten().is_some_and(|first| parts.all(|part| part == Some(first)))
 }
 
-/// Whether it adds something to a list, a queue or a stream, where a worker may take it.
+/// Returns whether the request adds an element to a list, queue or stream, where a worker may pick
+/// it up.
 fn is_push(content: &Content) -> bool {
     content.calls().any(|call| match call.command.group {
         Group::List => matches!(
@@ -126,7 +134,8 @@ mod tests {
 
     use super::*;
 
-    /// The rounds of the requests in `pipeline`, each of which begins with the letter of its group.
+    /// Returns the round of each request in `pipeline`. Each request is prefixed with a letter that
+    /// names its Raft group.
     fn rounds(pipeline: &str) -> Vec<usize> {
         let partitioner = Partitioner::new(1).with_families(KeyFamilies::of_new_cluster());
         let mut rounds = Rounds::default();

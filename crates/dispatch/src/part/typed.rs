@@ -1,5 +1,5 @@
-//! Requests that are operations in place of commands: those of gRPC, of the console, and of the
-//! loops over shards.
+//! Typed requests, which contain operations instead of Redis commands. gRPC, the console and loops
+//! over shards use them.
 
 use bytes::Bytes;
 use flin_commands::{Operation, Stop, Tx};
@@ -9,10 +9,11 @@ use flin_proto::peer;
 use flin_proto::peer::typed_request::Operations as Encoded;
 use flin_resp::Value;
 
-/// Operations on any keys that run at one moment. One that is refused does not undo the others.
+/// Operations on arbitrary keys that run atomically. If one operation is rejected, the other
+/// operations are not rolled back.
 #[derive(Clone)]
 pub(crate) struct TypedRequest {
-    /// The operations run only if these reads have these replies.
+    /// Reads with their expected replies. The operations only run if all the replies match.
     pub(crate) conditions: Vec<(Read, Reply)>,
     pub(crate) operations: Operations,
 }
@@ -42,8 +43,8 @@ impl TypedRequest {
         }
     }
 
-    /// Returns one reply for each operation, and none if a condition does not hold. With
-    /// conditions, [`Reply::Ok`] comes last.
+    /// Runs the request and returns one reply per operation, or no replies if a condition does not
+    /// hold. If the request has conditions and they hold, [`Reply::Ok`] is appended to the replies.
     pub(super) fn run(&self, tx: &mut Tx<'_, '_>) -> Result<Vec<Reply>, Stop> {
         for (read, expected) in &self.conditions {
             if tx.transaction()?.read(read.clone())? != *expected {
@@ -65,10 +66,12 @@ impl TypedRequest {
             }
         }
 
-        // The partitions of a restore begin to serve one by one.
+        // During a restore, partitions start serving one at a time. Roll back so that the
+        // transaction is not applied to only some of them.
         if tx.outcome.is_transaction && replies.contains(&Refusal::Restoring.into()) {
             return Err(Stop::Rollback(Value::error(format!("TRYAGAIN {}", Refusal::Restoring))));
         }
+
         replies.extend((!self.conditions.is_empty()).then_some(Reply::Ok));
         Ok(replies)
     }
@@ -98,7 +101,7 @@ impl TypedRequest {
     }
 }
 
-/// A batch of one `operation`.
+/// Wraps a single `operation` in a batch.
 pub(crate) fn batch_of(operation: Operation) -> Operations {
     match operation {
         Operation::Read(read) => Operations::Reads(vec![read]),

@@ -1,4 +1,4 @@
-//! The keys of a pipeline that has not run yet.
+//! Inspects the keys of a pipeline before it runs.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,12 @@ use futures::future::join_all;
 use super::{LastRequest, Pipeline};
 use crate::part::request::{Content, PartRequest};
 
-/// The most keys of its transactions that a connection remembers.
+/// The maximum number of keys that a connection remembers from its latest transactions.
 const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
-    /// The keys of its plain writes, once for each write; and the keys that its other requests may
-    /// change.
+    /// Returns two lists: the keys of the pipeline's plain writes, with one entry per write, and
+    /// the keys that its other requests may change.
     pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
         let mut plain = Vec::new();
         let mut others = Vec::new();
@@ -29,19 +29,20 @@ impl Pipeline {
             }
         }
 
-        if let Some(LastRequest::Procedure { procedure: Procedure::Operations(all), .. }) =
-            self.last_request.as_deref()
+        if let Some(LastRequest::Procedure {
+            procedure: Procedure::Operations(operations), ..
+        }) = self.last_request.as_deref()
         {
-            plain.extend(all.iter().flat_map(written_by));
+            plain.extend(operations.iter().flat_map(written_by));
         }
         (plain, others)
     }
 
-    /// The operations of `request`; `None` if it is a transaction.
+    /// Returns the operations of `request`, or `None` if it is a transaction.
     fn plain_operations(&self, request: &PartRequest) -> Option<Vec<Operation>> {
         let is_split = |call: &Call| call.command.scope == Scope::PartitionEach;
         if request.location.spans_partitions
-            && !matches!(&request.content, Content::Call(it) if is_split(it))
+            && !matches!(&request.content, Content::Call(call) if is_split(call))
         {
             return None;
         }
@@ -57,19 +58,23 @@ impl Pipeline {
         Some(operations)
     }
 
-    /// Whether `command` has to begin another pipeline, so that it does not take what a transaction
-    /// of this one pushes to blocked clients.
+    /// Returns whether `command` has to start a new pipeline. Otherwise it could pop a value that a
+    /// transaction in this pipeline pushes, ahead of the clients that are blocked on the key.
     pub fn would_overtake(&self, command: &Command) -> bool {
         self.may_push_unawaited && is_awaitable(command) && command.has(Flag::Write)
     }
 
-    /// Lets blocked clients take what the connection's last transactions have pushed, before this
-    /// pipeline can (ADR 38). `remembered` has the hashes of their keys.
+    /// Lets blocked clients pop the values that the connection's latest transactions pushed, before
+    /// this pipeline can pop them (docs/internals/execution.md). `remembered` contains the hashes
+    /// of those transactions' keys.
     pub async fn yield_to_waiters(&mut self, remembered: &mut BTreeSet<u64>) {
         let router = &self.services.router;
         let mut yields = Vec::new();
         let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
         let remembers = !remembered.is_empty();
+
+        // For each remembered key that this pipeline may pop from, wait until the blocked clients
+        // have had their turn.
         for request in self.requests.iter().filter(|request| remembers && may_pop(request)) {
             request.content.each_key(&mut |key| {
                 if let Some(partition) = request.location.partition
@@ -86,6 +91,7 @@ impl Pipeline {
             Box::pin(join_all(yields)).await;
         }
 
+        // Remember the keys that this pipeline's transactions may push to.
         if self.may_push_unawaited {
             remembered.clear();
             for request in self.requests.iter().filter(|request| may_push_unawaited(request)) {
@@ -106,7 +112,7 @@ fn written_by(operation: &Operation) -> Vec<Bytes> {
     }
 }
 
-/// Whether it is a plain write to a data type that clients block on.
+/// Returns whether `request` is a plain write to a data type that clients can block on.
 fn may_pop(request: &PartRequest) -> bool {
     !request.only_reads
         && !request.location.spans_partitions
@@ -118,7 +124,8 @@ fn is_awaitable(command: &Command) -> bool {
     matches!(command.group, Group::List | Group::SortedSet | Group::Stream)
 }
 
-/// Whether it may be a transaction that pushes, and so does not wait for blocked clients.
+/// Returns whether `request` may be a transaction that pushes a value. Unlike a plain push, a
+/// transaction does not wait for blocked clients to be served.
 pub(super) fn may_push_unawaited(request: &PartRequest) -> bool {
     match &request.content {
         _ if request.only_reads => false,

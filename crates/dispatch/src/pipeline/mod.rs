@@ -1,8 +1,10 @@
-//! The requests of one client that arrived together, and their replies in order.
+//! Executes a pipeline, which is the requests that arrived together from one client, and returns
+//! their replies in order.
 //!
-//! Requests on keys go into [parts](crate::part). A [procedure](crate::procedure) has several steps
-//! that this node controls, such as a blocking pop or a loop over shards. It ends its pipeline, and
-//! begins after everything before it.
+//! Requests that access keys are sent in [request batches](crate::part). A
+//! [procedure](crate::procedure), such as a blocking pop or a loop over shards, consists of several
+//! steps that this node coordinates. A procedure is always the last request of its pipeline, and
+//! starts after all earlier requests have finished.
 
 mod keys;
 mod reply;
@@ -26,46 +28,48 @@ use crate::part::Answer;
 use crate::part::request::{Content, PartRequest};
 use crate::usage::Bucket;
 
-/// A command that need not be atomic, such as `DEL`, goes partition by partition if it has more
-/// keys. Other clients then run in between.
+/// The maximum number of keys that a non-atomic command such as `DEL` handles in one request. With
+/// more keys, the command runs partition by partition, so that other clients can run in between.
 const UNSPLIT_KEYS_MAX: usize = 1_024;
 
-/// The executor refuses such a transaction too, but in other words than those of 0.3.0.
+/// The error for an oversized transaction. The executor would reject the transaction too, but with
+/// a different message than version 0.3.0 returns.
 const TOO_LARGE: Value =
     constant("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
 
-/// The requests of one client that are executed together.
+/// Requests from one client that are executed together.
 pub struct Pipeline {
     mode: Mode,
-    /// The cluster when the pipeline began.
+    /// The topology at the time when the pipeline was created.
     topology: Arc<Topology>,
     services: Arc<Services>,
     replies: Vec<PipelineReply>,
-    /// The requests that go into parts.
+    /// The requests that are sent in request batches.
     requests: VecDeque<PartRequest>,
-    /// The places of those that need a shard, each with its dry run.
+    /// The requests that still need a shard, as their pipeline position and the result of their dry
+    /// run.
     unplaced: VecDeque<(usize, Procedure)>,
-    /// What makes the last reply.
+    /// The request that closes the pipeline and produces its last reply, if there is one.
     last_request: Option<Box<LastRequest>>,
     reads: usize,
-    /// Whether a request may push without waiting for blocked clients.
+    /// Whether any request may push a value without waiting for blocked clients to be served.
     may_push_unawaited: bool,
-    /// Where the use of its keys is noted when it runs.
+    /// The usage buckets of the requests' keys, which are updated when the pipeline runs.
     used: Vec<Bucket>,
 }
 
-/// The last request of a pipeline, which begins after everything before it.
+/// The last request of a pipeline, which starts after all earlier requests have finished.
 enum LastRequest {
-    /// A command on keys, with what its dry run asks for.
+    /// A command that accesses keys, with the procedure that its dry run returned.
     Procedure { call: Call, procedure: Procedure, stale_reads: bool, mode: Mode },
-    /// `INFO`, with the sections of the node.
+    /// An `INFO` command, with the sections that the node has already rendered.
     Info(&'static Command, Bytes),
-    /// A command of the node.
+    /// A command that the node implements itself.
     Future(BoxFuture<'static, Value>),
 }
 
 impl Pipeline {
-    /// An empty pipeline.
+    /// Creates an empty pipeline.
     pub fn new(mode: Mode, services: Arc<Services>) -> Self {
         Pipeline {
             mode,
@@ -81,39 +85,40 @@ impl Pipeline {
         }
     }
 
-    /// Makes room for so many `requests`. They are large, and growing would move them.
+    /// Reserves capacity for this many `requests`. Requests are large, so moving them on
+    /// reallocation is expensive.
     pub fn reserve(&mut self, requests: usize) {
         self.replies.reserve_exact(requests);
         self.requests.reserve_exact(requests);
         self.used.reserve_exact(requests);
     }
 
-    /// The cluster as it was when the pipeline began.
+    /// Returns the topology at the time when the pipeline was created.
     pub fn topology(&self) -> &Arc<Topology> {
         &self.topology
     }
 
-    /// The number of requests.
+    /// Returns the number of requests.
     pub fn len(&self) -> usize {
         self.replies.len()
     }
 
-    /// Whether it has no request.
+    /// Returns whether the pipeline has no requests.
     pub fn is_empty(&self) -> bool {
         self.replies.is_empty()
     }
 
-    /// How many values are read.
+    /// Returns the total number of keys that the pipeline's read-only requests read.
     pub fn reads(&self) -> usize {
         self.reads
     }
 
-    /// Whether no other request may follow.
+    /// Returns whether the pipeline is closed, which means that no more requests may be appended.
     pub fn is_closed(&self) -> bool {
         self.last_request.is_some()
     }
 
-    /// Appends a reply that is known already. `position` is that of its command in the command
+    /// Appends a reply that is already known. `position` is the index of its command in the command
     /// table.
     pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
         let watched = Vec::new();
@@ -121,7 +126,8 @@ impl Pipeline {
         self.replies.push(PipelineReply { command: position, watched, protocol, answer });
     }
 
-    /// Appends a command on keys, which a follower may answer with older data if `stale_reads`.
+    /// Appends a command that accesses keys. If `stale_reads` is set, a follower may serve it from
+    /// stale data.
     pub fn push_call(
         &mut self,
         position: Option<usize>,
@@ -133,14 +139,15 @@ impl Pipeline {
         self.push_reply(position, protocol, error.unwrap_or(Value::Null));
     }
 
-    /// Appends EXEC.
+    /// Appends an `EXEC`.
     pub fn push_exec(&mut self, position: Option<usize>, protocol: Protocol, exec: Exec) {
         let known = exec.known_reply();
         let reply = known.or_else(|| self.add(Content::Exec(exec), protocol, false).err());
         self.push_reply(position, protocol, reply.unwrap_or(Value::Null));
     }
 
-    /// Appends a command of the node, which begins after everything before it.
+    /// Appends a command that the node implements itself. It starts after all earlier requests have
+    /// finished.
     pub fn push_future(
         &mut self,
         position: Option<usize>,
@@ -151,7 +158,8 @@ impl Pipeline {
         self.push_reply(position, protocol, Value::Null);
     }
 
-    /// Appends INFO: the `sections` of the node, then that of the keyspace.
+    /// Appends an `INFO`. Its reply consists of the node's `sections`, followed by the keyspace
+    /// section.
     pub fn push_info(
         &mut self,
         position: Option<usize>,
@@ -163,7 +171,8 @@ impl Pipeline {
         self.push_reply(position, protocol, Value::Null);
     }
 
-    /// Takes the request whose reply comes next.
+    /// Adds the request for the next reply position. If the request can be answered without running
+    /// it, that reply is returned as the error.
     fn add(
         &mut self,
         content: Content,
@@ -175,14 +184,17 @@ impl Pipeline {
         if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
         }
+
         for call in request.content.calls() {
             call.each_key(&mut |key| self.used.extend(Bucket::used_by(call.command, key)));
         }
 
+        // Decide whether the request goes into a batch as it is, needs a shard first, or closes the
+        // pipeline as a procedure.
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
                 let procedure = call.procedure(&self.topology.partitioner)?;
-                match procedure.filter(|it| !self.fits_part(it, call, &request)) {
+                match procedure.filter(|planned| !self.fits_part(planned, call, &request)) {
                     None => {}
                     Some(procedure) if self.can_choose_shard(&procedure, &request) => {
                         self.unplaced.push_back((request.place, procedure));
@@ -204,6 +216,7 @@ impl Pipeline {
             }
             _ => {}
         }
+
         if self.last_request.is_none() {
             self.reads += if request.only_reads { request.location.keys } else { 0 };
             self.may_push_unawaited |= keys::may_push_unawaited(&request);
@@ -212,11 +225,12 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Whether a leader can do the `procedure` of `call` by itself.
+    /// Returns whether a leader can run the `procedure` of `call` on its own, as part of a request
+    /// batch.
     fn fits_part(&self, procedure: &Procedure, call: &Call, request: &PartRequest) -> bool {
         match procedure {
             Procedure::Operations(_) => !is_split(call, request),
-            // A queue that surely has one shard is like any other key.
+            // A queue that is known to have a single shard behaves like any other key.
             Procedure::Queue(key, action) if action.fits_one_shard() => {
                 self.services.shard_counts.shards(key) == Some(1)
             }
@@ -225,7 +239,8 @@ impl Pipeline {
     }
 }
 
-/// Whether this node has to look at the arguments of `call`. All others only the leader parses.
+/// Returns whether `call` may be a procedure, in which case this node has to parse its arguments.
+/// All other commands are only parsed by the leader.
 fn may_be_procedure(call: &Call, request: &PartRequest) -> bool {
     matches!(call.command.group, Group::Queue | Group::Topic | Group::Transactions)
         || call.command.has(Flag::Blocking)
@@ -233,7 +248,8 @@ fn may_be_procedure(call: &Call, request: &PartRequest) -> bool {
         || is_split(call, request)
 }
 
-/// Whether `call` is executed partition by partition, if it has an operation for each.
+/// Returns whether `call` should be executed partition by partition, provided that it has a
+/// separate operation for each partition.
 fn is_split(call: &Call, request: &PartRequest) -> bool {
     let location = request.location;
     let is_atomic = call.command.scope != Scope::PartitionEach;

@@ -5,25 +5,25 @@ use flin_resp::{Protocol, Value};
 
 use crate::part::Answer;
 
-/// A reply that can be sent once its pipeline has run.
+/// A reply that is ready to be sent once its pipeline has run.
 pub struct PipelineReply {
-    /// The position of its command in the command table, for the counters.
+    /// The index of the request's command in the command table, used for the command counters.
     pub command: Option<usize>,
-    /// The versions of keys that the connection watches from now on.
+    /// The keys that the connection starts to watch with this request, and their versions.
     pub watched: Vec<(Bytes, u64)>,
     pub(super) protocol: Protocol,
-    /// Null until its request has run.
+    /// The reply itself, which is null until the request has run.
     pub(super) answer: Answer,
 }
 
 impl PipelineReply {
-    /// The reply, unless another node has encoded it.
+    /// Returns the reply's value, or `None` if another node has already encoded it.
     #[inline]
     pub fn value(&mut self) -> Option<&mut Value> {
         if let Answer::Value(value) = &mut self.answer { Some(value) } else { None }
     }
 
-    /// Its text, if it is an error.
+    /// Returns the error message if the reply is an error.
     #[inline]
     pub fn error(&self) -> Option<&[u8]> {
         match &self.answer {
@@ -33,7 +33,7 @@ impl PipelineReply {
         }
     }
 
-    /// Appends it to `out`, in the protocol of its request.
+    /// Appends the reply to `out`, encoded in the request's protocol.
     pub fn encode(&self, out: &mut BytesMut) {
         self.answer.encode(self.protocol, out);
     }

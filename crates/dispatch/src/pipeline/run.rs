@@ -1,4 +1,4 @@
-//! Runs a pipeline: its parts, and then the procedure at its end.
+//! Runs a pipeline: first its request batches, and then its final procedure, if it has one.
 
 use std::mem;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::transaction::submission::{Origin, Submission};
 use crate::usage::now_s;
 
 impl Pipeline {
-    /// Executes everything, and takes out the replies in the order of the requests. `reservation`
-    /// grows with them.
+    /// Executes all requests, removes their replies from the pipeline, and returns them in request
+    /// order. `reservation` grows by the size of the replies.
     pub async fn run(
         &mut self,
         reservation: &MemoryReservation,
@@ -34,6 +34,7 @@ impl Pipeline {
                 true => (mem::take(&mut self.requests), self.mode),
                 false => Box::pin(self.take_together()).await,
             };
+
             let origin = Origin::Client(client.caller());
             let submission = Arc::new(Submission::new(self.services.clone(), origin, mode));
             let part = Part::new(submission, self.topology.clone(), requests);
@@ -44,12 +45,15 @@ impl Pipeline {
 
         if let Some(last_request) = self.last_request.take() {
             let last = self.len() - 1;
-            // Boxed, so that the usual pipeline does not pay for its size.
+            // Box the future so that ordinary pipelines do not pay for its size.
             let value = Box::pin(self.run_last(*last_request, client)).await;
-            // Its effects are there, so the reply is sent whatever the memory.
+
+            // The request has already taken effect, so its reply is sent regardless of the memory
+            // limit.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
             self.replies[last].answer = Answer::Value(value);
         }
+
         mem::take(&mut self.replies).into_iter()
     }
 
@@ -73,6 +77,7 @@ impl Pipeline {
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
                 let context = context(call.command, stale_reads, mode);
                 let reply = context.run(&call, procedure, watched).await;
+
                 let mut lookups = Lookups::default();
                 lookups.count(call.command, &reply);
                 self.services.usage.add(lookups);

@@ -1,5 +1,5 @@
-//! Chooses the shards of pushes and publications, so that they go into parts like commands on any
-//! other key (ADR 65).
+//! Chooses the shards for queue pushes and topic publishes, so that they can be sent in request
+//! batches like commands on any other key (docs/internals/transactions.md).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,34 +18,37 @@ use crate::part::Answer;
 use crate::part::request::{Content, Location, PartRequest};
 
 impl Pipeline {
-    /// Whether `procedure` names its shards, and all are in the Raft group of its `request`.
+    /// Returns whether `procedure` names its shards explicitly, and all of them are in the same
+    /// Raft group as `request`.
     pub(super) fn names_only_shards_beside_it(
         &self,
         procedure: &Procedure,
         request: &PartRequest,
     ) -> bool {
-        let is_beside = |key: Bytes| {
+        let is_in_same_group = |key: Bytes| {
             let partition = self.topology.partitioner.partition_of(&key);
             self.topology.group_of(partition) == request.location.group
         };
+
         self.topology.allows(FeatureLevel::FOURTH)
             && match procedure {
                 Procedure::Queue(key, QueueAction::Settle(writes)) => {
-                    writes.keys().all(|shard| is_beside(queue_shard_key(key, *shard)))
+                    writes.keys().all(|shard| is_in_same_group(queue_shard_key(key, *shard)))
                 }
-                Procedure::Topic(key, TopicAction::Commit { positions, .. }) => {
-                    positions.iter().all(|position| is_beside(shard_key(key, position.shard)))
-                }
+                Procedure::Topic(key, TopicAction::Commit { positions, .. }) => positions
+                    .iter()
+                    .all(|position| is_in_same_group(shard_key(key, position.shard))),
                 _ => false,
             }
     }
 
-    /// Whether `procedure` is done by one shard. A client that knows the cluster is told where a
-    /// queue is instead.
+    /// Returns whether `procedure` only involves one shard, which this node can choose up front. A
+    /// cluster-aware client is redirected to the queue's leader instead.
     pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
             && !request.location.has_family
-            && !request.location.partition.is_some_and(|it| self.topology.leads(it));
+            && !request.location.partition.is_some_and(|partition| self.topology.leads(partition));
+
         self.topology.allows(FeatureLevel::FOURTH)
             && match procedure {
                 Procedure::Queue(..) if is_redirected => false,
@@ -59,19 +62,23 @@ impl Pipeline {
             }
     }
 
-    /// Takes out the first requests that can run together, with their shards chosen, and returns
-    /// them with their mode.
+    /// Removes the longest prefix of requests that can run together, chooses their shards, and
+    /// returns the requests with the mode to run them in.
     ///
-    /// A request with a chosen shard goes to another Raft group than one that names the queue or
-    /// topic itself, and that one may also change the shards. So two such requests never run
-    /// together. On port 6384 too, a chosen shard is reached by forwarding.
+    /// A request with a chosen shard may go to a different Raft group than a request that names the
+    /// queue or topic itself, and the latter may also change the shards. Two such requests
+    /// therefore never run together. Requests with a chosen shard are always forwarded, even on
+    /// port 6384.
     pub(super) async fn take_together(&mut self) -> (VecDeque<PartRequest>, Mode) {
         let mut counts = BTreeMap::new();
         let mut named = BTreeSet::new();
         let mut placed = BTreeSet::new();
         let mut together = VecDeque::with_capacity(self.requests.len());
         let mut mode = None;
+
         while let Some(request) = self.requests.front() {
+            // Stop at the first request that needs a different mode or conflicts with an earlier
+            // request.
             let unplaced = self.unplaced.front().filter(|(place, _)| *place == request.place);
             let own_mode = if unplaced.is_some() { Mode::Proxy } else { self.mode };
             let mut must_wait = *mode.get_or_insert(own_mode) != own_mode;
@@ -90,6 +97,7 @@ impl Pipeline {
                 break;
             }
 
+            // Choose the shard, and locate the request again because its key has changed.
             let procedure = unplaced.is_some().then(|| self.unplaced.pop_front()).flatten();
             let mut request = self.requests.pop_front().expect("it is the first one");
             if let (Some((_, procedure)), Content::Call(call)) = (procedure, &mut request.content) {
@@ -105,19 +113,20 @@ impl Pipeline {
             }
             together.push_back(request);
         }
+
         (together, mode.unwrap_or(self.mode))
     }
 }
 
-/// Whether it neither adds to a queue or topic nor changes its shards, like an acknowledgement or a
-/// commit.
+/// Returns whether `request` neither adds to a queue or topic nor changes its shards.
+/// Acknowledgements and commits are examples.
 fn is_indifferent(request: &PartRequest) -> bool {
     matches!(&request.content, Content::Call(call)
         if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.group == Group::Topic)
 }
 
-/// The shard that does `procedure`; `None` if its key is no topic. `counts` keeps the numbers of
-/// shards that were read.
+/// Returns the shard that should run `procedure`, or `None` if its key is not a topic. `counts`
+/// caches the shard counts that have been read so far.
 async fn choose(
     keyspace: Keyspace<'_>,
     procedure: &Procedure,
@@ -131,6 +140,7 @@ async fn choose(
         Procedure::Topic(key, _) if split_shard(key).is_none() => key,
         _ => return Ok(None),
     };
+
     if !counts.contains_key(key) {
         let count = match procedure {
             Procedure::Queue(..) => keyspace.queue_shards(key).await.map(Some),
@@ -141,7 +151,8 @@ async fn choose(
 
     let Some(shards) = counts[key].clone()? else { return Ok(None) };
     Ok(match procedure {
-        // The messages of one command have the same group and id.
+        // All messages of one command have the same FIFO group and deduplication id, so the first
+        // message determines the shard.
         Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { messages, .. })) => {
             Some(messages[0].shard(shards).unwrap_or_else(|| pick_shard(shards)))
         }

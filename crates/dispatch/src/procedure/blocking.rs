@@ -1,5 +1,5 @@
-//! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD,
-//! XREADGROUP, T.READ.
+//! Runs commands that block until there is something to pop or read: `BLPOP` and related commands,
+//! `XREAD`, `XREADGROUP` and `T.READ`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,26 +20,26 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use super::Context;
 use crate::keyspace::{Deadline, Keyspace, OperationError, Result};
 
-/// How long other keys are waited for once one has something to read.
+/// How long to wait for the remaining keys once one key has returned data.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// The pause before a leader is asked again that could not wait.
+/// The pause before retrying after a leader failed to wait.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// A running command.
+/// The state of a running blocking command.
 struct Run<'a> {
     keyspace: Keyspace<'a>,
     context: &'a Context<'a>,
-    /// Whether it has found nothing at first, and waits.
+    /// Whether the first attempt found nothing, so that the command is waiting.
     is_blocked: bool,
-    /// Its place in the wait queues of its keys.
+    /// The command's identity in the wait queues of its keys.
     waiter: Option<WaiterId>,
-    /// The key that the reply is from.
+    /// The key that provided the reply.
     served_by: Option<Bytes>,
 }
 
-/// Returns one reply for each source, or else the reply of the command: its time is over, or it has
-/// failed.
+/// Runs a blocking command and returns one reply per source. If the command times out or fails, its
+/// final reply is returned as the error.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
     let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
@@ -49,10 +49,12 @@ pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Rep
     result.map_err(|(key, error)| context.error(Some(&key), &error))?.ok_or(Value::NullArray)
 }
 
+/// Returns whether the source's operation consumes data, as opposed to only reading it.
 fn takes(source: &Source) -> bool {
     matches!(source.operation, Operation::Write(_))
 }
 
+/// Returns whether the source's operation may pop more than one element.
 fn takes_several(source: &Source) -> bool {
     matches!(
         source.operation,
@@ -63,10 +65,10 @@ fn takes_several(source: &Source) -> bool {
     )
 }
 
-/// One reply for each source; `None` if none has anything.
+/// One reply per source, or `None` if no source has data.
 type Found = Option<Vec<Reply>>;
 
-/// An error with the key of the operation that failed.
+/// An error, together with the key of the operation that failed.
 type KeyError = (Bytes, OperationError);
 
 impl Run<'_> {
@@ -74,6 +76,7 @@ impl Run<'_> {
         let limit = wait.timeout.unwrap_or(Duration::MAX);
         let deadline = Deadline::after(&self.keyspace.services.clock, limit);
         self.resolve_last_entries(&mut wait.sources).await?;
+
         loop {
             if let found @ Some(_) = self.try_all(wait).await? {
                 return Ok(found);
@@ -81,6 +84,7 @@ impl Run<'_> {
             if deadline.has_passed() {
                 return Ok(None);
             }
+
             self.is_blocked = true;
             self.waiter = self.waiter.or_else(|| self.new_waiter(&wait.sources));
             tokio::select! {
@@ -95,7 +99,8 @@ impl Run<'_> {
         &*self.keyspace.services.clock
     }
 
-    /// A place behind all that wait already. Clients that only read need none.
+    /// Creates a waiter that queues up behind all existing waiters. Returns `None` for a command
+    /// that only reads, because it does not need to queue.
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
         let is_taker = sources.iter().any(takes);
@@ -106,9 +111,11 @@ impl Run<'_> {
             .then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
     }
 
-    /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
+    /// Leaves the wait queues. If a leader misses this request, it removes the waiter later on its
+    /// own.
     async fn leave(&self, sources: &[Source]) {
         let Some(id) = self.waiter else { return };
+
         let mut requests = Vec::new();
         for Source { key, awaited, .. } in sources {
             let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
@@ -116,17 +123,21 @@ impl Run<'_> {
             let partition = self.keyspace.partition_of(key);
             requests.push(self.keyspace.read_partition(partition, Read::Waiter(request.into())));
         }
+
         let _ = within(self.clock(), GRACE, join_all(requests)).await;
     }
 
-    /// Returns when the sources are worth another try.
+    /// Waits until it is worth trying the sources again.
     async fn wait(&self, sources: &[Source], deadline: &Deadline) {
+        // `XREADGROUP CLAIM` also has to wake up when a pending entry has been idle for long
+        // enough.
         let mut slice = deadline.next_slice();
         for source in sources {
             if let Ok(Some(time)) = self.time_until_claim(source).await {
                 slice = slice.min(time.max(RETRY_PAUSE));
             }
         }
+
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
         if self.keyspace.wait_for_any(self.waiter, awaited, slice).await.is_err() {
@@ -139,6 +150,7 @@ impl Run<'_> {
         if wait.uses_all {
             return self.collect(wait).await;
         }
+
         for (position, source) in wait.sources.iter().enumerate() {
             if let Some(reply) = self.try_source(source).await? {
                 self.served_by = Some(source.key.clone());
@@ -150,27 +162,32 @@ impl Run<'_> {
         Ok(None)
     }
 
-    /// What all sources have. One whose partition cannot be reached does not hold up the others.
+    /// Collects the data from all sources. A source whose partition is unreachable does not block
+    /// the other sources.
     async fn collect(&self, wait: &Wait) -> Result<Found, KeyError> {
         let sources = &wait.sources;
         let is_taker = sources.iter().any(takes);
         if is_taker && sources.len() > 1 {
-            // The reply has no room for an error beside what was taken, so nothing is taken before
-            // all can be reached.
+            // The reply cannot contain both data and an error, so check that all sources are
+            // reachable before taking anything.
             try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
         }
+
         let try_source =
             |(position, source)| async move { (position, self.try_source(source).await) };
         let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
         let mut found: Found = None;
         let mut unreachable: _ = None;
+
         loop {
-            // What was taken has to be delivered, however long that takes.
+            // Data that was taken must be delivered, so a command that takes data waits for all
+            // replies. A read only waits briefly once it has found something.
             let next = match is_taker || found.is_none() {
                 true => replies.next().await,
                 false => within(self.clock(), GRACE, replies.next()).await.flatten(),
             };
             let Some((position, reply)) = next else { break };
+
             match reply {
                 Ok(Some(reply)) => {
                     found.get_or_insert_with(|| vec![Reply::Nil; sources.len()])[position] = reply
@@ -180,35 +197,41 @@ impl Run<'_> {
                 Err(error) => return Err(error),
             }
         }
+
         match unreachable {
             Some(error) if found.is_none() => Err(error),
             _ => Ok(found),
         }
     }
 
-    /// Takes or reads what a source has now; `None` if it has nothing.
+    /// Takes or reads the data that a source currently has. Returns `None` if it has none.
     async fn try_source(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
-        // An operation that finds nothing to take would be an entry in the log for nothing.
+        // Check with a read first, because a write that finds nothing would waste a log entry.
         if takes(source) && !self.has_something(source).await? && !source.replies_always {
             return Ok(None);
         }
-        // Looking takes seconds during a failover. What is taken for a client that has left
-        // meanwhile would be lost.
+
+        // The check can take seconds during a failover. If the client has disconnected in the
+        // meantime, anything taken for it would be lost.
         if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
             return Ok(None);
         }
+
         let error = match self.execute(source).await {
-            // It has nothing if another client was faster.
+            // The reply is empty if another client got there first.
             Ok(reply) => return Ok(Some(reply).filter(|reply| source.is_something(reply))),
             Err(error) => error,
         };
-        // If the source of a move has a value, the refusal is about the destination.
+
+        // If a move was rejected although its source has a value, the destination is at fault, and
+        // waiting will not help.
         let is_refused_move = matches!(error, OperationError::Refused(_))
             && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
         if !self.outlasts(source, &error) || (is_refused_move && self.has_something(source).await?)
         {
             return Err((source.key.clone(), error));
         }
+
         if matches!(error, OperationError::Failed { .. }) {
             self.clock().sleep(RETRY_PAUSE).await;
         }
@@ -222,7 +245,8 @@ impl Run<'_> {
         }
     }
 
-    /// The least time until `XREADGROUP CLAIM` finds an idle entry; `None` for other commands.
+    /// Returns the minimum time until `XREADGROUP CLAIM` can find an idle entry, or `None` for
+    /// other commands.
     async fn time_until_claim(&self, source: &Source) -> Result<Option<Duration>> {
         let Operation::Write(Write::Stream { key, write: StreamWrite::Group { name, write } }) =
             &source.operation
@@ -230,6 +254,7 @@ impl Run<'_> {
             return Ok(None);
         };
         let ConsumerGroupWrite::ClaimAndDeliver { idle_ms, .. } = *write else { return Ok(None) };
+
         let read = StreamRead::LongestIdle { group: name.clone() };
         let ms = match self.keyspace.read(Read::Stream { key: key.clone(), read }).await? {
             Reply::Int(longest_ms) => idle_ms.saturating_sub(longest_ms.cast_unsigned()),
@@ -238,6 +263,7 @@ impl Run<'_> {
         Ok(Some(Duration::from_millis(ms)))
     }
 
+    /// Returns whether a source has data, without taking it.
     async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
         let key = source.key.clone();
         let what = source.awaited.clone();
@@ -246,6 +272,7 @@ impl Run<'_> {
             Ok(_) => self.keyspace.read(Read::Await { key, what, ms: 0 }).await,
             Err(error) => Err(error),
         };
+
         match wait_ms {
             Ok(reply) => Ok(reply == Reply::Int(0)),
             Err(error) if self.outlasts(source, &error) => Ok(false),
@@ -253,8 +280,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may
-    /// pass.
+    /// Returns whether the client keeps waiting after `error`. That is the case if nothing was
+    /// taken and the cause may be temporary.
     fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
         self.is_blocked
             && match error {
@@ -269,7 +296,7 @@ impl Run<'_> {
             }
     }
 
-    /// Replaces [`LAST_ENTRY`] by the id of the last entry now.
+    /// Replaces [`LAST_ENTRY`] with the id of the stream's current last entry.
     async fn resolve_last_entries(&self, sources: &mut [Source]) -> Result<(), KeyError> {
         for source in sources {
             if let WaitFor::Entry { after } = &mut source.awaited
@@ -290,7 +317,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Whether the partition could not be reached, so that other keys may still have something.
+    /// Returns whether `error` means that the partition was unreachable, in which case other keys
+    /// may still have data.
     fn is_unreachable(&self, error: &OperationError) -> bool {
         let is_request_wrong = matches!(
             error,

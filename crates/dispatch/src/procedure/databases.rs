@@ -1,4 +1,4 @@
-//! Commands on whole databases, partition by partition.
+//! Runs commands that operate on whole databases, partition by partition.
 
 use flin_commands::Mode;
 use flin_commands::procedure::DatabaseAction;
@@ -19,8 +19,8 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             Ok(Value::OK)
         }
         action => {
-            // On port 6384 a client asks each node for its keys. It knows nothing of queues and
-            // topics.
+            // On port 6384, a client queries each node for that node's own keys. Listing queues and
+            // topics is the exception, because cluster clients do not know these commands.
             let asks_each =
                 context.mode == Mode::Redirect && !matches!(action, DatabaseAction::Names(_));
             let partitions = VisiblePartitions {

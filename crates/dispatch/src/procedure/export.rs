@@ -1,5 +1,5 @@
-//! EXPORT: a walk over the keys in the order in which they are stored. Unlike SCAN and GET it reads
-//! the disk sequentially, and once.
+//! Implements `EXPORT`, which iterates over the keys in storage order. Unlike `SCAN` followed by
+//! `GET`, it reads the disk sequentially and only once.
 
 use bytes::Bytes;
 use flin_commands::errors::constant;
@@ -12,8 +12,8 @@ use super::Context;
 use crate::keyspace::Result;
 use crate::keyspace::reply::unexpected;
 
-/// The partition and the name at which a page begins. A cursor is `PARTITION:NAME`, and `0` at both
-/// ends of the walk.
+/// Parses a cursor into the partition and the key name at which a page starts. A cursor has the
+/// form `PARTITION:NAME`, or is `0` at the start and the end of the iteration.
 fn parse_cursor(text: &Bytes) -> Option<(u16, Bytes)> {
     if text == "0" {
         return Some((0, Bytes::new()));
@@ -26,7 +26,7 @@ fn encode_cursor(partition: u16, name: &[u8]) -> Value {
     Value::bulk([format!("{partition}:").as_bytes(), name].concat())
 }
 
-/// The next cursor, and the keys of one partition from `cursor` on.
+/// Returns the next cursor and a page of keys from one partition, starting at `cursor`.
 pub(super) async fn page(
     context: &Context<'_>,
     database: Database,
@@ -35,8 +35,10 @@ pub(super) async fn page(
     if !context.caller.as_ref().is_some_and(|caller| caller.user().reads_all_under(b"")) {
         return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
     }
+
     let partitions = context.keyspace.partitions;
-    let Some((partition, from)) = parse_cursor(cursor).filter(|(it, _)| *it < partitions) else {
+    let Some((partition, from)) = parse_cursor(cursor).filter(|(index, _)| *index < partitions)
+    else {
         return Ok(constant("ERR invalid cursor"));
     };
 
@@ -51,6 +53,7 @@ pub(super) async fn page(
     let read = Read::Database(DatabaseRead::Browse(Box::new(browse)));
     let page = context.keyspace.read_partition(PartitionId(partition), read).await?;
     let BrowsePage { next, rows } = page.parse()?;
+
     let next = match next {
         Some(name) => encode_cursor(partition, &name),
         None if partition + 1 == partitions => Value::text("0"),

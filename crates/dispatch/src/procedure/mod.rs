@@ -1,7 +1,8 @@
-//! What the client's node does for commands that wait, or loop over shards, partitions or groups.
+//! Runs procedures on the client's node. A procedure is a command that blocks, or that loops over
+//! shards, partitions or Raft groups.
 //!
-//! A dry run of the command's function has said what that is. Each step is a typed request of its
-//! own, so other clients run in between.
+//! A dry run of the command's handler determines the procedure. Each of its steps is a separate
+//! typed request, so other clients can run between the steps.
 
 mod blocking;
 mod databases;
@@ -23,13 +24,14 @@ use crate::keyspace::reply::unexpected;
 use crate::keyspace::{Keyspace, OperationError, Result};
 use crate::{Caller, Client};
 
-/// The surroundings of a running procedure.
+/// The context in which a procedure runs.
 pub(crate) struct Context<'a> {
     pub(crate) command: &'static Command,
     pub(crate) keyspace: Keyspace<'a>,
     pub(crate) client: &'a dyn Client,
     pub(crate) caller: Option<Arc<dyn Caller>>,
-    /// Whether other nodes may be used ([`Mode::Proxy`]) or the client is redirected to them.
+    /// Whether requests may be forwarded to other nodes ([`Mode::Proxy`]), or the client is
+    /// redirected instead.
     pub(crate) mode: Mode,
     /// Whether a follower may execute the reads.
     pub(crate) stale_reads: bool,
@@ -37,7 +39,8 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Runs the `procedure` of `call`, and returns its reply. `WATCH` adds to `watched`.
+    /// Runs the `procedure` of `call` and returns its reply. `WATCH` appends the keys' versions to
+    /// `watched`.
     pub(crate) async fn run(
         &self,
         call: &Call,
@@ -46,12 +49,18 @@ impl Context<'_> {
     ) -> Value {
         let reply_to = |replies| call.reply_to(&self.topology.partitioner, replies);
         let failed = |error| self.error(None, &error);
+
         match procedure {
-            Procedure::Operations(all) => split::run(self, all).await.map_or_else(failed, reply_to),
-            Procedure::Wait(wait) => blocking::run(self, wait).await.map_or_else(|it| it, reply_to),
-            Procedure::Queue(key, action) => {
-                self.queue(&key, action).await.map_or_else(|it| it, |it| reply_to(vec![it]))
+            Procedure::Operations(operations) => {
+                split::run(self, operations).await.map_or_else(failed, reply_to)
             }
+            Procedure::Wait(wait) => {
+                blocking::run(self, wait).await.map_or_else(|reply| reply, reply_to)
+            }
+            Procedure::Queue(key, action) => self
+                .queue(&key, action)
+                .await
+                .map_or_else(|reply| reply, |reply| reply_to(vec![reply])),
             Procedure::Topic(key, action) => {
                 self.keyspace.topics().run(&key, action).await.unwrap_or_else(failed)
             }
@@ -60,24 +69,27 @@ impl Context<'_> {
             }
             Procedure::Watch(keys) => {
                 let versions = self.versions(&keys).await;
-                let versions = versions.map(|all| watched.extend(keys.iter().cloned().zip(all)));
+                let versions =
+                    versions.map(|found| watched.extend(keys.iter().cloned().zip(found)));
                 versions.map_or_else(|error| self.error(keys.first(), &error), |()| Value::OK)
             }
         }
     }
 
-    /// The keyspace for requests that port 6384 redirects.
+    /// Returns the keyspace to use for requests that port 6384 redirects instead of forwarding.
     fn redirecting(&self) -> Keyspace<'_> {
         let route = if self.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
         Keyspace { route, ..self.keyspace }
     }
 
-    /// The reply after an operation has failed. With its `key` the client can be redirected.
+    /// Returns the error reply for a failed operation. If `key` is given, the reply can redirect
+    /// the client to the key's leader.
     fn error(&self, key: Option<&Bytes>, error: &OperationError) -> Value {
         let slot = key.map(|key| slot_of(key));
         error.reply(self.command, slot, self.mode, self.topology)
     }
 
+    /// Reads the current version of each key, for `WATCH`.
     async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
         let read = |key: &Bytes| Operations::Reads(vec![Read::Mark { key: key.clone() }]);
         let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
@@ -88,7 +100,8 @@ impl Context<'_> {
     }
 
     async fn queue(&self, key: &Bytes, action: QueueAction) -> Result<Reply, Value> {
-        // Any node could do it. But a client that knows the cluster is told where the queue is.
+        // Any node could run the action, but a cluster-aware client is redirected to the queue's
+        // leader.
         let leader = self.topology.leader_of(self.keyspace.partition_of(key));
         if self.mode == Mode::Redirect && !self.stale_reads && leader != Some(self.topology.node) {
             let error = RequestError::NotLeader { leader };

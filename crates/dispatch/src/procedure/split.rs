@@ -1,5 +1,5 @@
-//! Commands whose keys no single executor takes at once: `MGET`, `DEL` and `EXISTS` over several
-//! Raft groups.
+//! Runs commands whose keys cannot be handled by a single executor: `MGET`, `DEL` and `EXISTS`
+//! across several Raft groups.
 
 use flin_commands::{Flag, Operation, Scope};
 use flin_data::operation::Reply;

@@ -1,4 +1,4 @@
-//! The section `Keyspace` of INFO.
+//! Builds the `Keyspace` section of `INFO`.
 
 use std::time::Duration;
 
@@ -14,21 +14,25 @@ use tokio::time::timeout;
 use super::Context;
 use crate::keyspace::partitions::VisiblePartitions;
 
-/// Partitions that take longer are left out: clients send INFO when they connect, also during a
-/// failover.
+/// The timeout for reading a partition's statistics. Slower partitions are omitted, because clients
+/// send `INFO` when they connect, and that has to work even during a failover.
 const READ_TIME: Duration = Duration::from_millis(250);
 
-/// The reply of INFO: the `other` sections, then this one.
+/// Returns the reply to `INFO`, which consists of the `other` sections followed by the `Keyspace`
+/// section.
 pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
     let only_led = (context.mode == Mode::Redirect).then_some(context.topology);
     let all = VisiblePartitions { keyspace: context.keyspace, user: None, only_led };
     let included = if context.topology.serving.is_ok() { all.included() } else { Vec::new() };
+
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];
-    for numbers in join_all(included.into_iter().map(|it| numbers(context, it))).await {
+    for numbers in join_all(included.into_iter().map(|partition| numbers(context, partition))).await
+    {
         for (total, number) in totals.as_flattened_mut().iter_mut().zip(numbers) {
             *total = total.saturating_add(number.to_integer().unwrap_or(0));
         }
     }
+
     let mut text = String::from(if other.is_empty() { "" } else { "\r\n" }) + "# Keyspace\r\n";
     for (number, [keys, expires, ttl_ms]) in totals.into_iter().enumerate() {
         if keys > 0 {
@@ -39,7 +43,8 @@ pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
     Value::Verbatim([other, text.as_bytes()].concat().into())
 }
 
-/// The reply to [`DatabaseRead::Statistics`]; nothing if it does not come in time.
+/// Returns a partition's reply to [`DatabaseRead::Statistics`], or an empty list if the reply does
+/// not arrive in time.
 async fn numbers(context: &Context<'_>, partition: PartitionId) -> Vec<Reply> {
     let read = Read::Database(DatabaseRead::Statistics);
     match timeout(READ_TIME, context.keyspace.read_partition(partition, read)).await {

@@ -1,15 +1,17 @@
-//! Remembers which kinds of transactions the executors have declined. Each attempt wastes time, so
-//! they back off exponentially.
+//! Tracks which kinds of transactions the executors have declined. Every declined attempt wastes
+//! time, so each kind backs off exponentially.
 
 use std::sync::{Mutex, MutexGuard};
 
 use flin_storage::mutex::lock;
 
-/// So many kinds are told apart.
+/// The number of backoff slots. Kinds that hash to the same slot share a backoff.
 const KINDS: usize = 256;
-/// After this many refusals in a row, a kind skips 2 to this power of attempts.
+/// The cap on the count of consecutive rejections. At the cap, a kind skips `2^REFUSALS_MAX - 1`
+/// attempts after each rejection.
 const REFUSALS_MAX: u8 = 6;
 
+/// An exponential backoff for each kind of request.
 pub(crate) struct Backoff(Vec<Mutex<OfKind>>);
 
 #[derive(Default)]
@@ -25,7 +27,8 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// Whether the next request of `kind` makes no attempt.
+    /// Returns whether the next request of `kind` should skip its attempt. Each call uses up one
+    /// skip.
     pub(crate) fn skips(&self, kind: u64) -> bool {
         let mut backoff = self.of(kind);
         let skips = backoff.skips;
@@ -33,6 +36,8 @@ impl Backoff {
         skips > 0
     }
 
+    /// Records the result of an attempt. A rejection lengthens the backoff, and a success resets
+    /// it.
     pub(crate) fn record(&self, kind: u64, is_refused: bool) {
         let mut backoff = self.of(kind);
         *backoff = match is_refused {

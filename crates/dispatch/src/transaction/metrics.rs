@@ -1,10 +1,11 @@
-//! The metrics of requests that run as transactions.
+//! Metrics for requests that run as transactions.
 
 use flin_groups::routing::requests::RequestError;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
-/// Counters of requests, on the node that runs them. Clones share them.
+/// The transaction counters, which are kept on the node that runs the requests. Clones share the
+/// same counters.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionMetrics {
     pub(crate) runs: Counter,
@@ -15,7 +16,7 @@ pub struct TransactionMetrics {
 }
 
 impl TransactionMetrics {
-    /// Adds them to `registry`.
+    /// Adds the counters to `registry`.
     pub fn register(&self, registry: &mut Registry) {
         for (name, help, counter) in [
             ("transaction_runs", "Runs of transactions, repeated ones included", &self.runs),
@@ -32,12 +33,14 @@ impl TransactionMetrics {
         }
     }
 
-    /// How many transactions have ended so far, and how many have spanned raft groups.
+    /// Returns the number of transactions that have finished so far, and the number that spanned
+    /// Raft groups.
     pub fn totals(&self) -> (u64, u64) {
         (self.committed.get() + self.aborted.get() + self.unknown.get(), self.spanning.get())
     }
 
-    /// Counts a transaction that has ended in `error`. One that is redirected has not ended.
+    /// Counts a transaction that failed with `error`. A redirected transaction is not counted,
+    /// because it has not finished.
     pub(crate) fn count_failure(&self, error: &RequestError) {
         match error {
             RequestError::NotLeader { .. } => {}

@@ -1,5 +1,5 @@
-//! Where requests run that no executor takes: those that span Raft groups or outlast their time
-//! slice run as [`optimistic`] transactions.
+//! Runs the requests that an executor cannot handle. Requests that span Raft groups or exceed their
+//! time slice run as [`optimistic`] transactions.
 
 pub(crate) mod backoff;
 mod metrics;

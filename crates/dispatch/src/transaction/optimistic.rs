@@ -1,12 +1,13 @@
-//! Runs the optimistic transactions of a node, many in one commit: those that no leader's executor
-//! takes.
+//! Runs a node's optimistic transactions, which are the transactions that no leader's executor can
+//! handle, and commits many of them together.
 //!
-//! Job queues and rate limiters send one script after the other to the same few keys. One commit
-//! each would allow one script for each round trip. So all transactions that wait run one after the
-//! other in one workspace, and commit together (group commit).
+//! Job queues and rate limiters send a steady stream of scripts to the same few keys. Committing
+//! each script separately would limit throughput to one script per round trip. Instead, all waiting
+//! transactions run one after another in a single optimistic transaction, and commit together
+//! (group commit). In this module, such a set of transactions is called a batch.
 //!
-//! Transactions block their thread while they compute or fetch rows, so batches run on threads of
-//! their own.
+//! A transaction blocks its thread while it computes or fetches rows, so batches run on dedicated
+//! threads.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -27,16 +28,19 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-/// The most transactions that wait for a batch, and the most in one.
+/// The maximum number of transactions that can wait for a batch.
 const WAITING_MAX: usize = 4_096;
+
+/// The maximum number of transactions in one batch.
 const BATCH_MAX: usize = 256;
-/// The next batch does not wait longer for the one before, which probably waits for an election.
-/// Batches that overlap conflict.
+/// How long a batch waits for the previous batch to finish. Overlapping batches conflict with each
+/// other, but a batch that takes longer than this is probably waiting for an election.
 const BATCH_TIME: Duration = Duration::from_secs(1);
-/// The most batches at a time, and the most transactions that run alone.
+/// The maximum number of concurrent batches. The same limit applies separately to transactions that
+/// run alone.
 const THREADS_MAX: usize = 16;
 
-/// The handle to the runner: cheap to clone.
+/// A handle to the transaction runner. It is cheap to clone.
 #[derive(Clone)]
 pub struct Transactions {
     jobs: mpsc::Sender<Job>,
@@ -44,10 +48,10 @@ pub struct Transactions {
     tasks: TaskTracker,
 }
 
-/// Requests of one client that can run as an optimistic transaction.
+/// Requests from one client that can run as an optimistic transaction.
 pub(crate) trait WorkspaceJob: flin_groups::Job {
-    /// Runs the first requests, and returns how many. It may be called several times, so their
-    /// other effects belong in [`flin_groups::Job::committed`].
+    /// Runs a prefix of the requests and returns its length. This method may be called several
+    /// times, so side effects belong in [`flin_groups::Job::committed`].
     fn run_in_workspace(
         &mut self,
         transaction: &mut Transaction<'_>,
@@ -55,19 +59,19 @@ pub(crate) trait WorkspaceJob: flin_groups::Job {
     ) -> Result<usize, Interrupt>;
 }
 
-/// A transaction of one client.
+/// One client's transaction, as submitted to the runner.
 struct Job {
     keys: Vec<Bytes>,
     requests: Arc<Mutex<dyn WorkspaceJob>>,
-    /// The result of the last run.
+    /// The number of requests that the latest run completed.
     done: usize,
     sender: oneshot::Sender<Result<usize, RequestError>>,
 }
 
 impl Job {
     fn reply(self, outcome: Result<(), RequestError>) {
-        // Not in the caller: the node that has forwarded the requests may leave, which drops that
-        // future.
+        // Apply the effects here instead of in the caller. The caller's future is dropped if the
+        // node that forwarded the requests disconnects.
         if outcome.is_ok() {
             lock(&self.requests).committed(self.done);
         }
@@ -75,12 +79,13 @@ impl Job {
     }
 }
 
-/// The runner's coordinator, without the type of its requests.
+/// The runner's coordinator, with its `Requests` type parameter erased.
 pub(crate) trait AnyCoordinator: Send + Sync {
-    /// Empties `database`, or all those of clients, as a transaction outside of the batches.
+    /// Empties `database`, or all client databases if it is `None`. The flush runs as its own
+    /// transaction, outside of any batch.
     ///
     /// # Errors
-    /// Those of [`Coordinator::flush`].
+    /// Returns the same errors as [`Coordinator::flush`].
     fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>>;
 
     /// See [`Coordinator::is_contended`].
@@ -98,7 +103,7 @@ impl<R: Requests> AnyCoordinator for Runner<R> {
 }
 
 impl Transactions {
-    /// Starts a runner, which ends after its last handle.
+    /// Starts a runner, which stops when its last handle is dropped.
     pub fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
         let (transactions, runner, waiting) =
             Self::new(Coordinator::new(requests, clock, rand::random()));
@@ -106,8 +111,8 @@ impl Transactions {
         transactions
     }
 
-    /// For a simulation: a runner without threads, which works while the returned future is polled.
-    /// Its ids begin at `seed`.
+    /// Creates a runner without threads, for use in simulations. The runner makes progress while
+    /// the returned future is polled. Its transaction ids start at `seed`.
     pub fn without_threads(
         requests: impl Requests,
         clock: Arc<dyn Clock>,
@@ -115,6 +120,7 @@ impl Transactions {
     ) -> (Self, impl Future<Output = ()>) {
         let (transactions, runner, mut waiting) =
             Self::new(Coordinator::new(requests, clock, seed).without_blocking());
+
         let work = async move {
             let mut batch = Vec::new();
             let mut alone = Vec::new();
@@ -125,6 +131,7 @@ impl Transactions {
                 }
             }
         };
+
         (transactions, work)
     }
 
@@ -134,6 +141,7 @@ impl Transactions {
         let (jobs, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
         tasks.close();
+
         let runner = Arc::new(Runner {
             coordinator,
             batches: Arc::new(Semaphore::new(THREADS_MAX)),
@@ -143,16 +151,17 @@ impl Transactions {
         (Transactions { jobs, coordinator: runner.clone(), tasks }, runner, waiting)
     }
 
-    /// Resolves when no transaction runs, and all have released their locks.
+    /// Resolves when no transaction is running and all locks have been released.
     pub async fn idle(&self) {
         self.tasks.wait().await;
     }
 
-    /// Runs `requests` as a transaction that will probably use `keys`, and returns how many have
-    /// committed. Their effects follow the commit, even if the caller has stopped waiting.
+    /// Runs `requests` as a transaction, and returns how many of them committed. `keys` are the
+    /// keys that the transaction is expected to use. The requests' effects are applied after the
+    /// commit, even if the caller has stopped waiting.
     ///
     /// # Errors
-    /// Those of [`Coordinator::run`].
+    /// Returns the same errors as [`Coordinator::run`].
     pub(crate) async fn run(
         &self,
         keys: Vec<Bytes>,
@@ -162,6 +171,7 @@ impl Transactions {
         if self.jobs.send(Job { keys, requests, done: 0, sender }).await.is_err() {
             return Err(RequestError::TryLater("the node is stopping".into()));
         }
+
         outcome.await.unwrap_or_else(|_| {
             Err(RequestError::Unknown("the transaction was interrupted".into()))
         })
@@ -176,6 +186,8 @@ struct Runner<R> {
 }
 
 impl<R: Requests> Runner<R> {
+    /// Collects the waiting transactions into batches and runs each batch on a blocking thread,
+    /// until all handles are dropped.
     async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<Job>) {
         loop {
             let permit = self.batches.clone().acquire_owned().await;
@@ -183,16 +195,20 @@ impl<R: Requests> Runner<R> {
             if waiting.recv_many(&mut batch, BATCH_MAX).await == 0 {
                 return;
             }
+
             let runner = self.clone();
             let running = self.tasks.spawn_blocking(move || {
                 let run_alone = |job| runner.run_alone(job);
                 pollster::block_on(runner.run(batch, Scheduling::Batched, run_alone));
                 drop(permit);
             });
+
+            // Overlapping batches would conflict, so give this batch time to finish.
             let _ = timeout(BATCH_TIME, running).await;
         }
     }
 
+    /// Runs `job` on a dedicated thread, with its own commit.
     fn run_alone(self: &Arc<Self>, job: Job) {
         let runner = self.clone();
         self.tasks.spawn(async move {
@@ -203,7 +219,8 @@ impl<R: Requests> Runner<R> {
         });
     }
 
-    /// Commits `jobs` together. Those that cannot be a part of that go to `run_alone`.
+    /// Runs `jobs` and commits them together. A job that cannot share the commit is passed to
+    /// `run_alone`.
     async fn run(
         &self,
         mut jobs: Vec<Job>,
@@ -218,6 +235,7 @@ impl<R: Requests> Runner<R> {
                     Ok(done) => jobs[position].done = done,
                     Err(Interrupt::Aborted(abort)) => return Err(abort),
                     Err(Interrupt::Slow) => {
+                        // Move the slow job out of the batch, and restart to discard its writes.
                         run_alone(jobs.remove(position));
                         return Err(Abort::Restart);
                     }
@@ -225,6 +243,7 @@ impl<R: Requests> Runner<R> {
             }
             Ok(())
         };
+
         match self.coordinator.run(keys, body).await {
             Ok(((), committed)) => {
                 jobs.into_iter().for_each(|job| job.reply(Ok(())));
@@ -233,7 +252,7 @@ impl<R: Requests> Runner<R> {
             Err(error) if jobs.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
                 jobs.into_iter().for_each(|job| job.reply(Err(error.clone())));
             }
-            // Nothing was done, and the cause may concern only one of them.
+            // Nothing was committed, and only one job may be at fault, so retry each job alone.
             Err(_) => jobs.into_iter().for_each(run_alone),
         }
     }

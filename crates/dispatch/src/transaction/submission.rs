@@ -1,5 +1,5 @@
-//! The requests of one pipeline as a whole: whose they are, and whether another node has forwarded
-//! them.
+//! The state that all requests of a pipeline share: which client sent them, and whether another
+//! node forwarded them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,30 +10,33 @@ use flin_data::transaction::Abort;
 
 use crate::{Caller, Services};
 
-/// A forwarded request has run within this time, or is undone. Its sender waits longer, which
-/// leaves time for the commit before the client is told of an unknown outcome.
+/// The time limit for running a forwarded request, after which the request is rolled back. The
+/// sender's timeout is longer, which leaves time to commit before the client would be told that the
+/// outcome is unknown.
 const FORWARDED_TIME_US: u64 = 8_000_000;
 
-/// What the requests of one pipeline share.
+/// The state that all requests of one pipeline share.
 pub(crate) struct Submission {
     pub(crate) services: Arc<Services>,
     pub(crate) origin: Origin,
     pub(crate) mode: Mode,
-    /// When they had all arrived, by the monotonic clock.
+    /// The time on the monotonic clock at which the last of the requests arrived.
     pub(crate) received_us: u64,
 }
 
-/// Whose requests they are.
+/// The sender of a pipeline's requests.
 pub(crate) enum Origin {
-    /// Those of a client of this node; `None` if it has not logged in.
+    /// A client of this node, with its user. The user is `None` if the client has not
+    /// authenticated.
     Client(Option<Arc<dyn Caller>>),
-    /// Another node has forwarded them.
+    /// Another node, which forwarded the requests for one of its clients.
     Peer {
-        /// The rights of its client, if they were sent.
+        /// The client's permissions, if the forwarding node sent them.
         user: Option<Box<User>>,
-        /// Whether this node's cache may have scripts that a client of that node has flushed.
+        /// Whether this node's cache may still contain scripts that a client of the forwarding node
+        /// has flushed.
         has_flushed_scripts: bool,
-        /// Whether the next request has to run on that node.
+        /// Whether the next request has to run on the forwarding node.
         are_handed_back: AtomicBool,
     },
 }
@@ -44,7 +47,7 @@ impl Submission {
         Submission { services, origin, mode, received_us }
     }
 
-    /// The rights of the client.
+    /// Returns the client's permissions.
     pub(crate) fn user(&self) -> Option<&User> {
         match &self.origin {
             Origin::Client(caller) => caller.as_deref().map(Caller::user),
@@ -56,6 +59,7 @@ impl Submission {
         matches!(self.origin, Origin::Peer { .. })
     }
 
+    /// Returns whether the requests were forwarded and have exceeded their time limit.
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_forwarded()
             && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIME_US
@@ -65,7 +69,8 @@ impl Submission {
         matches!(&self.origin, Origin::Peer { are_handed_back, .. } if are_handed_back.load(Relaxed))
     }
 
-    /// Gives up forwarded requests. Returns what undoes the one that runs.
+    /// Hands the remaining requests back to the forwarding node. Returns the interrupt that rolls
+    /// back the running request.
     pub(crate) fn hand_back(&self) -> Interrupt {
         if let Origin::Peer { are_handed_back, .. } = &self.origin {
             are_handed_back.store(true, Relaxed);

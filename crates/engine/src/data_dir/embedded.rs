@@ -1,4 +1,4 @@
-//! The data directory of an embedded database. It has a log and an engine like that of a node.
+//! An embedded database's data directory. Like a node's directory, it contains a log and an engine.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -12,40 +12,43 @@ use super::{
 };
 use crate::disk::sync_dir;
 
-/// The format of a directory that this version has written to: values may be in the log, and there
-/// is no hash index.
+/// The format of a directory that this version has written to. In this format, values may be stored
+/// in the log and there is no hash index.
 const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
 
-/// The directory of an embedded database that this process has locked. Dropping it unlocks the
+/// An embedded database's directory, locked by this process. Dropping the value unlocks the
 /// directory.
 #[derive(Debug, derive_more::Deref)]
 pub struct EmbeddedDir(LockedDir);
 
 impl EmbeddedDir {
-    /// Locks the directory at `path`. If it is new, it is created and marked as that of an embedded
-    /// database.
+    /// Locks the directory at `path`. A new directory is created and marked as belonging to an
+    /// embedded database.
     ///
     /// # Errors
-    /// See [`DataDirError`]. A directory that is refused is not changed.
+    /// See [`DataDirError`]. A rejected directory is left unchanged.
     pub fn open(path: impl AsRef<Path>) -> Result<EmbeddedDir> {
         let dir = create_and_lock(path.as_ref())?;
         let path = dir.path.clone();
-        // A node that is joining its cluster, or was removed from it, owns the directory without an
-        // identity.
+
+        // A node that is joining its cluster, or has been removed from it, owns the directory even
+        // without an identity file.
         if has_file(&path, JOINING)? || has_file(&path, RETIRED)? {
             return Err(DataDirError::NodeData { path });
         }
+
         match read_owner(&path)? {
             Some(Owner::Embedded(_)) => {}
             Some(Owner::Node(_)) => return Err(DataDirError::NodeData { path }),
             None => write_identity(&path, FeatureLevel::FIRST)?,
         }
+
         create_subdirs(&path)?;
         Ok(EmbeddedDir(dir))
     }
 
-    /// Makes its paths follow the directory when that is renamed, if the system supports it. Users
-    /// do not know these paths, so pass messages through
+    /// Switches to paths that keep referring to the directory even if it is renamed, if the system
+    /// supports that. These paths mean nothing to users, so pass any messages through
     /// [`with_real_paths`](super::with_real_paths).
     #[must_use]
     pub fn pinned(mut self) -> EmbeddedDir {
@@ -56,29 +59,33 @@ impl EmbeddedDir {
         self
     }
 
-    /// Whether the directory was deleted, or moved to another file system, since it was opened.
+    /// Returns whether the directory has been deleted or moved to another file system since it was
+    /// opened.
     pub fn is_deleted(&self) -> bool {
-        // Some file systems do not count links, and some users delete lock files.
+        // Check the identity file too, because some file systems do not count links and some users
+        // delete lock files.
         self.lock.metadata().is_ok_and(|lock| lock.nlink() == 0)
             && has_file(&self.path, IDENTITY).is_ok_and(|exists| !exists)
     }
 
-    /// The newest format that its rows may have in a backup. Only a restore raises it.
+    /// Returns the newest format that the database's rows may have in a backup. Only a restore
+    /// raises this format.
     ///
     /// # Errors
-    /// If the mark cannot be read.
+    /// Fails if the identity file cannot be read.
     pub fn format_of_rows(&self) -> Result<FeatureLevel> {
         Ok(self.formats()?[1])
     }
 
-    /// Marks the directory with the format of this version, so that older ones refuse it, and its
-    /// `rows` with at least that one.
+    /// Marks the directory with this version's format, so that older versions reject it. Also
+    /// raises the recorded format of the rows to at least `rows`.
     ///
     /// # Errors
-    /// If the mark cannot be written.
+    /// Fails if the identity file cannot be written.
     pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
         match self.formats()? {
-            // A process may have been killed before the mark was durable.
+            // Sync anyway, because an earlier process may have been killed before the identity file
+            // was durable.
             [FORMAT, marked] if marked >= rows => {
                 sync_dir(&self.path).map_err(failed("sync", &self.path))
             }
@@ -93,11 +100,11 @@ impl EmbeddedDir {
         }
     }
 
-    /// Whether the engine's directory is empty, because the database is new or the engine's files
-    /// were removed.
+    /// Returns whether the engine's directory is empty, either because the database is new or
+    /// because the engine's files were removed.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn is_without_state(&self) -> Result<bool> {
         is_empty_dir(&self.state_dir())
     }

@@ -1,4 +1,5 @@
-//! The identity file, which says whose data a directory has. Persisted: keep stable.
+//! The identity file, which records who owns a data directory. The format is persisted and must
+//! stay stable.
 //!
 //! ```text
 //! flin data directory
@@ -8,7 +9,7 @@
 //! checksum = <CRC-32 of the lines above>
 //! ```
 //!
-//! Versions before 0.4.0 write no checksum, and ignore it.
+//! Versions before 0.4.0 neither write nor verify the checksum.
 
 use std::fs;
 use std::path::Path;
@@ -19,9 +20,11 @@ use flin_storage::ids::{ClusterId, NodeId};
 use super::{DataDirError, IDENTITY, Result, TITLE, failed, write_atomically};
 use crate::disk::if_exists;
 
-/// The third line of the identity of an embedded database. That of a node has its cluster there.
+/// The third line of an embedded database's identity file. A node's identity file has the cluster
+/// id on that line.
 pub(super) const EMBEDDED_LINE: &str = "embedded";
-/// Its fourth line. Without it the rows have the format of the directory.
+/// The prefix of the fourth line of an embedded database's identity file. If the line is missing,
+/// the rows have the same format as the directory.
 pub(super) const ROWS: &str = "rows = ";
 
 const CHECKSUM: &str = "checksum = ";
@@ -29,19 +32,20 @@ const CHECKSUM: &str = "checksum = ";
 /// The owner of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node's cluster.
+    /// The id of the node's cluster.
     pub cluster_id: ClusterId,
-    /// The node.
+    /// The node's id.
     pub node_id: NodeId,
-    /// The newest feature level that anything in the directory may belong to. A version that does
-    /// not know it refuses the directory.
+    /// The newest feature level that any data in the directory may use. A version that does not
+    /// support this level rejects the directory.
     pub format: FeatureLevel,
 }
 
-/// The kinds of owners of a directory.
+/// The owner of a directory, which is either a node or an embedded database.
 pub(super) enum Owner {
     Node(Identity),
-    /// With the formats of the directory, and of its rows as a backup has them.
+    /// An embedded database, with the directory's format and the format that its rows have in a
+    /// backup.
     Embedded([FeatureLevel; 2]),
 }
 
@@ -49,10 +53,12 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>> {
     let file = path.join(IDENTITY);
     let bytes = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
     let Some(text) = bytes.as_deref().map(String::from_utf8_lossy) else { return Ok(None) };
+
     let bad = |what: &str| DataDirError::BadIdentity { path: file.clone(), what: what.to_owned() };
     if text.split_once(CHECKSUM).is_some_and(|(above, sum)| sum.trim_end() != checksum(above)) {
         return Err(bad("its checksum is wrong"));
     }
+
     let mut lines = text.lines();
     if lines.next() != Some(TITLE) {
         return Err(bad("it does not begin with `flin data directory`"));
@@ -61,17 +67,20 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>> {
         let line = lines.next().and_then(|line| line.split_once(" = "));
         line.filter(|(found, _)| *found == name).map(|(_, value)| value.to_owned())
     };
-    // The format is checked first: the rest may look different in a newer one.
+
+    // Check the format first, because the rest of the file may look different in a newer format.
     let format = value("format").and_then(|format| format.parse().ok());
     let format = format.filter(|format| *format > 0).ok_or_else(|| bad("it has no format"))?;
     let format = FeatureLevel(format);
     if format > FeatureLevel::NEWEST {
         return Err(DataDirError::Newer { path: path.to_path_buf(), found: format });
     }
+
     if text.lines().nth(2) == Some(EMBEDDED_LINE) {
         let rows = text.lines().nth(3).and_then(|line| line.strip_prefix(ROWS)?.parse().ok());
         return Ok(Some(Owner::Embedded([format, rows.map_or(format, FeatureLevel)])));
     }
+
     let cluster_id = value("cluster").and_then(|id| id.parse().ok());
     let node_id = value("node").and_then(|id| id.parse().ok().filter(|id| *id > 0));
     Ok(Some(Owner::Node(Identity {

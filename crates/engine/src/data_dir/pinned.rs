@@ -1,8 +1,8 @@
-//! Paths that follow a directory when it is renamed.
+//! Paths that keep referring to a directory after it is renamed.
 //!
 //! The log and RocksDB open and delete their files by path. If the directory is moved or deleted
-//! while it is in use, and another database takes its place, they would overwrite the files of that
-//! database. On Linux, a path through `/proc/self/fd` always leads to the directory that was
+//! while in use and another database takes its place, they would overwrite that database's files.
+//! On Linux, a path through `/proc/self/fd` always refers to the directory that was originally
 //! opened.
 
 use std::fs::{self, File};
@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "/proc/self/fd/";
 
-/// Opens the directory at `path`, and returns a path that leads to it until the file is closed.
-/// Returns `None` on a system without such paths.
+/// Opens the directory at `path` and returns the handle along with a path that refers to the
+/// directory until the handle is closed. Returns `None` if the system does not support such paths.
 pub(super) fn pin(path: &Path) -> Option<(File, PathBuf)> {
     let directory = File::open(path).ok()?;
     let pinned = PathBuf::from(format!("{PREFIX}{}", directory.as_raw_fd()));
@@ -24,8 +24,8 @@ pub(super) fn pin(path: &Path) -> Option<(File, PathBuf)> {
     is_same.then_some((directory, pinned))
 }
 
-/// Replaces the pinned paths in a `message` with the current paths of their directories, which must
-/// still be open.
+/// Replaces each pinned path in `message` with the current path of its directory. The directories
+/// must still be open.
 pub fn with_real_paths(message: &str) -> String {
     let mut pieces = message.split(PREFIX);
     let mut text = pieces.next().unwrap_or_default().to_owned();

@@ -1,4 +1,5 @@
-//! Keeps the data from before a repair while there is room, in case the other replicas fail too.
+//! Keeps the data from before a repair, as long as there is enough free space, in case the other
+//! replicas fail too.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -7,47 +8,51 @@ use std::{fs, io};
 use super::{CLUSTER_STATE_FILE, DataDir, IDENTITY, LOG, Result, STATE, failed};
 use crate::disk::{if_exists, sync_dir};
 
-/// The subdirectory. It has the layout of a data directory.
+/// The subdirectory that holds the old data. It has the same layout as a data directory.
 pub(super) const SET_ASIDE: &str = "set-aside";
 
-/// The space that must stay free after the new copy is complete: the largest default reserve.
+/// The space that must remain free once the new copy is complete. It equals the largest default
+/// reserve.
 const MARGIN_BYTES: u64 = 1 << 30;
 
 impl DataDir {
-    /// The directory with the data from before a repair.
+    /// Returns the path of the directory that holds the data from before a repair.
     pub fn set_aside_dir(&self) -> PathBuf {
         self.path.join(SET_ASIDE)
     }
 
-    /// Whether there is such data.
+    /// Returns whether any data has been set aside.
     pub fn has_set_aside(&self) -> bool {
         self.set_aside_dir().exists()
     }
 
-    /// Whether the new data can still grow `extra_bytes` larger than the data that was set aside.
+    /// Returns whether there is enough free space for the new data to grow `extra_bytes` larger
+    /// than the data that was set aside.
     pub fn has_room_for_set_aside(&self, extra_bytes: u64) -> io::Result<bool> {
         let missing_bytes =
             data_bytes(&self.set_aside_dir())?.saturating_sub(data_bytes(&self.path)?);
         has_room(&self.path, missing_bytes.saturating_add(extra_bytes))
     }
 
-    /// Deletes the data from before a repair. It is no error if there is none.
+    /// Deletes the data from before a repair. Succeeds even if there is no such data.
     pub fn delete_set_aside(&self) -> Result<()> {
         let dir = self.set_aside_dir();
         if_exists(fs::remove_dir_all(&dir)).map(drop).map_err(failed("delete", &dir))
     }
 }
 
-/// Moves the data of the directory at `path` aside if a second copy fits. It can be repeated.
+/// Sets aside the data in the directory at `path` if the disk has space for a second copy. It is
+/// safe to call this repeatedly.
 ///
 /// # Errors
-/// An I/O error that may pass. It is no error if the data can never be moved.
+/// Returns I/O errors that may be transient. If the data can never be moved, the call succeeds
+/// without moving it.
 pub(super) fn move_if_room(path: &Path) -> io::Result<()> {
     use ErrorKind::{CrossesDevices, QuotaExceeded, ResourceBusy, StorageFull};
 
-    let lasting = [StorageFull, QuotaExceeded, CrossesDevices, ResourceBusy];
+    let permanent = [StorageFull, QuotaExceeded, CrossesDevices, ResourceBusy];
     match try_move(path) {
-        Err(error) if lasting.contains(&error.kind()) => Ok(()),
+        Err(error) if permanent.contains(&error.kind()) => Ok(()),
         moved => moved,
     }
 }
@@ -70,12 +75,13 @@ fn has_room(path: &Path, bytes: u64) -> io::Result<bool> {
     Ok(volume.f_bavail.saturating_mul(volume.f_frsize) > bytes.saturating_add(MARGIN_BYTES))
 }
 
-/// The size of the log and the state in the directory at `path`.
+/// Returns the combined size of the log and the engine state in the directory at `path`.
 fn data_bytes(path: &Path) -> io::Result<u64> {
     Ok(size(&path.join(LOG))? + size(&path.join(STATE))?)
 }
 
-/// The size of a file or a tree. Files may disappear while it is measured.
+/// Returns the size of a file or directory tree. Tolerates files that disappear during the
+/// traversal.
 fn size(path: &Path) -> io::Result<u64> {
     let Some(metadata) = if_exists(fs::symlink_metadata(path))? else { return Ok(0) };
     if !metadata.is_dir() {

@@ -1,11 +1,11 @@
-//! A second place that says how far the log reaches.
+//! A marker outside the segments that records where the log ends.
 //!
-//! The segments alone cannot tell that the newest one was deleted, or replaced by an older copy. So
-//! the name of an empty file has a position that was durable: `synced-<sequence>-<offset>`.
-//! Persisted: keep stable.
+//! The segments alone cannot reveal that the newest segment was deleted or replaced by an older
+//! copy. The log therefore records a durable position in the name of an empty file:
+//! `synced-<sequence>-<offset>`. The name format is persisted and must stay stable.
 //!
-//! The marker may be behind the log, and is never ahead. So it needs no sync, a failure to move it
-//! is harmless, and so is a version that ignores it.
+//! The marker may lag behind the log, but is never ahead of it. It therefore needs no sync, a
+//! failure to advance it is harmless, and a version of Flin that ignores it does no harm either.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use flin_storage::disk::Disk;
 use flin_storage::mutex::lock;
 
-/// The end of a record.
+/// The position in the log at which a record ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub sequence: u64,
@@ -31,12 +31,12 @@ impl Position {
     }
 }
 
-/// The marker of a log, if it has one yet.
+/// The log's end marker, which is `None` until the marker file has been created.
 #[derive(Debug)]
 pub(super) struct EndMarker(Mutex<Option<Position>>);
 
 impl EndMarker {
-    /// The furthest one among the `names` of a directory.
+    /// Finds the furthest marker among a directory's file `names`.
     pub fn find(names: &[String]) -> Self {
         EndMarker(Mutex::new(names.iter().filter_map(|name| Position::of_name(name)).max()))
     }
@@ -45,12 +45,14 @@ impl EndMarker {
         *lock(&self.0)
     }
 
-    /// Moves it forward to a position that is durable, in a segment whose name is durable.
+    /// Advances the marker to `to`. Both that position and its segment's directory entry must be
+    /// durable.
     pub fn advance(&self, disk: &impl Disk, dir: &Path, to: Position) {
         let mut position = lock(&self.0);
         if *position >= Some(to) {
             return;
         }
+
         let path = dir.join(to.name());
         let is_renamed =
             position.is_some_and(|from| disk.rename(&dir.join(from.name()), &path).is_ok());

@@ -1,33 +1,34 @@
-//! The format of a segment: a header, then records, each with a length and checksums.
-//! Persisted: keep stable, or raise [`FORMAT`].
+//! The segment format: a header followed by records, each of which has a length and checksums. The
+//! format is persisted, so keep it stable or raise [`FORMAT`].
 //!
 //! ```text
 //! header  "FLINLOG\0" | format u32 | crc u32 | sequence u64 | previous sequence u64 | previous end u32 | length u32
 //! record  frame crc u32 | payload crc u32 | payload length u32 | synced u32 | payload | zeros up to 8 bytes
 //! ```
-//! Numbers are little-endian. The frame's checksum also covers the segment's sequence number and
-//! the record's offset. So neither old records of a recycled file nor bytes that a client wrote
-//! into a value pass for a record. It is checked before the length is used.
+//! Integers are little-endian. The frame checksum also covers the segment's sequence number and the
+//! record's offset, so neither the old records in a recycled file nor bytes that a client wrote
+//! into a value can be mistaken for a record. The frame checksum is verified before the length is
+//! used.
 //!
-//! Every later format has to keep the header's length, its first 16 bytes and its checksum. Only
-//! that checksum tells a newer format from a damaged number.
+//! Every future format must keep the header's length, its first 16 bytes and its checksum, because
+//! that checksum is the only way to distinguish a newer format from a corrupted format field.
 
 use flin_mutant::{Bug, is_active};
 
-/// The format that this version writes, and the newest one that it reads.
+/// The format that this version writes, which is also the newest format that it can read.
 pub(super) const FORMAT: u32 = 1;
 
 /// The length of a segment's header. The first record follows it.
 pub(super) const HEADER_BYTES: usize = 64;
 
-/// The length of a record's frame, before its payload.
+/// The length of a record's frame, which precedes the payload.
 pub(super) const FRAME_BYTES: usize = 16;
 
-/// Records begin at multiples of this offset.
+/// The alignment of records. Every record starts at a multiple of this value.
 pub(super) const ALIGNMENT: usize = 8;
 
-/// The longest payload of a record. It limits what one [`flin_storage::log::Log::write`] can write,
-/// and the memory that reading a segment takes.
+/// The maximum length of a record's payload. It limits both the size of a single
+/// [`flin_storage::log::Log::write`] and the memory needed to read a segment.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
 
 const HEADER_MAGIC: &[u8; 8] = b"FLINLOG\0";
@@ -35,28 +36,29 @@ const HEADER_MAGIC: &[u8; 8] = b"FLINLOG\0";
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// The sequence number of the segment, which is also in the file's name.
+    /// The segment's sequence number, which also appears in the file name.
     pub sequence: u64,
-    /// The sequence number of the previous segment; zero if there is none.
+    /// The previous segment's sequence number, or zero if there is no previous segment.
     pub previous: u64,
-    /// The end of the last record of the previous segment. Everything before it is durable.
+    /// The offset at which the previous segment's last record ends. Everything before that offset
+    /// is durable.
     pub previous_end: u32,
-    /// The length of the file. Up to 0.3.0 it was left at zero.
+    /// The length of the file. Versions up to 0.3.0 leave this field at zero.
     pub length: u32,
 }
 
-/// Why a header cannot be used.
+/// The reason why a header cannot be used.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BadHeader {
-    /// It is damaged, or the file is not a segment.
+    /// The header is corrupted, or the file is not a segment.
     Damaged(&'static str),
-    /// A newer version of Flin wrote it, in this format.
+    /// A newer version of Flin wrote the header, using the given format.
     Newer(u32),
 }
 
 impl Header {
-    /// The header of the segment after `previous`, whose records end at `previous_end`. It has no
-    /// length yet.
+    /// Creates the header for the segment that follows segment `previous`, whose records end at
+    /// `previous_end`. The caller sets the length later.
     pub fn after(previous: u64, previous_end: u32) -> Header {
         Header { sequence: previous + 1, previous, previous_end, length: 0 }
     }
@@ -95,8 +97,8 @@ impl Header {
     }
 }
 
-/// The CRC-32 of what follows it in a header. It covers the format through its initial value, which
-/// is the usual one for format 1.
+/// Computes the CRC-32 of the header bytes that follow the checksum field. The format is covered
+/// through the CRC's initial value, which is the standard initial value for format 1.
 fn header_checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
     let mut hasher = crc32fast::Hasher::new_with_initial(read_u32(bytes, 8).wrapping_sub(1));
     hasher.update(&bytes[16..]);
@@ -108,30 +110,33 @@ fn header_checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
 pub(super) struct Frame {
     /// The length of the payload.
     pub length: usize,
-    /// Everything in the segment below this offset was durable when the record was written.
+    /// The offset up to which the segment was durable when the record was written.
     pub synced: u32,
 }
 
-/// The bytes that a record with a payload of `length` takes in its segment.
+/// Returns the number of bytes that a record occupies in its segment, given its payload `length`.
 pub(super) fn record_bytes(length: usize) -> usize {
     (FRAME_BYTES + length).next_multiple_of(ALIGNMENT)
 }
 
-/// Completes a record: `record` has [`FRAME_BYTES`] of room for the frame, which is filled in, and
-/// the payload, which is padded.
+/// Completes a record by filling in its frame and padding its payload. `record` must consist of
+/// [`FRAME_BYTES`] bytes reserved for the frame, followed by the payload.
 pub(super) fn seal(record: &mut Vec<u8>, sequence: u64, offset: u32, synced: u32) {
     let length = u32::try_from(record.len() - FRAME_BYTES)
         .expect("a payload is at most RECORD_BYTES_MAX long, checked before it is sealed");
     let payload_crc = crc32fast::hash(&record[FRAME_BYTES..]);
+
     record[4..8].copy_from_slice(&payload_crc.to_le_bytes());
     record[8..12].copy_from_slice(&length.to_le_bytes());
     record[12..16].copy_from_slice(&synced.to_le_bytes());
     let crc = frame_checksum(&record[4..FRAME_BYTES], sequence, offset);
     record[..4].copy_from_slice(&crc.to_le_bytes());
+
     record.resize(record.len().next_multiple_of(ALIGNMENT), 0);
 }
 
-/// The frame of the record at `offset` of a segment; `None` if there is no valid record.
+/// Returns the frame of the record at `offset` in a segment, or `None` if there is no valid record
+/// at that offset.
 pub(super) fn frame_at(bytes: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
     let head = bytes.get(offset..)?.get(..FRAME_BYTES)?;
     let found = frame_checksum(&head[4..], sequence, u32::try_from(offset).ok()?);
@@ -140,12 +145,13 @@ pub(super) fn frame_at(bytes: &[u8], sequence: u64, offset: usize) -> Option<Fra
     if !is_valid || frame.length == 0 || frame.length > RECORD_BYTES_MAX {
         return None;
     }
+
     let payload = bytes.get(offset + FRAME_BYTES..)?.get(..frame.length)?;
     (crc32fast::hash(payload) == read_u32(head, 4) || is_active(Bug::TrustRecords)).then_some(frame)
 }
 
-/// The end of the valid records in the `bytes` of a segment. In a recycled file, those of an older
-/// segment follow.
+/// Returns the offset at which the valid records end in a segment's `bytes`. In a recycled file,
+/// records from an older segment follow that offset.
 pub fn records_end(bytes: &[u8]) -> usize {
     let Some(Ok(header)) = bytes.first_chunk().map(Header::decode) else { return 0 };
     let mut end = HEADER_BYTES;
@@ -155,10 +161,12 @@ pub fn records_end(bytes: &[u8]) -> usize {
     end.min(bytes.len())
 }
 
-/// The offset of a record that proves that `offset` had been durable; `None` if there is none.
+/// Returns the offset of a record that proves that the data at `offset` was once durable, or `None`
+/// if there is no such record.
 ///
-/// It tells damage to acknowledged data from the end of a log that was torn by a crash: a record
-/// says up to which offset the segment was durable when it was written.
+/// Each record stores the offset up to which the segment was durable when the record was written.
+/// Recovery uses this to distinguish corruption of acknowledged data from a tail that was torn by a
+/// crash.
 pub(super) fn find_proof_of_sync(bytes: &[u8], sequence: u64, offset: usize) -> Option<usize> {
     let mut at = offset;
     while at + FRAME_BYTES <= bytes.len() {
@@ -171,7 +179,7 @@ pub(super) fn find_proof_of_sync(bytes: &[u8], sequence: u64, offset: usize) -> 
     None
 }
 
-/// The payload of the record that [`frame_at`] found at `offset`.
+/// Returns the payload of the record that [`frame_at`] found at `offset`.
 pub(super) fn payload(bytes: &[u8], offset: usize, frame: Frame) -> &[u8] {
     &bytes[offset + FRAME_BYTES..][..frame.length]
 }

@@ -1,5 +1,5 @@
-//! The in-memory index of the log: the metadata of every group, where each entry is stored, how
-//! much of every segment is live, and the data of recent entries.
+//! The log's in-memory index. It tracks each group's metadata, the location of each entry, the
+//! amount of live data in each segment, and the cached data of recent entries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use super::locations::{EntryLocation, EntryLocations};
 use super::metadata::{Change, GroupMetadata};
 use super::segment::Segment;
 
-/// The memory that a cached entry takes besides its data.
+/// The memory overhead of a cached entry, in addition to its data.
 const CACHED_ENTRY_BYTES: u64 = 64;
 
-/// Runs in the queue, beyond two for each cached entry, before the stale ones are removed.
+/// The number of runs that the eviction queue may hold, on top of two per cached entry, before the
+/// stale runs are removed.
 const STALE_RUNS_MAX: usize = 1_024;
 
-/// A segment, and how much of it is live. An entry is live until it is compacted, truncated or
-/// moved.
+/// A segment and the amount of live data in it. An entry is live until it is compacted, truncated
+/// or moved.
 #[derive(Debug)]
 pub(super) struct SegmentUsage<F> {
     pub segment: Arc<Segment<F>>,
@@ -28,22 +29,22 @@ pub(super) struct SegmentUsage<F> {
 }
 
 impl<F> SegmentUsage<F> {
-    /// A segment without live entries.
+    /// Creates the usage record for a segment that has no live entries.
     pub fn new(segment: Arc<Segment<F>>) -> Self {
         SegmentUsage { segment, live_entries: 0, live_bytes: 0 }
     }
 }
 
-/// The index. Only the writer changes it.
+/// The log's in-memory index. Only the writer modifies it.
 #[derive(Debug)]
 pub(super) struct Index<F> {
     pub groups: BTreeMap<GroupId, GroupLog>,
-    /// By sequence number; the last one is being written.
+    /// The segments by sequence number. The last one is the active segment.
     pub segments: BTreeMap<u64, SegmentUsage<F>>,
     pub eviction: CacheEviction,
 }
 
-/// Where the data of an entry comes from.
+/// The source of an entry's data, which is either the cache or a segment.
 pub(super) enum EntrySource<F> {
     Cached(Entry),
     Stored(LogIndex, EntryLocation, Arc<Segment<F>>),
@@ -59,19 +60,21 @@ impl<F> Index<F> {
         self.groups.get(&group).map(|group| group.metadata)
     }
 
-    /// Sets the metadata of a group to `metadata`, which [`super::metadata::apply`] made of
-    /// `change`, and drops the entries that `change` removes. The entries that an append adds
-    /// follow by [`Self::push`].
+    /// Sets a group's metadata and drops the entries that `change` removes. `metadata` must be the
+    /// result that [`super::metadata::apply`] returned for `change`. For an append, the caller then
+    /// adds the new entries with [`Self::push`].
     pub fn update(&mut self, id: GroupId, change: Change, metadata: GroupMetadata) {
         let empty = || GroupLog::new(metadata, EntryLocations::empty(metadata.base));
         let group = self.groups.entry(id).or_insert_with(empty);
         group.metadata = metadata;
+
         let cached_from = group.locations.len() - group.cached.len() as u64;
         let dropped = |location| remove_live(&mut self.segments, location);
         match change {
             Change::HardState(_) => return,
             Change::Compact { .. } => {
-                // Drops entries from the front; every other change drops them from the back.
+                // Compaction drops entries from the front. The other changes drop them from the
+                // back.
                 group.locations.compact(metadata.base, dropped);
                 while group.cached.len() as u64 > group.locations.len() {
                     let data = group.cached.pop_front().expect("more are cached than there are");
@@ -84,13 +87,16 @@ impl<F> Index<F> {
                 group.locations.clear(metadata.base, dropped);
             }
         }
+
+        // Drop the cached data of the entries that were removed from the back.
         let cached = group.locations.len().saturating_sub(cached_from) as usize;
         for (_, data) in group.cached.drain(cached..) {
             self.eviction.removed(&data);
         }
     }
 
-    /// Adds the next entry of an append, after [`Self::update`] with its metadata.
+    /// Adds the next entry of an append. The append's metadata must already have been set with
+    /// [`Self::update`].
     pub fn push(&mut self, id: GroupId, location: EntryLocation, data: Option<(EntryKind, Bytes)>) {
         let group = self.groups.get_mut(&id).expect("updated before entries are pushed");
         group.locations.push(location);
@@ -112,11 +118,11 @@ impl<F> Index<F> {
         true
     }
 
-    /// Adds a group from the checkpoint of the oldest segment. The locations of its entries follow
-    /// by [`Self::relocate`].
+    /// Adds a group from the oldest segment's checkpoint. The caller supplies the locations of the
+    /// group's entries later with [`Self::relocate`].
     ///
     /// # Errors
-    /// If the metadata contradicts itself.
+    /// Fails if the metadata is inconsistent.
     pub fn restore(&mut self, id: GroupId, metadata: GroupMetadata) -> Result<(), String> {
         let metadata = metadata.validated(id)?;
         let count = metadata.last.0 - metadata.base.0;
@@ -125,10 +131,10 @@ impl<F> Index<F> {
         Ok(())
     }
 
-    /// Ends the replay of the log, and checks what it led to.
+    /// Finishes replaying the log and validates the resulting index.
     ///
     /// # Errors
-    /// If an entry is in no segment, or has a term that it cannot have.
+    /// Fails if an entry is missing from all segments or has an invalid term.
     pub fn finish_replay(&mut self) -> Result<(), String> {
         for (id, group) in &mut self.groups {
             group.locations.finish_replay().map_err(|entry| {
@@ -142,8 +148,8 @@ impl<F> Index<F> {
         Ok(())
     }
 
-    /// Where to read the entries `from <= index < to`: as many as fit into `bytes_max`, but at
-    /// least one.
+    /// Returns the sources of the entries with `from <= index < to`. Returns as many entries as fit
+    /// in `bytes_max`, but at least one.
     pub fn locate_range(
         &self,
         id: GroupId,
@@ -154,9 +160,11 @@ impl<F> Index<F> {
         if from >= to {
             return Ok(Vec::new());
         }
+
         self.check_range(id, LogIndex(self.base(id).0 + 1), from)?;
         self.check_range(id, from, LogIndex(to.0 - 1))?;
         let group = self.groups.get(&id).expect("it has entries");
+
         let mut sources = Vec::new();
         let mut bytes = 0;
         for index in (from.0..to.0).map(LogIndex) {
@@ -170,7 +178,7 @@ impl<F> Index<F> {
         Ok(sources)
     }
 
-    /// Where to read an entry; `None` if it is not in the log.
+    /// Returns the source of an entry, or `None` if the entry is not in the log.
     pub fn locate(&self, id: GroupId, index: LogIndex) -> Option<EntrySource<F>> {
         let group = self.groups.get(&id)?;
         if let Some(entry) = group.cached_entry(index) {
@@ -197,7 +205,7 @@ impl<F> Index<F> {
         self.metadata(group).map_or(LogIndex(0), |metadata| metadata.base)
     }
 
-    /// The bytes of all segment files.
+    /// Returns the total size of all segment files.
     pub fn segments_bytes(&self) -> u64 {
         self.segments.values().map(|usage| usage.segment.length).sum()
     }
@@ -217,23 +225,23 @@ fn remove_live<F>(segments: &mut BTreeMap<u64, SegmentUsage<F>>, location: Entry
     }
 }
 
-/// What the log keeps in memory of a group.
+/// The in-memory state of one group's log.
 #[derive(Debug)]
 pub(super) struct GroupLog {
     pub metadata: GroupMetadata,
-    /// Where the entries `metadata.base + 1` to `metadata.last` are stored.
+    /// The locations of the entries from `metadata.base + 1` to `metadata.last`.
     pub locations: EntryLocations,
     /// The data of the newest entries, in order.
     pub cached: VecDeque<(EntryKind, Bytes)>,
 }
 
 impl GroupLog {
-    /// A log with the entries at `locations`, none of which is cached.
+    /// Creates a group log with the entries at `locations` and an empty cache.
     pub fn new(metadata: GroupMetadata, locations: EntryLocations) -> Self {
         GroupLog { metadata, locations, cached: VecDeque::new() }
     }
 
-    /// The term of an entry or of the base; `None` if `index` is neither.
+    /// Returns the term at `index`, or `None` if `index` is neither an entry nor the base.
     pub fn term(&self, index: LogIndex) -> Option<Term> {
         if index == self.metadata.base {
             return Some(self.metadata.base_term);
@@ -241,7 +249,7 @@ impl GroupLog {
         self.locations.get(index).map(|location| location.term)
     }
 
-    /// The entry at `index`, if its data is cached.
+    /// Returns the entry at `index` if its data is cached.
     pub fn cached_entry(&self, index: LogIndex) -> Option<Entry> {
         let location = self.locations.get(index)?;
         let from_end = usize::try_from(self.metadata.last.0 - index.0).ok()?;
@@ -250,14 +258,14 @@ impl GroupLog {
         Some(Entry { index, term: location.term, kind: *kind, data: data.clone() })
     }
 
-    /// The index of the oldest cached entry.
+    /// Returns the index of the oldest cached entry.
     pub fn first_cached(&self) -> Option<LogIndex> {
         let count = self.cached.len() as u64;
         (count > 0).then(|| LogIndex(self.metadata.last.0 + 1 - count))
     }
 
-    /// Checks that terms never decrease from one entry to the next, and end with the last term of
-    /// the metadata.
+    /// Checks that terms never decrease from one entry to the next, and that the final term matches
+    /// the last term in the metadata.
     pub fn check_terms(&self) -> Result<(), String> {
         let GroupMetadata { base, base_term, last_term, .. } = self.metadata;
         let mut previous = base_term;
@@ -267,6 +275,7 @@ impl GroupLog {
             }
             previous = term;
         }
+
         if previous != last_term {
             return Err(format!("ends in term {previous}, and should in {last_term}"));
         }
@@ -274,17 +283,18 @@ impl GroupLog {
     }
 }
 
-/// Counts the cached bytes of all groups, and knows which were written first. The data itself is in
-/// [`GroupLog::cached`].
+/// Tracks the cache's total size across all groups and the order in which entries were written. The
+/// data itself is stored in [`GroupLog::cached`].
 ///
-/// The data that was written first is evicted first, whichever group it belongs to. Followers
-/// usually need only the newest entries.
+/// The oldest data is evicted first, regardless of its group, because followers usually need only
+/// the newest entries.
 #[derive(Debug)]
 pub(super) struct CacheEviction {
     pub bytes_max: u64,
     bytes: u64,
     entries: usize,
-    /// The runs of entries that were written, each by its last index, the oldest first.
+    /// The runs of written entries, oldest first. Each run is identified by its group and last
+    /// index.
     runs: VecDeque<(GroupId, LogIndex)>,
 }
 
@@ -293,20 +303,20 @@ impl CacheEviction {
         CacheEviction { bytes_max, bytes: 0, entries: 0, runs: VecDeque::new() }
     }
 
-    /// Counts an entry that was added to the cache.
+    /// Accounts for an entry that was added to the cache.
     pub fn added(&mut self, data: &Bytes) {
         self.bytes += size_bytes(data);
         self.entries += 1;
     }
 
-    /// Counts an entry that was removed from the cache.
+    /// Accounts for an entry that was removed from the cache.
     pub fn removed(&mut self, data: &Bytes) {
         self.bytes -= size_bytes(data);
         self.entries -= 1;
     }
 
-    /// Adds a run of `group` that ends with `last`, then evicts the oldest runs until the limit
-    /// holds.
+    /// Records a run of entries in `group` that ends at `last`, then evicts the oldest runs until
+    /// the cache is within its size limit.
     pub fn evict(
         &mut self,
         groups: &mut BTreeMap<GroupId, GroupLog>,
@@ -314,17 +324,19 @@ impl CacheEviction {
         last: LogIndex,
     ) {
         self.runs.push_back((group, last));
+
         while self.bytes > self.bytes_max {
             let Some((id, last)) = self.runs.pop_front() else { break };
             let Some(group) = groups.get_mut(&id) else { continue };
-            // If other entries took the place of this run, they are evicted earlier than necessary,
-            // which is harmless.
+            // If this run has been overwritten, the entries that replaced it are evicted earlier
+            // than necessary, which is harmless.
             while group.first_cached().is_some_and(|first| first <= last) {
                 let (_, data) = group.cached.pop_front().expect("there is a first one");
                 self.removed(&data);
             }
         }
-        // Compacted and truncated entries leave their runs in the queue.
+
+        // Entries that are compacted or truncated leave stale runs behind in the queue.
         if self.runs.len() > STALE_RUNS_MAX + 2 * self.entries {
             self.runs.retain(|(id, last)| {
                 let first = groups.get(id).and_then(GroupLog::first_cached);
@@ -361,6 +373,7 @@ mod tests {
     fn oldest_run_of_any_group_goes_first_and_the_limit_holds() {
         let mut eviction = CacheEviction::new(300);
         let mut groups = BTreeMap::from([(GroupId(1), group(0)), (GroupId(2), group(0))]);
+
         for round in 0..4 {
             let id = GroupId(1 + round % 2);
             let data = Bytes::from_static(&[0; 36]);
@@ -372,6 +385,7 @@ mod tests {
             eviction.evict(&mut groups, id, last);
             assert!(eviction.bytes <= 300);
         }
+
         assert_eq!(groups[&GroupId(1)].cached.len(), 1);
         assert_eq!(groups[&GroupId(2)].cached.len(), 2);
     }

@@ -1,14 +1,15 @@
-//! Segments that outlive their entries, because an embedded database reads values from them (ADR
-//! 66).
+//! Segments that outlive their entries because an embedded database reads values from them
+//! (docs/internals/embedded.md).
 //!
-//! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and
-//! forgets it. After a crash the file has one of both names. Which segments were kept is not
-//! stored, so all that are found at opening count as kept. Short segments are the exception: they
-//! are never kept, so a process that writes little leaves no file behind.
+//! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values` and
+//! stops tracking the file. After a crash, the file has one of the two names. The log does not
+//! persist which segments were kept, so it treats every segment that it finds on opening as kept.
+//! The exception is short segments, which are never kept, so that a process that writes little
+//! leaves no files behind.
 //!
-//! A file whose values are no longer needed can become a new segment. That spares the kernel
-//! freeing its pages and blocks, and finding others. It keeps its name until then, so after a crash
-//! it is a kept segment that nobody reads.
+//! A file whose values are no longer needed can be reused as a new segment, which saves the kernel
+//! from freeing the file's pages and blocks and allocating new ones. The file keeps its name until
+//! it is reused, so after a crash it appears as a kept segment that is never read.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,11 +27,11 @@ use super::{LogOptions, SharedLog, recovery};
 use crate::disk::if_exists;
 
 impl<D: Disk> SharedLog<D> {
-    /// As [`SharedLog::open`], for a log that starts with a short segment and may have kept
-    /// segments. Also returns the sequence numbers and files of the kept segments.
+    /// Opens the log like [`SharedLog::open`], except that the log starts with a short segment and
+    /// may have kept segments. Also returns the sequence number and path of each kept segment.
     ///
     /// # Errors
-    /// As [`SharedLog::open`].
+    /// Fails in the same cases as [`SharedLog::open`].
     pub fn open_with_kept(
         disk: D,
         dir: &Path,
@@ -44,18 +45,22 @@ impl<D: Disk> SharedLog<D> {
             let sequence = name.strip_suffix(KEPT_EXTENSION)?.strip_suffix('.')?.parse().ok()?;
             Some((sequence, dir.join(name)))
         });
+
+        // The log does not persist which segments were kept, so keep every sealed segment that
+        // qualifies.
         let sealed: Vec<u64> = (log.index().segments.values().rev().skip(1))
             .filter(|usage| log.may_keep(&usage.segment))
             .map(|usage| usage.segment.sequence)
             .collect();
         sealed.iter().for_each(|sequence| log.keep(*sequence));
+
         let sealed = sealed.into_iter().map(|sequence| (sequence, log.path_of(sequence)));
         let kept = dropped.chain(sealed).collect();
         Ok((log, kept))
     }
 
-    /// The segment that has an entry, and the offset of the entry's data in it. Returns `None` if
-    /// the segment is too short to be kept.
+    /// Returns the sequence number of the segment that contains an entry, and the offset of the
+    /// entry's data in that segment. Returns `None` if the segment is too short to be kept.
     pub fn position_of(&self, group: GroupId, index: LogIndex) -> Option<(u64, u32)> {
         let log = self.index();
         let location = *log.groups.get(&group)?.locations.get(index)?;
@@ -72,48 +77,49 @@ impl<D: Disk> SharedLog<D> {
         self.pool.limit_length(bytes);
     }
 
-    /// The path that a segment has until it is dropped.
+    /// Returns the path that a segment has until the log drops it.
     pub fn path_of(&self, sequence: u64) -> PathBuf {
         segment_path(&self.dir, sequence)
     }
 
-    /// Keeps a segment.
+    /// Marks a segment as kept.
     ///
     /// # Panics
-    /// If it was dropped.
+    /// Panics if the segment has already been dropped.
     pub fn keep(&self, sequence: u64) {
         self.index().segments[&sequence].segment.is_kept.store(true, Ordering::Relaxed);
     }
 
-    /// The sequence number of the segment that is being written.
+    /// Returns the sequence number of the active segment.
     pub fn active_segment(&self) -> u64 {
         self.writer().active.sequence
     }
 
-    /// Begins a new short segment, so that the last one can be dropped.
+    /// Starts a new short segment so that the current segment can be dropped.
     ///
     /// # Errors
-    /// As a write.
+    /// Fails in the same cases as a write.
     pub fn begin_segment(&self) -> Result<()> {
         self.rotate(&mut self.writer(), SegmentLength::of(self.pool.short_bytes()))
     }
 
-    /// Makes the names of the dropped segments durable. With its old name and new content a file
-    /// would look like a damaged segment.
+    /// Makes the renames of dropped segments durable. Otherwise a reused file could reappear after
+    /// a crash with its old name and new content, and would look like a corrupted segment.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns any file system error.
     pub fn sync_kept_names(&self) -> io::Result<()> {
         self.disk.sync_dir(&self.dir)
     }
 
-    /// Releases a kept segment that the log has dropped, and returns whether it was removed. If it
-    /// `may_be_overwritten`, which needs [`SharedLog::sync_kept_names`] before, the file waits for
-    /// the next new segment or for [`SharedLog::remove_released`]. After a power failure it may be
-    /// there again.
+    /// Releases a kept segment that the log has dropped, and returns whether its file was removed.
+    ///
+    /// If `may_be_overwritten` is set, the file is retained until it is reused for the next new
+    /// segment or deleted by [`SharedLog::remove_released`]. In that case the caller must call
+    /// [`SharedLog::sync_kept_names`] first. A released file may reappear after a power failure.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns any file system error.
     pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<bool> {
         let path = self.path_of(sequence).with_extension(KEPT_EXTENSION);
         let has_usual_length = |file: D::File| file.len().ok() == Some(self.pool.segment_bytes());
@@ -121,19 +127,20 @@ impl<D: Disk> SharedLog<D> {
             self.pool.release(path);
             return Ok(false);
         }
+
         let failed = |source| LogError::Disk { act: format!("remove {}", path.display()), source };
         if_exists(self.disk.remove(&path)).map(|removed| removed.is_some()).map_err(failed)
     }
 
-    /// The size of the released files that wait.
+    /// Returns the total size of the released files that are waiting to be reused or removed.
     pub fn released_bytes(&self) -> u64 {
         self.pool.released_bytes()
     }
 
-    /// Removes one of them.
+    /// Removes one of the released files.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns any file system error.
     pub fn remove_released(&self) -> Result<()> {
         let act = format!("remove a released file in {}", self.dir.display());
         let removed = self.pool.use_released(|path| self.disk.remove(path));
@@ -141,7 +148,7 @@ impl<D: Disk> SharedLog<D> {
     }
 }
 
-/// Takes the segment at `path` out of the log, and keeps its content.
+/// Removes the segment at `path` from the log by renaming it, which preserves its content.
 pub(super) fn set_aside<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
     disk.rename(path, &path.with_extension(KEPT_EXTENSION))
 }

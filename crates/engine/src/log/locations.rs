@@ -1,9 +1,10 @@
-//! Where the entries of a group's log are stored.
+//! Tracks where each entry of a group's log is stored.
 //!
-//! While the log is replayed, the number of entries comes from the first checkpoint, and their
-//! locations from the records that follow. Most of these entries may have been compacted since,
-//! together with the segments that held them. So an entry takes memory only once a record with it
-//! was read: a damaged count cannot make the process allocate more than the files justify.
+//! During replay, the number of entries comes from the first checkpoint, and their locations come
+//! from the records that follow it. Most of those entries may have been compacted since then, and
+//! their segments dropped. An entry therefore only uses memory once a record that contains it has
+//! been read. This also means that a corrupted count cannot make the process allocate more memory
+//! than the files justify.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +12,8 @@ use flin_storage::ids::{LogIndex, Term};
 
 use super::payload::ENTRY_HEADER_BYTES;
 
-/// Where an entry is stored. It takes 24 bytes for each entry of the log.
+/// The location of an entry on disk. The index stores one of these, 24 bytes, for every entry in
+/// the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryLocation {
     pub term: Term,
@@ -24,47 +26,48 @@ pub(super) struct EntryLocation {
 }
 
 impl EntryLocation {
-    /// The bytes that the entry takes in its segment.
+    /// Returns the number of bytes that the entry occupies in its segment.
     pub fn stored_bytes(&self) -> u64 {
         ENTRY_HEADER_BYTES as u64 + u64::from(self.length)
     }
 
-    /// The offset after the entry's data.
+    /// Returns the offset just past the entry's data.
     pub fn end(&self) -> u64 {
         u64::from(self.offset) + self.stored_bytes()
     }
 }
 
-/// The locations of the entries `base + 1` and so on.
+/// The locations of a group's entries, starting at index `base + 1`.
 #[derive(Debug, Default)]
 pub(super) struct EntryLocations {
     base: LogIndex,
-    /// How many entries the checkpoint has, from `base + 1` on; zero once the log is replayed.
+    /// The number of entries that the checkpoint covers, starting at `base + 1`. It is zero once
+    /// replay has finished.
     checkpointed: u64,
-    /// Those of them that a record was read for.
+    /// The locations of the checkpointed entries whose records have been read so far.
     replayed: BTreeMap<LogIndex, EntryLocation>,
-    /// The entries after them.
+    /// The locations of the entries that follow the checkpointed entries.
     appended: VecDeque<EntryLocation>,
 }
 
 impl EntryLocations {
-    /// No entries; the first one follows `base`.
+    /// Creates an empty list whose first entry will follow `base`.
     pub fn empty(base: LogIndex) -> Self {
         Self::from_checkpoint(base, 0)
     }
 
-    /// `count` entries after `base`, whose locations are not known yet.
+    /// Creates a list of `count` entries after `base` whose locations are not known yet.
     pub fn from_checkpoint(base: LogIndex, count: u64) -> Self {
         EntryLocations { base, checkpointed: count, ..EntryLocations::default() }
     }
 
-    /// The number of entries, including those whose location is not known yet.
+    /// Returns the number of entries, including entries whose location is not known yet.
     pub fn len(&self) -> u64 {
         self.checkpointed + self.appended.len() as u64
     }
 
-    /// The location of an entry; `None` if there is no such entry, or its location is not known
-    /// yet.
+    /// Returns an entry's location, or `None` if there is no such entry or its location is not
+    /// known yet.
     pub fn get(&self, index: LogIndex) -> Option<&EntryLocation> {
         match self.position(index)?.checked_sub(self.checkpointed) {
             None => self.replayed.get(&index),
@@ -72,7 +75,7 @@ impl EntryLocations {
         }
     }
 
-    /// The locations of all entries, once the log is replayed.
+    /// Iterates over the locations of all entries. Replay must have finished.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &EntryLocation> {
         debug_assert_eq!(self.checkpointed, 0, "the log is replayed");
         self.appended.iter()
@@ -83,10 +86,10 @@ impl EntryLocations {
         self.appended.push_back(location);
     }
 
-    /// Changes the location of an entry, and returns the old one if it is known.
+    /// Changes an entry's location and returns the old location, if it was known.
     ///
     /// # Errors
-    /// If there is no such entry, or it has another term.
+    /// Fails if there is no such entry or if the entry has a different term.
     pub fn relocate(
         &mut self,
         index: LogIndex,
@@ -114,8 +117,8 @@ impl EntryLocations {
         self.base = base;
     }
 
-    /// Drops the entries from `first` on, and passes their locations to `dropped`. `first` is at
-    /// most one after the last entry.
+    /// Drops the entries starting at `first`, and passes their locations to `dropped`. `first` must
+    /// be at most one past the last entry.
     pub fn truncate(&mut self, first: LogIndex, dropped: impl FnMut(EntryLocation)) {
         let count = first.0 - self.base.0 - 1;
         let replayed = self.replayed.split_off(&first);
@@ -130,26 +133,28 @@ impl EntryLocations {
         replayed.into_values().chain(appended).for_each(dropped);
     }
 
-    /// Ends the replay: from now on every entry has a location.
+    /// Finishes the replay, after which every entry has a location.
     ///
     /// # Errors
-    /// The first entry that no record was read for.
+    /// Returns the index of the first entry for which no record was read.
     pub fn finish_replay(&mut self) -> Result<(), LogIndex> {
         let indexes = (self.base.0 + 1..).take(self.checkpointed as usize).map(LogIndex);
         let mut replayed = self.replayed.keys().copied();
-        // Ends after as many steps as records were read, whatever the count says.
+        // The loop is bounded by the number of entries that were actually read, even if the
+        // checkpoint's count is corrupted.
         for index in indexes {
             if replayed.next() != Some(index) {
                 return Err(index);
             }
         }
+
         let mut all: VecDeque<_> = std::mem::take(&mut self.replayed).into_values().collect();
         all.append(&mut self.appended);
         (self.checkpointed, self.appended) = (0, all);
         Ok(())
     }
 
-    /// How many entries come before `index`; `None` if it is not after the base.
+    /// Returns the number of entries before `index`, or `None` if `index` is not after the base.
     fn position(&self, index: LogIndex) -> Option<u64> {
         index.0.checked_sub(self.base.0)?.checked_sub(1)
     }
@@ -170,7 +175,8 @@ mod tests {
             .collect()
     }
 
-    /// Entries 11 to 14 of a checkpoint, of which 13 was replayed, and 15 and 16 after them.
+    /// Returns the checkpointed entries 11 to 14, of which only 13 has been replayed, followed by
+    /// the appended entries 15 and 16.
     fn six_entries() -> EntryLocations {
         let mut locations = EntryLocations::from_checkpoint(LogIndex(10), 4);
         assert_eq!(locations.relocate(LogIndex(13), location(13)), Ok(None));
@@ -213,11 +219,13 @@ mod tests {
     fn replay_ends_once_all_entries_of_the_checkpoint_were_read() {
         let mut locations = six_entries();
         assert_eq!(locations.finish_replay(), Err(LogIndex(11)));
+
         for index in [14, 11, 12] {
             assert_eq!(locations.relocate(LogIndex(index), location(index as u32)), Ok(None));
         }
         assert_eq!(locations.finish_replay(), Ok(()));
         assert_eq!(offsets(&locations), (11..=16).map(Some).collect::<Vec<_>>());
+
         assert_eq!(locations.relocate(LogIndex(12), location(20)), Ok(Some(location(12))));
         let other = EntryLocation { term: Term(2), ..location(0) };
         assert_eq!(locations.relocate(LogIndex(12), other), Err(()), "another term");

@@ -1,13 +1,14 @@
-//! The metadata of a group's log, and which edits of it are valid.
+//! The metadata of a group's log, and the rules for which edits are valid.
 //!
-//! [`apply`] is pure. It validates an edit before the edit reaches the disk, and again when the log
-//! is replayed: so a log that opens without an error is one that could have been written.
+//! [`apply`] is a pure function. It validates each edit before the edit is written to disk, and
+//! again during replay. This guarantees that a log that opens without an error could have been
+//! produced by valid writes.
 
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, HardState, LogEdit};
 
-/// The last index that an entry can have, so that `last.next()` never overflows. Replicas stop long
-/// before.
+/// The highest index that an entry can have, which ensures that `last.next()` never overflows.
+/// Replicas stop long before they reach it.
 const INDEX_MAX: LogIndex = LogIndex(u64::MAX - 1);
 
 /// Everything about a group's log except its entries. Each segment begins with the metadata of all
@@ -15,20 +16,21 @@ const INDEX_MAX: LogIndex = LogIndex(u64::MAX - 1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GroupMetadata {
     pub record: GroupRecord,
-    /// The index before the first entry: everything up to it was compacted.
+    /// The index just before the first entry. Everything up to and including this index has been
+    /// compacted.
     pub base: LogIndex,
     pub base_term: Term,
-    /// The index of the last entry; the base if there is none.
+    /// The index of the last entry, or the base if there are no entries.
     pub last: LogIndex,
     pub last_term: Term,
     pub hard_state: HardState,
 }
 
 impl GroupMetadata {
-    /// The metadata itself, if a log of `group` can have it.
+    /// Returns the metadata unchanged if it is valid for the log of `group`.
     ///
     /// # Errors
-    /// If its indexes are out of order or out of range.
+    /// Fails if the indexes are out of order or out of range.
     pub fn validated(self, group: GroupId) -> Result<GroupMetadata, String> {
         let GroupMetadata { base, last, .. } = self;
         if base <= last && last <= INDEX_MAX {
@@ -48,7 +50,8 @@ impl GroupMetadata {
 
 /// A [`LogEdit`] without the data of its entries.
 ///
-/// Records of the log carry the term of a compaction; it is `None` in a [`LogEdit`], and looked up.
+/// A compaction that comes from a log record includes its term. For a compaction that comes from a
+/// [`LogEdit`], the term is `None` and has to be looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Create { replica: ReplicaId, index: LogIndex, term: Term },
@@ -60,10 +63,10 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// The change that `edit` makes, and its group.
+    /// Returns the group that `edit` applies to and the change that it makes.
     ///
     /// # Errors
-    /// If an append has no entries, its indexes have a gap, or its terms decrease.
+    /// Fails if an append is empty, has a gap in its indexes, or has decreasing terms.
     pub fn from_edit(edit: &LogEdit) -> Result<(GroupId, Change), String> {
         Ok(match *edit {
             LogEdit::Create { group, replica, index, term } => {
@@ -79,14 +82,15 @@ impl Change {
                 };
                 for pair in entries.windows(2) {
                     if pair[1].index != pair[0].index.next() || pair[1].term < pair[0].term {
-                        let a = &pair[0];
-                        let b = &pair[1];
+                        let previous = &pair[0];
+                        let entry = &pair[1];
                         return Err(format!(
                             "append to group {group}: entry {} of term {} follows {} of term {}",
-                            b.index, b.term, a.index, a.term
+                            entry.index, entry.term, previous.index, previous.term
                         ));
                     }
                 }
+
                 let first_term = first.term;
                 let last_term = last.term;
                 let first = first.index;
@@ -97,11 +101,11 @@ impl Change {
     }
 }
 
-/// Returns the metadata of `group` after `change`. `metadata` is `None` for a group that was never
-/// hosted here. `term_of` returns the term of an entry of the log, if that is known.
+/// Returns the metadata of `group` after applying `change`. `metadata` is `None` for a group that
+/// was never hosted here. `term_of` returns the term of a log entry, if it is known.
 ///
 /// # Errors
-/// Why the change does not fit the log.
+/// Returns the reason why the change is invalid for this log.
 pub(super) fn apply(
     group: GroupId,
     metadata: Option<GroupMetadata>,
@@ -125,8 +129,9 @@ pub(super) fn apply(
                     "append to group {group} at index {first}, its log spans {base}..={end}"
                 ));
             }
-            let before = metadata.term(LogIndex(first.0 - 1), term_of);
-            if let Some(term) = before.filter(|term| *term > first_term) {
+
+            let previous_term = metadata.term(LogIndex(first.0 - 1), term_of);
+            if let Some(term) = previous_term.filter(|term| *term > first_term) {
                 return Err(format!(
                     "append to group {group}: entry {first} of term {first_term} follows term \
                      {term}"
@@ -136,8 +141,8 @@ pub(super) fn apply(
         }
         Change::HardState(state) => {
             let HardState { term, vote, .. } = metadata.hard_state;
-            let voted = vote != ReplicaId(0) && vote != state.vote;
-            if state.term < term || (state.term == term && voted) {
+            let changes_vote = vote != ReplicaId(0) && vote != state.vote;
+            if state.term < term || (state.term == term && changes_vote) {
                 return Err(format!(
                     "hard state of group {group}: a vote for {} in term {} after one for {vote} in \
                      term {term}",
@@ -182,7 +187,8 @@ fn create(
         Some(GroupRecord::Hosted(present)) => {
             Err(format!("group {group} is hosted already, as replica {present}"))
         }
-        // Replica ids are assigned in ascending order, so a lower one comes from a delayed message.
+        // Replica ids are assigned in ascending order, so a lower id must come from a delayed
+        // message.
         Some(GroupRecord::Removed(gone)) if replica <= gone => Err(format!(
             "replica {replica} of group {group} is not newer than {gone}, removed here"
         )),
@@ -195,7 +201,8 @@ fn create(
             base_term: term,
             last: index,
             last_term: term,
-            // As if a snapshot at `index` had been received: raft's commit is never below its base.
+            // Initialize the state as if a snapshot at `index` had been received, because Raft's
+            // commit index is never below the base.
             hard_state: HardState { term, vote: ReplicaId(0), commit: index },
         }),
     }

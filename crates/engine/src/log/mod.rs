@@ -1,26 +1,30 @@
-//! The log that all groups of a node share. However many groups write in a round, it takes one
-//! write and one fdatasync.
+//! The log that all Raft groups on a node share. A round takes one write and one `fdatasync`, no
+//! matter how many groups write in it.
 //!
 //! # Segments
-//! The log is a chain of files, called segments. When one is full, it is synced, and a new one is
-//! created. The header of the new one has the sequence number of the old one, and the offset at
-//! which its records end. So only the newest segment can have a torn end after a crash.
+//! The log is a chain of files called segments. When a segment is full, the log syncs it and
+//! creates a new one. The new segment's header records the previous segment's sequence number and
+//! the offset at which its records end. As a result, only the newest segment can have a torn tail
+//! after a crash.
 //!
-//! Every segment begins with a checkpoint: the metadata of all groups, which is everything but
-//! their entries. So an old segment is needed only for its live entries. Segments are dropped
-//! oldest first, and [`Log::reclaim`] moves the few entries for which the oldest ones are kept.
+//! Every segment begins with a checkpoint that contains the metadata of all groups, which is
+//! everything except their entries. An old segment is therefore needed only for its live entries.
+//! Segments are dropped oldest first, and [`Log::reclaim`] moves the few live entries that prevent
+//! the oldest segments from being dropped.
 //!
 //! # Recovery
-//! A record says up to which offset its segment was durable when it was written.
-//! [`SharedLog::open`] truncates the newest segment at its first bad record, as a crash may have
-//! torn it. But if a later record proves that the bad one had been durable, acknowledged data is
-//! damaged, and opening fails. It also fails if the newest segment is missing, or has lost records
-//! that [`SharedLog::mark_end`] has seen.
+//! Each record stores the offset up to which its segment was durable when the record was written.
+//! [`SharedLog::open`] truncates the newest segment at the first invalid record, because a crash
+//! may have torn that record. However, if a later record proves that the invalid record was once
+//! durable, then acknowledged data has been corrupted and opening fails. Opening also fails if the
+//! newest segment is missing, or if it has lost records that [`SharedLog::mark_end`] recorded as
+//! durable.
 //!
 //! # Failures
-//! After a failed write or sync it is unknown what the disk holds, so every call returns an error
-//! until the log is opened again. There is one exception: if a new segment cannot be created, as on
-//! a full disk, nothing was written, and the same write can be tried again.
+//! After a failed write or sync, the state of the disk is unknown, so every call returns an error
+//! until the log is reopened. The one exception is a failure to create a new segment, for example
+//! because the disk is full. Nothing has been written in that case, so the same write can be
+//! retried.
 
 mod end_marker;
 mod format;
@@ -59,21 +63,21 @@ pub use self::format::{RECORD_BYTES_MAX, records_end};
 /// The allowed values of [`LogOptions::segment_bytes`].
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4_096..=1 << 30;
 
-/// How a [`SharedLog`] uses disk and memory.
+/// The disk and memory settings of a [`SharedLog`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// The length of a segment file, from 4 KiB to 1 GiB. A record that does not fit gets a
-    /// longer segment. On a nearly full disk, the log is opened with a shorter one.
+    /// The length of a segment file, from 4 KiB to 1 GiB. A record that does not fit is given a
+    /// longer segment. If the disk is nearly full, the log opens with a shorter segment.
     pub segment_bytes: u64,
-    /// The size of all files above which [`Log::reclaim`] moves entries to free old segments. At
-    /// least four segments.
+    /// The total file size above which [`Log::reclaim`] moves entries to free old segments. It must
+    /// be at least the size of four segments.
     pub budget_bytes: u64,
-    /// Memory for the data of recent entries, with 64 bytes added for each. The index takes another
-    /// 24 bytes for every entry of the log.
+    /// The memory budget for caching recent entries. Each entry counts as its data size plus 64
+    /// bytes. The index uses another 24 bytes for every entry in the log.
     pub cache_bytes: u64,
-    /// Whether background threads fill the next segment with zeros before it is needed, remove old
-    /// segments, and prefetch and evict them. Simulations, which have to be deterministic, turn it
-    /// off.
+    /// Whether background threads fill the next segment with zeros ahead of time, and remove,
+    /// prefetch and evict old segments. Simulations turn this off because they must be
+    /// deterministic.
     pub prefill: bool,
 }
 
@@ -106,9 +110,10 @@ impl LogOptions {
     }
 }
 
-/// The shared log of a node on a [`Disk`]. See the documentation of the module.
+/// A node's shared log, stored on a [`Disk`]. See the module documentation for details.
 ///
-/// One thread writes at a time. [`Log::sync`] does not block writes, and readers wait for neither.
+/// Only one thread writes at a time. [`Log::sync`] does not block writes, and readers are not
+/// blocked by writes or syncs.
 #[derive(Debug)]
 pub struct SharedLog<D: Disk> {
     disk: D,
@@ -116,52 +121,53 @@ pub struct SharedLog<D: Disk> {
     budget_bytes: u64,
     index: RwLock<Index<D::File>>,
     writer: Mutex<Writer<D::File>>,
-    /// Held during a sync, because the kernel reports an error to only one of two concurrent
-    /// callers.
+    /// A lock that serializes syncs, because the kernel reports an error to only one of two
+    /// concurrent callers.
     syncing: Mutex<()>,
     pool: SegmentPool<D>,
-    /// `None` without background threads.
+    /// The page cache manager, or `None` if background threads are disabled.
     page_cache: Option<PageCache<D::File>>,
     end_marker: EndMarker,
-    /// The first failure, after which the log returns errors only.
+    /// The first failure. Once it is set, the log only returns errors.
     stopped: OnceLock<String>,
 }
 
 impl<D: Disk> SharedLog<D> {
-    /// Opens the log in `dir`, or creates it. The caller makes sure that no other process uses it
-    /// ([`crate::data_dir::DataDir`]).
+    /// Opens the log in `dir`, creating it if necessary. The caller must ensure that no other
+    /// process is using the log (see [`crate::data_dir::DataDir`]).
     ///
     /// # Errors
-    /// [`LogError::Corrupt`] if durable data is damaged or missing, [`LogError::Disk`] if the disk
-    /// fails or a newer version of Flin wrote the log, [`LogError::Refused`] if the options are
-    /// invalid.
+    /// Returns [`LogError::Corrupt`] if durable data is corrupted or missing, [`LogError::Disk`] if
+    /// the disk fails or a newer version of Flin wrote the log, and [`LogError::Refused`] if the
+    /// options are invalid.
     pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self> {
         recovery::open(disk, dir, &options, Sizing::Fixed, D::remove)
     }
 
-    /// Gives [that advice](DiskFile::expect_unsynced_writes) for each segment from now on.
+    /// Tells the active segment and all future segments to [expect unsynced
+    /// writes](DiskFile::expect_unsynced_writes).
     pub fn expect_unsynced_writes(&self) {
         let mut writer = self.writer();
         writer.is_rarely_synced = true;
         writer.active.file.expect_unsynced_writes();
     }
 
-    /// What a sync would have to write now.
+    /// Returns the number of bytes that have been written but not yet synced.
     pub fn unsynced_bytes(&self) -> u32 {
         let writer = self.writer();
         writer.position.saturating_sub(writer.active.synced())
     }
 
-    /// Notes outside of the segments how far the log is durable, so that opening notices if any of
-    /// that is lost. Each new segment is noted without this call. It renames a file, and syncs
-    /// nothing.
+    /// Records the log's durable end outside the segments, so that the next open detects any loss
+    /// of durable data. New segments are recorded automatically. This only renames a file and does
+    /// not sync anything.
     pub fn mark_end(&self) {
         let active = self.writer().active.clone();
         self.mark_end_of(&active);
     }
 
-    /// Whether [`SharedLog::mark_end`] is sure to have nothing to do. This does not wait for a
-    /// write.
+    /// Returns true if [`SharedLog::mark_end`] is certain to have nothing to do. Returns false
+    /// instead of waiting if a write is in progress.
     pub fn is_end_marked(&self) -> bool {
         let end = self.writer.try_lock().map(|writer| Self::synced_end(&writer.active));
         end.is_ok_and(|end| self.end_marker.position() >= Some(end))
@@ -197,24 +203,26 @@ impl<D: Disk> SharedLog<D> {
 
     /// Stops the log because of `error`, and returns the error.
     fn stop(&self, error: LogError) -> LogError {
-        // Later failures are consequences of the first one, which is kept.
+        // Keep the first failure, because later failures are only its consequences.
         let _ = self.stopped.set(error.to_string());
         error
     }
 
-    /// Makes `segment` durable up to `position`, unless it is already.
+    /// Makes `segment` durable up to `position`, unless it already is.
     fn sync_segment(&self, segment: &Segment<D::File>, position: u32) -> Result<()> {
         let _one_at_a_time = self.syncing.lock().expect("no thread panicked in a sync");
         self.check()?;
         if segment.synced() >= position || is_active(Bug::SkipSync) {
             return Ok(());
         }
+
         let synced = segment.file.sync_data();
         let synced = if is_active(Bug::IgnoreSyncError) { Ok(()) } else { synced };
         synced.map_err(|source| {
             let act = format!("sync the log segment {}", segment.path.display());
             self.stop(LogError::Disk { act, source })
         })?;
+
         segment.mark_synced(position);
         Ok(())
     }
@@ -254,7 +262,8 @@ impl<D: Disk> Log for SharedLog<D> {
         self.check()?;
         let log = self.index();
         log.check_range(group, log.base(group), index)?;
-        // For a group that was never hosted only index zero is in range, and its term is zero.
+        // For a group that was never hosted here, only index zero is in range, and its term is
+        // zero.
         Ok(log.groups.get(&group).and_then(|group| group.term(index)).unwrap_or_default())
     }
 

@@ -1,12 +1,14 @@
-//! Decides which segments are in the page cache, on a thread of its own.
+//! Controls which segments are in the page cache, using a dedicated thread.
 //!
-//! **Eviction.** Old segments are rarely read. In the page cache they would push out the engine's
-//! tables, and the kernel would free them by the hundreds of megabytes, which stalls some virtual
-//! machines. So each new segment takes the pages of an old one.
+//! **Eviction.** Old segments are rarely read. If they stayed in the page cache, they would push
+//! out the engine's tables, and the kernel would eventually free them hundreds of megabytes at a
+//! time, which stalls some virtual machines. So whenever a new segment is created, an old segment
+//! is evicted to free up pages for it.
 //!
-//! **Prefetching.** The entries of one group are scattered over all segments. From a cold disk, a
-//! megabyte of them takes hundreds of random reads, and the Raft thread would send no heartbeat
-//! meanwhile. A whole segment is one sequential read, and has the entries of all groups.
+//! **Prefetching.** A group's entries are scattered across all segments. On a cold disk, reading a
+//! megabyte of them takes hundreds of random reads, during which the Raft thread would send no
+//! heartbeats. Reading a whole segment takes one sequential read and fetches the entries of all
+//! groups.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
@@ -17,21 +19,23 @@ use flin_storage::disk::DiskFile;
 use super::index::{EntrySource, Index};
 use super::segment::{Prefetch, Segment};
 
-/// How many of the newest segments stay cached, for readers that are a little behind.
+/// The number of recent segments that stay cached for readers that are slightly behind.
 const CACHED_SEGMENTS: usize = 4;
-/// The same when the log is opened: about what is applied again after a crash.
+/// The number of recent segments that stay cached when the log is opened. This is roughly the
+/// amount of log that is reapplied after a crash.
 pub(super) const REPLAYED_SEGMENTS: usize = 10;
 
-/// How much of the log is read before it is needed.
+/// The number of log bytes to prefetch ahead of a reader.
 const AHEAD_BYTES: u64 = 64 << 20;
 const QUEUED_MAX: usize = 64;
 const READ_BYTES: usize = 1 << 20;
 
-/// The thread, and its queue. Each segment is read once: if the kernel drops it again, readers wait
-/// for the disk.
+/// The background thread and its job queue. Each segment is prefetched only once, so if the kernel
+/// drops it from the cache afterward, readers have to wait for the disk.
 #[derive(Debug)]
 pub(super) struct PageCache<F> {
-    /// Started by the first job. `None` if that failed.
+    /// The thread, which is started for the first job. The value is `None` if the thread could not
+    /// be started.
     running: OnceLock<Option<Running<F>>>,
 }
 
@@ -60,8 +64,8 @@ impl<F: DiskFile> PageCache<F> {
         PageCache { running: OnceLock::new() }
     }
 
-    /// Evicts the segment that the newest one has made old. Without a thread, or while its queue is
-    /// full, that is left to the kernel.
+    /// Evicts the segment that has just dropped out of the most recent segments. If there is no
+    /// thread or its queue is full, eviction is left to the kernel.
     pub fn evict_old(&self, index: &Index<F>) {
         if let Some(old) = index.segments.values().nth_back(CACHED_SEGMENTS)
             && let Some(Running { queue, .. }) = self.running.get_or_init(Running::start)
@@ -70,31 +74,35 @@ impl<F: DiskFile> PageCache<F> {
         }
     }
 
-    /// Ends `sources` before the first one in a sealed segment that is not prefetched, and
-    /// prefetches from there on.
+    /// Truncates `sources` at the first entry in a sealed segment that has not been prefetched, and
+    /// starts prefetching from that segment.
     pub fn cut_at_cold(&self, index: &Index<F>, sources: &mut Vec<EntrySource<F>>) {
         let Some((active, _)) = index.segments.last_key_value() else { return };
         let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {
-            EntrySource::Stored(_, _, it) if it.sequence < *active => Some((at, it)),
+            EntrySource::Stored(_, _, segment) if segment.sequence < *active => Some((at, segment)),
             _ => None,
         });
+
+        // If every segment is already prefetched, keep reading ahead from the last one.
         let cold = sealed.clone().find(|(_, segment)| !segment.is_prefetched());
         if let Some((_, next)) = cold.or(sealed.last()) {
             let following = index.segments.range(next.sequence..*active);
             self.prefetch(following.map(|(_, usage)| &usage.segment));
         }
+
         sources.truncate(cold.map_or(usize::MAX, |(at, _)| at));
     }
 
-    /// Queues the first of `segments`, and those that follow it closely.
+    /// Queues `segments` for prefetching, in order, until they cover `AHEAD_BYTES`.
     fn prefetch<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment<F>>>) {
         let Some(Running { queue, .. }) = self.running.get_or_init(Running::start) else {
-            // Without a thread readers wait for the disk.
+            // Without a thread, let readers go ahead and wait for the disk themselves.
             for segment in segments {
                 segment.advance_prefetch(Prefetch::Done);
             }
             return;
         };
+
         let mut bytes = 0;
         for segment in segments {
             if segment.advance_prefetch(Prefetch::Queued)
@@ -124,7 +132,8 @@ fn run<F: DiskFile>(queued: &Receiver<(Job, Weak<Segment<F>>)>) {
         let Some(segment) = segment.upgrade() else { continue };
         match job {
             Job::Prefetch => prefetch(&segment),
-            // The Raft thread counts on finding it there, or readers of values do.
+            // The Raft thread expects a prefetched segment to stay cached, and readers of values
+            // expect the same of a kept segment.
             Job::Evict if segment.is_prefetched() || segment.is_kept() => {}
             Job::Evict => segment.file.evict(),
         }
@@ -133,7 +142,7 @@ fn run<F: DiskFile>(queued: &Receiver<(Job, Weak<Segment<F>>)>) {
 
 fn prefetch<F: DiskFile>(segment: &Segment<F>) {
     let mut buffer = vec![0; READ_BYTES];
-    // Whoever reads the entries meets the same error, and reports it.
+    // Ignore errors here. The reader of the entries will hit the same error and report it.
     let _ = (0..segment.length).step_by(READ_BYTES).try_for_each(|offset| {
         let length = (segment.length - offset).min(READ_BYTES as u64);
         segment.file.read_at(&mut buffer[..length as usize], offset)

@@ -1,9 +1,9 @@
-//! The payload of a record: the edits of one write, as bytes. Persisted: keep stable, or raise the
-//! format of [`super::format`].
+//! The encoding of a record's payload, which contains the edits of one write. The encoding is
+//! persisted, so keep it stable or raise the format in [`super::format`].
 //!
-//! Every operation begins with a tag (u8) and its group (u16). Numbers are little-endian. An entry
-//! has a checksum of its own, which also covers its group and index, so that a single entry can be
-//! read and verified without the rest of the record.
+//! Every operation begins with a tag (u8) and its group (u16). Integers are little-endian. Each
+//! entry has its own checksum, which also covers the entry's group and index, so a single entry can
+//! be read and verified without the rest of the record.
 
 use bytes::{Buf, Bytes};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
@@ -11,26 +11,27 @@ use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, LogEdit};
 
 use super::metadata::{Change, GroupMetadata};
 
-/// The header of an entry, before its data: checksum, term, kind, length.
+/// The length of the header that precedes an entry's data. The header contains the checksum, term,
+/// kind and data length.
 pub(super) const ENTRY_HEADER_BYTES: usize = 17;
 
-/// An operation as it is decoded from a record.
+/// An operation that was decoded from a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// Any [`LogEdit`] but an append. A compaction includes the term of its index, because the
-    /// entry itself may be gone when the log is replayed.
+    /// Any [`LogEdit`] other than an append. A compaction includes the term at its index, because
+    /// the entry itself may be gone by the time the log is replayed.
     Change { group: GroupId, change: Change },
     /// See [`LogEdit::Append`].
     Append { group: GroupId, first: LogIndex, entries: Vec<EntryHeader> },
-    /// Entries that were copied from an old segment, so that it can be dropped.
+    /// Entries that were copied out of an old segment so that the segment can be dropped.
     Moved { group: GroupId, first: LogIndex, entries: Vec<EntryHeader> },
-    /// A group's metadata, in the checkpoint that a segment begins with.
+    /// A group's metadata, as part of the checkpoint at the start of a segment.
     Checkpoint { group: GroupId, metadata: GroupMetadata },
-    /// The end of the checkpoint. A log without groups has nothing before it.
+    /// The end of the checkpoint. In a log without groups, this is the checkpoint's only operation.
     CheckpointEnd,
 }
 
-/// Where an entry is in its payload.
+/// An entry's term and its position within the payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryHeader {
     pub term: Term,
@@ -111,6 +112,7 @@ impl Encoder {
         let first = entries.first().map_or(0, |entry| entry.index.0);
         self.put(tag, group, &[first, entries.len() as u64]);
         let out = &mut self.bytes;
+
         for entry in entries {
             let header = out.len();
             self.entry_offsets.push(header);
@@ -120,20 +122,22 @@ impl Encoder {
                 EntryKind::Command => 0,
                 EntryKind::Configuration => 1,
             });
-            // The caller refuses records longer than RECORD_BYTES_MAX, so this length is never
+            // The caller rejects records longer than `RECORD_BYTES_MAX`, so this length is never
             // truncated.
             out.extend_from_slice(&(entry.data.len() as u32).to_le_bytes());
             out.extend_from_slice(&entry.data);
+
+            // Fill in the checksum, for which space was reserved at the start of the header.
             let crc = entry_checksum(group, entry.index, &out[header + 4..]);
             out[header..header + 4].copy_from_slice(&crc.to_le_bytes());
         }
     }
 }
 
-/// Decodes one entry. `bytes` begin with its header and may go on after its data.
+/// Decodes one entry. `bytes` must begin with the entry's header and may extend past its data.
 ///
 /// # Errors
-/// If the bytes are not this entry.
+/// Fails if the bytes are not a valid entry for this group and index.
 pub(super) fn decode_entry(
     group: GroupId,
     index: LogIndex,
@@ -149,6 +153,7 @@ pub(super) fn decode_entry(
     if crc != entry_checksum(group, index, whole) {
         return Err("the entry's checksum does not match");
     }
+
     let kind = match kind {
         0 => EntryKind::Command,
         1 => EntryKind::Configuration,
@@ -168,11 +173,11 @@ fn entry_checksum(group: GroupId, index: LogIndex, after_crc: &[u8]) -> u32 {
     crc.finalize()
 }
 
-/// Decodes the operations of a record whose checksum was right.
+/// Decodes the operations in a record whose checksum has been verified.
 ///
 /// # Errors
-/// If an operation is unknown or cut short. Since the checksum was right, a newer version of Flin
-/// or a bug wrote it.
+/// Fails if an operation is unknown or truncated. Since the checksum matched, this means that the
+/// record was written by a newer version of Flin or as the result of a bug.
 pub(super) fn decode(payload: &[u8]) -> Result<Vec<Operation>, String> {
     let mut decoder = Decoder { payload_bytes: payload.len(), rest: payload };
     let mut operations = Vec::new();
@@ -187,12 +192,12 @@ pub(super) fn decode(payload: &[u8]) -> Result<Vec<Operation>, String> {
 
 struct Decoder<'a> {
     payload_bytes: usize,
-    /// What is not decoded yet.
+    /// The bytes that have not been decoded yet.
     rest: &'a [u8],
 }
 
 impl Decoder<'_> {
-    /// Where the rest begins in the payload.
+    /// Returns the offset in the payload of the next byte to decode.
     fn offset(&self) -> usize {
         self.payload_bytes - self.rest.len()
     }
@@ -253,9 +258,10 @@ impl Decoder<'_> {
 
     fn entries(&mut self) -> Option<Vec<EntryHeader>> {
         let count = self.u64()?;
-        // A damaged count must not allocate more than the payload has room for.
-        let room = self.rest.len() / ENTRY_HEADER_BYTES;
-        let count = usize::try_from(count).ok().filter(|count| *count <= room)?;
+        // Bound the count by what the payload can hold, so that a corrupted count cannot cause a
+        // huge allocation.
+        let count_max = self.rest.len() / ENTRY_HEADER_BYTES;
+        let count = usize::try_from(count).ok().filter(|count| *count <= count_max)?;
 
         let mut entries = Vec::with_capacity(count);
         for _ in 0..count {
@@ -296,9 +302,11 @@ mod tests {
             LogEdit::Reset { group, index, term },
             LogEdit::Remove { group, replica },
         ];
+
         let mut encoder = Encoder::default();
         edits.iter().for_each(|edit| encoder.put_edit(edit, term));
         let Encoder { bytes, entry_offsets } = encoder;
+
         let headers = |lengths: [u32; 2]| {
             let pairs = entry_offsets.iter().zip(lengths);
             pairs.map(|(at, length)| EntryHeader { term, offset: *at as u32, length }).collect()
@@ -313,6 +321,7 @@ mod tests {
             changed(Change::Remove(replica)),
         ];
         assert_eq!(decode(&bytes), Ok(expected));
+
         let stored = Bytes::copy_from_slice(&bytes[entry_offsets[0]..]);
         assert_eq!(decode_entry(group, LogIndex(6), &stored), Ok(entry(6, b"six")));
         assert!(decode_entry(group, LogIndex(7), &stored).is_err(), "another index");
@@ -343,9 +352,11 @@ mod tests {
             last_term: Term(3),
             hard_state: HardState { term: Term(4), vote: ReplicaId(5), commit: LogIndex(6) },
         };
+
         let mut encoder = Encoder::default();
         encoder.put_checkpoint([(GroupId(4), metadata)].into_iter());
         let bytes = encoder.bytes;
+
         let expected =
             vec![Operation::Checkpoint { group: GroupId(4), metadata }, Operation::CheckpointEnd];
         assert_eq!(decode(&bytes), Ok(expected));

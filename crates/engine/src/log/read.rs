@@ -1,4 +1,5 @@
-//! Reading entries and terms: from the cache if possible, else with few reads from the segments.
+//! Reads entries from the cache where possible, and otherwise from the segments, using as few disk
+//! reads as possible.
 
 use bytes::Bytes;
 use flin_storage::disk::DiskFile;
@@ -8,14 +9,14 @@ use flin_storage::log::{Entry, LogError, Result};
 use super::index::EntrySource;
 use super::payload::decode_entry;
 
-/// Two entries with at most this many bytes between them are read at once.
+/// The maximum gap between two entries that are fetched with a single read.
 const GAP_BYTES_MAX: u64 = 4_096;
 
-/// The most bytes of a single read, unless one entry is longer.
+/// The maximum size of a single read, unless a single entry is larger.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// Returns the entries of `sources`, in order. A segment that is dropped meanwhile stays
-/// readable, because `sources` hold its file open.
+/// Reads the entries in `sources`, in order. A segment that is dropped in the meantime stays
+/// readable, because `sources` keeps its file open.
 pub(super) fn fetch(id: GroupId, sources: &[EntrySource<impl DiskFile>]) -> Result<Vec<Entry>> {
     let mut entries = Vec::with_capacity(sources.len());
     let mut rest = sources;
@@ -30,16 +31,18 @@ pub(super) fn fetch(id: GroupId, sources: &[EntrySource<impl DiskFile>]) -> Resu
     Ok(entries)
 }
 
-/// Appends a run of stored entries to `out`, with a single read.
+/// Fetches a run of stored entries with a single read and appends them to `out`.
 fn fetch_run(id: GroupId, run: &[EntrySource<impl DiskFile>], out: &mut Vec<Entry>) -> Result<()> {
     let Some(EntrySource::Stored(_, start, segment)) = run.first() else { return Ok(()) };
     let Some(EntrySource::Stored(_, last, _)) = run.last() else { return Ok(()) };
+
     let offset = u64::from(start.offset);
     let mut bytes = vec![0; (last.end() - offset) as usize];
     segment.file.read_at(&mut bytes, offset).map_err(|source| {
         let at = segment.display_offset(offset);
         LogError::Disk { act: format!("read {} bytes of the log at {at}", bytes.len()), source }
     })?;
+
     let bytes = Bytes::from(bytes);
     for source in run {
         let EntrySource::Stored(index, location, _) = source else { continue };
@@ -53,16 +56,17 @@ fn fetch_run(id: GroupId, run: &[EntrySource<impl DiskFile>], out: &mut Vec<Entr
     Ok(())
 }
 
-/// The number of sources, at least one, that a single read can fetch.
+/// Returns the number of leading `sources` that a single read can fetch, which is at least 1.
 fn run_length<F>(sources: &[EntrySource<F>]) -> usize {
     let Some(EntrySource::Stored(_, start, _)) = sources.first() else { return 1 };
+
     let mut end = start.end();
     let mut count = 1;
     for next in &sources[1..] {
         let EntrySource::Stored(_, location, _) = next else { break };
         let from = u64::from(location.offset);
         let to = location.end();
-        // Offsets of different segments, or of an entry that was moved, may be anywhere.
+        // The next entry can be at any offset if it is in a different segment or has been moved.
         if location.segment != start.segment || from < end {
             break;
         }

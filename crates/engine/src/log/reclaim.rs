@@ -1,17 +1,17 @@
-//! Reclaiming disk space: segments are dropped, oldest first, once no entry in them is live.
+//! Reclaims disk space by dropping segments, oldest first, once they have no live entries.
 //!
-//! **Purpose.** It keeps the log within its budget, although groups compact their entries at
-//! different speeds.
+//! **Purpose.** Reclaiming keeps the log within its budget even though groups compact their entries
+//! at different rates.
 //!
 //! **Invariant.** Segments are dropped in order, so the log is always a contiguous chain. A segment
-//! is needed only for its live entries, because every newer one begins with a checkpoint of all
-//! other state. Before a segment is dropped, the records that made its entries dead are durable, so
-//! a crash cannot bring back an entry whose data is gone.
+//! is needed only for its live entries, because every newer segment begins with a checkpoint of all
+//! other state. The records that made a segment's entries obsolete are synced before the segment is
+//! dropped, so a crash cannot bring back an entry whose data is gone.
 //!
-//! **Moving entries.** A group that is rarely written may keep a single entry in the oldest
-//! segment, and with it the whole log. So while the log is over its budget, the live entries of old
-//! segments are copied into the active one. This is done only for segments that are half dead or
-//! more, which frees at least as many bytes as it writes.
+//! **Moving entries.** A rarely written group may have a single live entry in the oldest segment,
+//! which prevents the whole log from shrinking. So while the log is over its budget, the live
+//! entries in old segments are copied into the active segment. This is only done for segments that
+//! are at least half dead, so it frees at least as many bytes as it writes.
 
 use std::sync::Arc;
 
@@ -26,10 +26,11 @@ use super::locations::EntryLocation;
 use super::read::fetch;
 use super::segment::Segment;
 
-/// The most bytes of entries that are moved while other writes wait.
+/// The maximum number of entry bytes to move in one step. The limit bounds how long other writes
+/// wait.
 const MOVE_BYTES_MAX: u64 = 1 << 20;
 
-/// The group and the index from which on entries are still to be moved.
+/// The group and index at which to resume moving entries.
 type Cursor = (GroupId, LogIndex);
 
 /// Consecutive entries of one group that are moved together.
@@ -41,7 +42,8 @@ struct Run<F> {
 impl<D: Disk> SharedLog<D> {
     pub(super) fn reclaim_segments(&self, budget_bytes: u64) -> Result<()> {
         self.check()?;
-        // Entries that this call moves itself are not moved again.
+        // Only consider segments older than the active one, so that this call never moves an entry
+        // twice.
         let newest = self.writer().active.sequence;
         loop {
             self.drop_dead_segments(budget_bytes)?;
@@ -57,13 +59,15 @@ impl<D: Disk> SharedLog<D> {
     fn drop_dead_segments(&self, budget_bytes: u64) -> Result<()> {
         let dead = {
             let writer = self.writer();
-            // The records that made the entries dead must be durable before the entries are gone.
+            // The records that made the entries obsolete must be durable before the entries are
+            // deleted.
             self.sync_segment(&writer.active, writer.position)?;
             self.index_mut().take_dead_segments()
         };
         if dead.is_empty() {
             return Ok(());
         }
+
         let free_bytes_max = budget_bytes.saturating_sub(self.index().segments_bytes());
         let (kept, dead): (Vec<_>, _) = dead.into_iter().partition(|segment| segment.is_kept());
         let renamed = kept.iter().try_for_each(|segment| set_aside(&self.disk, &segment.path));
@@ -73,19 +77,21 @@ impl<D: Disk> SharedLog<D> {
         })
     }
 
-    /// Copies the live entries of all segments up to `limit` into the active one. Other writes can
-    /// go on in between.
+    /// Copies the live entries of all segments up to `limit` into the active segment. The writer
+    /// lock is released between steps so that other writes can proceed.
     fn move_entries(&self, limit: u64) -> Result<()> {
         let mut cursor = Some((GroupId(0), LogIndex(0)));
         while let Some(from) = cursor {
             let mut writer = self.writer();
             self.check()?;
             let writer = &mut *writer;
+
             let (runs, next) = self.index().entries_to_move(from, limit);
             cursor = next;
             if runs.is_empty() {
                 continue;
             }
+
             writer.begin_record();
             let mut moved = Vec::new();
             for run in runs {
@@ -95,6 +101,8 @@ impl<D: Disk> SharedLog<D> {
                     moved.push((run.group, entry.index, entry.term, entry.data.len() as u32));
                 }
             }
+
+            // Write the copies, then point the index at their new locations.
             let offset = self.write_record(writer)?;
             let segment = writer.active.sequence;
             let mut index = self.index_mut();
@@ -112,7 +120,8 @@ impl<D: Disk> SharedLog<D> {
 }
 
 impl<F> Index<F> {
-    /// The last entry of each group that is not in the newest segments of at most `kept_bytes`.
+    /// Returns, for each group, the last entry that is stored outside the newest segments. The
+    /// newest segments are those that together fit in `kept_bytes`.
     pub(super) fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)> {
         let mut bytes = 0;
         let newest_old = self.segments.iter().rfind(|(_, usage)| {
@@ -120,16 +129,18 @@ impl<F> Index<F> {
             bytes > kept_bytes
         });
         let Some((limit, _)) = newest_old else { return Vec::new() };
+
         let old = self.groups.iter().filter_map(|(id, group)| {
-            // Entries that were moved are in newer segments than later ones, so a binary search
-            // would not do.
+            // A moved entry can be in a newer segment than the entries that follow it, so a binary
+            // search would not work.
             let newer = group.locations.iter().rev().position(|entry| entry.segment <= *limit)?;
             Some((*id, LogIndex(group.metadata.last.0 - newer as u64)))
         });
         old.collect()
     }
 
-    /// Takes out the oldest segments without live entries, but never the newest segment.
+    /// Removes the oldest segments that have no live entries from the index and returns them. The
+    /// newest segment is never removed.
     fn take_dead_segments(&mut self) -> Vec<Arc<Segment<F>>> {
         let mut dead = Vec::new();
         while self.segments.len() > 1
@@ -141,14 +152,14 @@ impl<F> Index<F> {
         dead
     }
 
-    /// The last segment whose live entries should be moved; `None` if the log is within its budget,
-    /// or if moving would write more than it frees.
+    /// Returns the last segment whose live entries should be moved. Returns `None` if the log is
+    /// within its budget or if moving entries would write more bytes than it frees.
     fn worth_moving(&self, newest: u64, budget_bytes: u64, free_bytes: u64) -> Option<u64> {
         if self.segments_bytes() + free_bytes <= budget_bytes {
             return None;
         }
 
-        // Finds the shortest prefix of the sealed segments of which at most half is live.
+        // Find the shortest prefix of the sealed segments that is at most half live.
         let mut bytes = 0;
         let mut live_bytes = 0;
         for (sequence, usage) in self.segments.range(..newest) {
@@ -161,8 +172,9 @@ impl<F> Index<F> {
         None
     }
 
-    /// Live entries in segments up to `limit`, beginning with the group and index `from`, and where
-    /// to continue. There is at least one if any are left.
+    /// Returns the next live entries to move out of the segments up to `limit`, starting at the
+    /// cursor `from`, along with the cursor at which to continue. Returns at least one entry if any
+    /// are left.
     fn entries_to_move(&self, from: Cursor, limit: u64) -> (Vec<Run<F>>, Option<Cursor>) {
         let mut runs: Vec<Run<F>> = Vec::new();
         let mut bytes = 0;
@@ -170,6 +182,7 @@ impl<F> Index<F> {
             let first = group.metadata.base.next();
             let start = if *id == from.0 { first.max(from.1) } else { first };
             let mut expected = None;
+
             for index in (start.0..=group.metadata.last.0).map(LogIndex) {
                 let location = group.locations.get(index).expect("within the log");
                 if location.segment > limit {
@@ -178,6 +191,7 @@ impl<F> Index<F> {
                 if bytes >= MOVE_BYTES_MAX {
                     return (runs, Some((*id, index)));
                 }
+
                 bytes += location.stored_bytes();
                 if expected != Some(index) {
                     runs.push(Run { group: *id, sources: Vec::new() });
@@ -198,7 +212,8 @@ mod tests {
     use super::*;
     use crate::log::index::SegmentUsage;
 
-    /// What is worth moving of segments of 100 bytes, in a log that is over its budget.
+    /// Returns the last segment worth moving in an over-budget log whose 100-byte segments have the
+    /// given `live_bytes`.
     fn prefix(live_bytes: &[u64]) -> Option<u64> {
         let mut index = Index::new(0);
         for (&live_bytes, sequence) in live_bytes.iter().zip(1..) {

@@ -1,22 +1,24 @@
-//! Opening the log after a restart.
+//! Recovers the log after a restart.
 //!
-//! **Purpose.** [`open`] rebuilds the index from the segments and continues the log in a new one.
+//! **Purpose.** [`open`] rebuilds the index from the segments and continues the log in a new
+//! segment.
 //!
-//! **Invariant.** Whatever was durable is read back, or opening fails: a node that loses a vote or
-//! an acknowledged entry must not take part in raft. Only records that never became durable may be
-//! missing.
+//! **Invariant.** Either all durable data is read back or opening fails, because a node that has
+//! lost a vote or an acknowledged entry must not take part in Raft. Only records that never became
+//! durable may be missing.
 //!
-//! **How.** Each header names the previous segment, so the newest segment leads to all others.
-//! Beginning a segment syncs the one before, so only the newest segment can have a torn end. It is
-//! truncated at its first bad record, unless a later record proves that the bad one had been
-//! durable: then it is damage and not a crash. So is a file that is shorter than its header says,
-//! and a log that ends before its [marker](super::end_marker). A refused log keeps all its
-//! segments.
+//! **How it works.** Each header identifies the previous segment, so the whole chain can be
+//! followed from the newest segment. Starting a new segment syncs the previous one, so only the
+//! newest segment can have a torn tail. That segment is truncated at its first invalid record,
+//! unless a later record proves that the invalid record was once durable, which indicates
+//! corruption rather than a crash. A file that is shorter than its header claims also indicates
+//! corruption, as does a log that ends before its [marker](super::end_marker). When a log is
+//! rejected, all of its segments are left in place.
 //!
-//! Two things are done before the log is used again, because the page cache can show what the disk
-//! does not have. The end of the newest segment is written and synced once more, since a sync may
-//! have failed before the restart. And new records go to a new segment, since bytes behind a torn
-//! end could later pass for records.
+//! The page cache can contain data that never reached the disk, so recovery takes two precautions
+//! before the log is used again. First, it rewrites and syncs the tail of the newest segment,
+//! because a sync may have failed before the restart. Second, it directs new records to a new
+//! segment, because the bytes after a torn tail could later be mistaken for records.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,25 +42,26 @@ use super::segment_pool::{SegmentPool, Sizing};
 use super::write::{SegmentLength, Writer, create_segment};
 use super::{LogOptions, SharedLog};
 
-/// A segment file whose header was read.
+/// A segment file whose header has been read.
 struct Opened<F> {
     header: Header,
     segment: Segment<F>,
 }
 
-/// The content of a segment, and where its valid records end.
+/// A segment's content and the range of its valid records.
 struct Tail {
     header: Header,
     bytes: Vec<u8>,
     /// The offset of the first record after the checkpoint.
     start: usize,
-    /// The offset after the last valid record.
+    /// The offset just past the last valid record.
     end: usize,
-    /// The offset below which everything was durable, as the records say.
+    /// The offset up to which the segment was durable, according to its records.
     synced: usize,
 }
 
-/// `discard` gets the files of segments that an interrupted reclaim or opening has left.
+/// Opens the log in `dir`, or creates it. `discard` is called for each segment file that an
+/// interrupted reclaim or open left behind.
 pub(super) fn open<D: Disk>(
     disk: D,
     dir: &Path,
@@ -67,23 +70,28 @@ pub(super) fn open<D: Disk>(
     discard: fn(&D, &Path) -> io::Result<()>,
 ) -> Result<SharedLog<D>> {
     options.validate()?;
+
     let failed = |source| LogError::Disk { act: format!("open the log {}", dir.display()), source };
     disk.create_dir(dir).map_err(failed)?;
     if let Some(parent) = dir.parent() {
         disk.sync_dir(parent).map_err(failed)?;
     }
     // A segment may have been renamed to a free file just before the process was killed. Without
-    // this sync a power failure could bring its old name back after the file was overwritten.
+    // this sync, a power failure could restore the old name after the file has been overwritten.
     disk.sync_dir(dir).map_err(failed)?;
+
     let names = disk.list(dir).map_err(failed)?;
     let mut found = BTreeMap::new();
     for sequence in names.iter().filter_map(|name| parse_segment_name(name)) {
         found.insert(sequence, open_segment(&disk, segment_path(dir, sequence), sequence)?);
     }
     let chain = take_chain(&mut found);
-    // An interrupted reclaim or opening leaves other files behind. If one of them had a live entry,
-    // that entry is found missing at the end of the replay.
+
+    // An interrupted reclaim or open can leave behind segments that are not part of the chain. If
+    // one of them contained a live entry, the check at the end of the replay reports that entry as
+    // missing.
     let unlinked: Vec<_> = found.into_values().map(|opened| opened.segment.path).collect();
+
     let mut index = Index::new(options.cache_bytes);
     let newest = replay_chain(chain, &mut index)?;
     let end_marker = EndMarker::find(&names);
@@ -92,9 +100,10 @@ pub(super) fn open<D: Disk>(
     for path in unlinked {
         discard(&disk, &path).map_err(failed)?;
     }
-    // A new log numbers its segments from one. If all segments of an earlier log were lost, its
-    // free files may hold records of segments with the same numbers, which would be valid here. So
-    // they are not recycled.
+
+    // A new log numbers its segments from 1. If all segments of an earlier log were lost, its free
+    // files may still contain records with the same sequence numbers, which would look valid in the
+    // new log. A new log therefore does not recycle existing free files.
     let recycle = newest.is_some();
     let pool = SegmentPool::open(&disk, dir, options, sizing, &names, recycle).map_err(failed)?;
 
@@ -107,7 +116,8 @@ pub(super) fn open<D: Disk>(
     };
     let first_bytes = pool.length_after(0);
     let (segment, position) = match create(first_bytes) {
-        // Only a log that is open can free space.
+        // Fall back to a short segment on a full disk, because the log can only free space once it
+        // is open.
         Err(LogError::Disk { source, .. })
             if source.kind() == io::ErrorKind::StorageFull && pool.short_bytes() < first_bytes =>
         {
@@ -115,10 +125,12 @@ pub(super) fn open<D: Disk>(
         }
         created => created?,
     };
+
     if header.sequence > header.previous + 1 {
         // The newest segment had no records and was replaced.
         disk.remove(&segment_path(dir, header.sequence - 1)).map_err(failed)?;
     }
+
     let active = Arc::new(segment);
     index.segments.insert(header.sequence, SegmentUsage::new(active.clone()));
     let log = SharedLog {
@@ -137,9 +149,10 @@ pub(super) fn open<D: Disk>(
     Ok(log)
 }
 
-/// Refuses a log whose `newest` segment ends before a position that was `durable`.
+/// Rejects a log whose `newest` segment ends before the position that is known to be `durable`.
 fn check_end(dir: &Path, newest: Option<&Tail>, durable: Option<Position>) -> Result<()> {
-    let end = newest.map(|it| Position { sequence: it.header.sequence, offset: it.end as u32 });
+    let end =
+        newest.map(|tail| Position { sequence: tail.header.sequence, offset: tail.end as u32 });
     let Some(durable) = durable.filter(|durable| end < Some(*durable)) else { return Ok(()) };
     let what = match end.filter(|end| end.sequence == durable.sequence) {
         Some(end) => format!("the records end at {}, and were durable up to here", end.offset),
@@ -149,7 +162,8 @@ fn check_end(dir: &Path, newest: Option<&Tail>, durable: Option<Position>) -> Re
     Err(LogError::Corrupt { place, what })
 }
 
-/// Takes the segments that are linked to the newest one out of `found`, oldest first.
+/// Removes the chain of segments that ends at the newest segment from `found`, and returns it
+/// oldest first.
 fn take_chain<F>(found: &mut BTreeMap<u64, Opened<F>>) -> Vec<Opened<F>> {
     let mut chain = Vec::new();
     let mut next = found.last_key_value().map(|(sequence, _)| *sequence);
@@ -167,11 +181,13 @@ fn open_segment<D: Disk>(disk: &D, path: PathBuf, sequence: u64) -> Result<Opene
         place: format!("{}:0", path.display()),
         what: what.to_owned(),
     };
+
     let file = disk.open(&path).map_err(failed)?;
     let length = file.len().map_err(failed)?;
     if length < HEADER_BYTES as u64 {
         return Err(corrupt("the file is shorter than a header"));
     }
+
     let mut bytes = [0; HEADER_BYTES];
     file.read_at(&mut bytes, 0).map_err(failed)?;
     let header = Header::decode(&bytes).map_err(|bad| match bad {
@@ -184,26 +200,31 @@ fn open_segment<D: Disk>(disk: &D, path: PathBuf, sequence: u64) -> Result<Opene
             ),
         )),
     })?;
+
     if header.sequence != sequence || header.previous >= sequence {
         return Err(corrupt("the header is that of another segment"));
     }
     if length < header.length.into() {
         return Err(corrupt(&format!("the file has {length} bytes instead of {}", header.length)));
     }
+
     Ok(Opened { header, segment: Segment::new(sequence, path, file, length, 0) })
 }
 
-/// Replays all segments into `index`. Returns the end of the newest one.
+/// Replays all segments into `index` and returns the tail of the newest segment.
 fn replay_chain<F: DiskFile>(chain: Vec<Opened<F>>, index: &mut Index<F>) -> Result<Option<Tail>> {
     let mut chain = chain.into_iter().peekable();
     let mut newest = None;
     while let Some(opened) = chain.next() {
         let end = chain.peek().map(|next| next.header.previous_end);
         newest = Some(replay_segment(opened, end, index)?);
+
+        // Keep only the most recent segments in the page cache.
         if let Some(old) = index.segments.values().nth_back(REPLAYED_SEGMENTS) {
             old.segment.file.evict();
         }
     }
+
     index.finish_replay().map_err(|what| {
         let place = match index.segments.first_key_value() {
             Some((_, usage)) => usage.segment.display_offset(0),
@@ -214,8 +235,9 @@ fn replay_chain<F: DiskFile>(chain: Vec<Opened<F>>, index: &mut Index<F>) -> Res
     Ok(newest)
 }
 
-/// Replays one segment. `end` is the end of its records as the next segment has it; the newest
-/// segment is read up to its torn end, if it has one.
+/// Replays one segment. `end` is the offset at which its records end, according to the next
+/// segment's header. The newest segment has no such offset, so it is read up to its last valid
+/// record.
 fn replay_segment<F: DiskFile>(
     Opened { header, segment }: Opened<F>,
     end: Option<u32>,
@@ -226,16 +248,19 @@ fn replay_segment<F: DiskFile>(
         place: segment.display_offset(offset as u64),
         what,
     };
+
     let length = end.map_or(segment.length, u64::from);
     if length > segment.length || length < HEADER_BYTES as u64 {
         let what = format!("the next segment says that this one ends at {length}");
         return Err(corrupt(segment.length as usize, what));
     }
+
     let mut bytes = vec![0; length as usize];
     segment.file.read_at(&mut bytes, 0).map_err(|source| LogError::Disk {
         act: format!("read {}", segment.path.display()),
         source,
     })?;
+
     let is_oldest = index.segments.is_empty();
     index.segments.insert(segment.sequence, SegmentUsage::new(segment.clone()));
 
@@ -243,6 +268,8 @@ fn replay_segment<F: DiskFile>(
     while tail.end < tail.bytes.len() {
         let offset = tail.end;
         let Some(frame) = frame_at(&tail.bytes, segment.sequence, offset) else {
+            // An invalid record is only a torn write if nothing proves that it was durable. Sealed
+            // segments and checkpoints are always durable.
             let promised_by = if end.is_some() || tail.start == 0 {
                 Some("segment")
             } else {
@@ -253,6 +280,7 @@ fn replay_segment<F: DiskFile>(
             let what = format!("a bad record, which a later {proof} says was durable");
             return Err(corrupt(offset, what));
         };
+
         let mut replay = Replay { index, segment: segment.sequence, offset };
         let replayed = decode(payload(&tail.bytes, offset, frame)).and_then(|operations| {
             if tail.start == 0 {
@@ -262,7 +290,8 @@ fn replay_segment<F: DiskFile>(
             }
         });
         replayed.map_err(|what| corrupt(offset, what))?;
-        // A file that ends within the padding of its last record is complete.
+
+        // A file that ends within the padding of its last record still counts as complete.
         tail.end = tail.bytes.len().min(offset + record_bytes(frame.length));
         tail.synced = tail.synced.max(frame.synced as usize);
         if tail.start == 0 {
@@ -270,6 +299,7 @@ fn replay_segment<F: DiskFile>(
             tail.synced = tail.end;
         }
     }
+
     if tail.start == 0 {
         return Err(corrupt(tail.end, "the segment has no checkpoint".to_owned()));
     }
@@ -277,18 +307,20 @@ fn replay_segment<F: DiskFile>(
     Ok(tail)
 }
 
-/// Makes the newest segment durable, and returns the header of the next one.
+/// Makes the newest segment durable and returns the header for the next segment.
 fn next_header<F: DiskFile>(index: &mut Index<F>, tail: &Tail) -> Result<Header> {
     let newest = tail.header;
     if tail.end == tail.start {
-        // The next segment replaces one without records. Otherwise each restart would leave a file.
+        // A segment without records is replaced by the next segment. Otherwise every restart would
+        // leave a file behind.
         index.segments.remove(&newest.sequence);
         return Ok(Header { sequence: newest.sequence + 1, ..newest });
     }
+
     let segment = &index.segments[&newest.sequence].segment;
     if tail.end > tail.synced {
-        // After a failed sync the page cache still has the bytes, but the kernel does not write
-        // them again by itself.
+        // After a failed sync, the bytes are still in the page cache, but the kernel does not retry
+        // writing them. Rewrite them explicitly.
         let unsynced = &tail.bytes[tail.synced..tail.end];
         let written = segment.file.write_at(unsynced, tail.synced as u64);
         written.and_then(|()| segment.file.sync_data()).map_err(|source| LogError::Disk {
@@ -313,7 +345,7 @@ mod tests {
     const GROUP: GroupId = GroupId(1);
     const DIR: &str = "/log";
 
-    /// A checkpoint of a group with so many entries.
+    /// Encodes a checkpoint of one group with the given number of entries.
     fn checkpoint(entries: u64) -> Vec<u8> {
         let metadata = GroupMetadata {
             record: GroupRecord::Hosted(ReplicaId(1)),
@@ -342,7 +374,7 @@ mod tests {
         edit(&LogEdit::Append { group: GROUP, entries })
     }
 
-    /// Opens a log whose only segment holds records with these payloads and right checksums.
+    /// Opens a log whose only segment contains records with these payloads and valid checksums.
     fn opened(payloads: &[Vec<u8>]) -> Result<SharedLog<MemoryDisk>, LogError> {
         let disk = MemoryDisk::new();
         let mut bytes =
@@ -353,6 +385,7 @@ mod tests {
             seal(&mut record, 1, bytes.len() as u32, 0);
             bytes.append(&mut record);
         }
+
         let dir = Path::new(DIR);
         disk.create_dir(dir).expect("an empty disk");
         let file = disk.create(&segment_path(dir, 1)).expect("an empty disk");
@@ -395,9 +428,11 @@ mod tests {
             let kind = EntryKind::Command;
             Entry { index, term, kind, data: bytes::Bytes::new() }
         };
+
         let falling = LogEdit::Append { group: GROUP, entries: vec![entry(6, 9), entry(7, 8)] };
         let what = corruption(&[checkpoint(0), edit(&falling)]);
         assert!(what.contains("falls from term 9 to 8 at entry 7"), "{what}");
+
         let moved = |entry: Entry| {
             let mut payload = Encoder::default();
             payload.put_moved(GROUP, &[entry]);
@@ -412,16 +447,18 @@ mod tests {
 
     #[test]
     fn segment_begins_with_checkpoints_and_nothing_else() {
-        // The first record goes with its segment when that is replaced: an entry in it would be
-        // lost.
+        // The first record is discarded when its segment is replaced, so an entry in that record
+        // would be lost.
         let mut more = appended(6);
         more.extend(checkpoint(0));
         let what = corruption(&[more]);
         assert!(what.contains("has more than a checkpoint"), "{what}");
+
         let mut unfinished = checkpoint(0);
         unfinished.truncate(unfinished.len() - 3);
         let what = corruption(&[unfinished]);
         assert!(what.contains("is not a checkpoint"), "{what}");
+
         let what = corruption(&[checkpoint(0), checkpoint(0)]);
         assert!(what.contains("is not the first record"), "{what}");
         assert!(opened(&[checkpoint(0), appended(6)]).is_ok());

@@ -1,5 +1,5 @@
-//! Replaying the records of the log into its index. Every operation is validated as it was when it
-//! was written.
+//! Replays log records into the index. Every operation is validated the same way as when it was
+//! written.
 
 use flin_storage::ids::{GroupId, LogIndex};
 
@@ -9,7 +9,7 @@ use super::locations::EntryLocation;
 use super::metadata::{self, Change};
 use super::payload::{EntryHeader, Operation};
 
-/// The replay of one record.
+/// The state for replaying one record.
 pub(super) struct Replay<'a, F> {
     pub index: &'a mut Index<F>,
     /// The sequence number of the record's segment.
@@ -19,8 +19,9 @@ pub(super) struct Replay<'a, F> {
 }
 
 impl<F> Replay<'_, F> {
-    /// Replays the first record of a segment, which is a checkpoint and nothing else. The index is
-    /// initialized from the oldest one; all others must agree with what was replayed before.
+    /// Replays a segment's first record, which must contain a checkpoint and nothing else. The
+    /// oldest segment's checkpoint initializes the index. Every later checkpoint must match the
+    /// state replayed so far.
     pub fn checkpoint(
         &mut self,
         mut operations: Vec<Operation>,
@@ -29,6 +30,7 @@ impl<F> Replay<'_, F> {
         if operations.pop() != Some(Operation::CheckpointEnd) {
             return Err("the segment's first record is not a checkpoint".to_owned());
         }
+
         let count = operations.len();
         for operation in operations {
             let Operation::Checkpoint { group, metadata } = operation else {
@@ -46,6 +48,7 @@ impl<F> Replay<'_, F> {
                 ));
             }
         }
+
         let replayed = self.index.groups.len();
         if count != replayed {
             return Err(format!(
@@ -55,7 +58,7 @@ impl<F> Replay<'_, F> {
         Ok(())
     }
 
-    /// Replays an operation of any other record.
+    /// Replays an operation from any record other than the checkpoint.
     pub fn operation(&mut self, operation: Operation) -> Result<(), String> {
         match operation {
             Operation::Change { group, change } => self.change(group, change),
@@ -67,6 +70,7 @@ impl<F> Replay<'_, F> {
                 let first_term = head.term;
                 let last_term = tail.term;
                 self.change(group, Change::Append { first, first_term, last, last_term })?;
+
                 for entry in &entries {
                     self.index.push(group, self.location(entry), None);
                 }

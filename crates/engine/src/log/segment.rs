@@ -9,20 +9,21 @@ pub(super) const KEPT_EXTENSION: &str = "values";
 /// An open segment file.
 #[derive(Debug)]
 pub(super) struct Segment<F> {
-    /// The sequence number. It is also in the file's name and header.
+    /// The sequence number, which also appears in the file's name and header.
     pub sequence: u64,
     pub path: PathBuf,
     pub file: F,
     /// The file's length, which is fixed when the segment is created.
     pub length: u64,
-    /// Everything below this offset is durable.
+    /// The offset up to which the segment is durable.
     synced: AtomicU32,
     prefetch: AtomicU8,
-    /// See [`super::kept`]. It is set under the lock of the index.
+    /// Whether the segment is kept (see [`super::kept`]). The flag is set while holding the index
+    /// lock.
     pub is_kept: AtomicBool,
 }
 
-/// How far a segment is on its way into the page cache.
+/// The progress of loading a segment into the page cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Prefetch {
     NotRequested,
@@ -46,7 +47,8 @@ impl<F> Segment<F> {
         self.prefetch.load(Ordering::Relaxed) == Prefetch::Done as u8
     }
 
-    /// Returns false if it was that far already.
+    /// Advances the prefetch state to `to`. Returns false if the segment had already reached that
+    /// state.
     pub fn advance_prefetch(&self, to: Prefetch) -> bool {
         self.prefetch.fetch_max(to as u8, Ordering::Relaxed) < to as u8
     }
@@ -55,28 +57,28 @@ impl<F> Segment<F> {
         self.prefetch.store(Prefetch::NotRequested as u8, Ordering::Relaxed);
     }
 
-    /// The offset below which everything is durable.
+    /// Returns the offset up to which the segment is durable.
     pub fn synced(&self) -> u32 {
         self.synced.load(Ordering::Acquire)
     }
 
-    /// Notes that everything below `offset` is durable.
+    /// Records that the segment is durable up to `offset`.
     pub fn mark_synced(&self, offset: u32) {
         self.synced.fetch_max(offset, Ordering::AcqRel);
     }
 
-    /// An offset in this segment as error messages show it: `<path>:<offset>`.
+    /// Formats an offset in this segment as `<path>:<offset>` for error messages.
     pub fn display_offset(&self, offset: u64) -> String {
         format!("{}:{offset}", self.path.display())
     }
 }
 
-/// The path of the segment with this sequence number.
+/// Returns the path of the segment with the given sequence number.
 pub(super) fn segment_path(dir: &Path, sequence: u64) -> PathBuf {
     dir.join(format!("{sequence:016}.log"))
 }
 
-/// The sequence number in a file's name; `None` if it is not the name of a segment.
+/// Parses the sequence number from a file name. Returns `None` if the name is not a segment name.
 pub(super) fn parse_segment_name(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".log").filter(|digits| digits.len() == 16)?;
     digits.parse().ok().filter(|sequence| *sequence > 0)

@@ -1,20 +1,21 @@
-//! Preallocated and recycled segment files, so that the writer does not wait when it needs a new
-//! segment.
+//! A pool of preallocated and recycled segment files, which saves the writer from waiting when it
+//! needs a new segment.
 //!
-//! - A file whose blocks were written before syncs several times faster than a newly allocated one,
-//!   because the file system does not have to commit its journal with every sync. So the files of
-//!   dropped segments are recycled, and a background thread fills new files with zeros before they
-//!   are needed.
-//! - The same thread removes the files that are not recycled, with a pause after each. A file
-//!   system that discards freed blocks takes tens of milliseconds for one, and holds up syncs
-//!   meanwhile. When a follower has caught up, the log drops a gigabyte at once.
+//! - A file whose blocks have been written before syncs several times faster than a newly allocated
+//!   file, because the file system does not have to commit its journal on every sync. The pool
+//!   therefore recycles the files of dropped segments, and a background thread fills new files with
+//!   zeros ahead of time.
+//! - The same thread removes the files that are not recycled, pausing after each one. On a file
+//!   system that discards freed blocks, removing a file takes tens of milliseconds and blocks syncs
+//!   during that time. The pauses matter because the log can drop a gigabyte in one go when a
+//!   follower catches up.
 //!
-//! The log of an embedded database [grows](Sizing::Growing) instead: most such databases are small,
-//! and are opened for a few writes.
+//! An embedded database's log [grows](Sizing::Growing) instead, because most embedded databases are
+//! small and are opened for only a few writes.
 //!
-//! A free file is called `spare-<number>`; it is renamed when it becomes a segment. Recycled files
-//! are not erased: the checksum of a record covers the sequence number of its segment, so old
-//! records do not pass for new ones.
+//! A free file is named `spare-<number>` and is renamed when it becomes a segment. Recycled files
+//! are not erased. A record's checksum covers its segment's sequence number, so old records cannot
+//! be mistaken for new ones.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -29,41 +30,45 @@ use super::LogOptions;
 use super::segment::Segment;
 use crate::disk::if_exists;
 
-/// Zeros written between two syncs of a new file. It is small, so that the log's own syncs do not
-/// wait long for these.
+/// The number of zero bytes written to a new file between two syncs. The value is small so that
+/// these syncs do not delay the log's own syncs for long.
 const FILL_BYTES: usize = 128 << 10;
 
-/// The pace at which the thread removes segments, unless the log grows faster.
+/// The rate at which the background thread removes segments, unless the log is growing faster than
+/// that.
 const REMOVED_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
 
-/// The length of the first segment of a growing log, and of any log on a nearly full disk. Such
-/// segments are never [kept](super::kept), so raising this length would delete values.
+/// The length of the first segment of a growing log, or of any log on a nearly full disk. Segments
+/// this short are never [kept](super::kept), so raising this length would cause stored values to be
+/// deleted.
 pub(super) const SHORT_SEGMENT_BYTES: u64 = 256 << 10;
-/// Each segment of a growing log is this many times as long as the previous one.
+/// The factor by which each segment of a growing log is longer than the previous one.
 const GROWTH_FACTOR: u64 = 8;
 
-/// How long the segments of a log are.
+/// The policy for choosing the length of a log's segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sizing {
     /// All segments have the usual length.
     Fixed,
-    /// Each time the log is opened, it starts with a short segment and grows to the usual length.
-    /// It has no free files until then, and leaves none behind.
+    /// The log starts with a short segment each time it is opened, and its segments then grow to
+    /// the usual length. It has no free files until then, and leaves no free files behind when it
+    /// is closed.
     Growing,
 }
 
-/// A file that can become a segment. What is in it does not matter.
+/// A file that can become a segment. Its content is irrelevant.
 #[derive(Debug)]
 pub(super) struct FreeFile<F> {
     pub path: PathBuf,
     pub file: F,
 }
 
-/// The free files, all of the usual segment length, and the thread that maintains them.
+/// The free files, which all have the usual segment length, and the thread that maintains them.
 #[derive(Debug)]
 pub(super) struct SegmentPool<D: Disk> {
     shared: Arc<Shared<D>>,
-    /// `None` if retired files are removed by the caller, as in a simulation.
+    /// The background thread, or `None` if the caller removes retired files itself, as in a
+    /// simulation.
     thread: Option<JoinHandle<()>>,
 }
 
@@ -73,37 +78,38 @@ struct Shared<D: Disk> {
     dir: PathBuf,
     segment_bytes: u64,
     sizing: Sizing,
-    /// The segments that one compaction drops. Each of their files that is not kept has to be
-    /// filled anew.
+    /// The maximum number of free files, which matches the number of segments that one compaction
+    /// drops. Every file that is not recycled has to be replaced by a newly filled one.
     free_files_max: usize,
     state: Mutex<State<D::File>>,
-    /// Tells the thread that there is something to do.
+    /// The condition variable that wakes the thread when there is work to do.
     changed: Condvar,
 }
 
 #[derive(Debug)]
 struct State<F> {
     free: Vec<FreeFile<F>>,
-    /// Files that were [released](SegmentPool::release), of the usual length too.
+    /// The files that were [released](SegmentPool::release). They also have the usual length.
     released: Vec<PathBuf>,
-    /// The number in the name of the next free file.
+    /// The number to use in the name of the next free file.
     next_number: u64,
-    /// Whether the thread should fill a file if none is free.
+    /// Whether the thread should prepare a new file when no file is free.
     refill: bool,
-    /// Dropped segments whose files the thread has to recycle or remove, oldest first.
+    /// The dropped segments whose files the thread still has to recycle or remove, oldest first.
     retired: Vec<Arc<Segment<F>>>,
-    /// The most bytes that free files may take: what the segments leave of the budget.
+    /// The maximum total size of the free files, which is the part of the budget that the segments
+    /// do not use.
     free_bytes_max: u64,
     /// See [`SegmentPool::limit_length`].
     length_max: u64,
-    /// An error of the thread, to be returned to the next caller of [`SegmentPool::retire`].
+    /// An error from the background thread, which the next call to [`SegmentPool::retire`] returns.
     failed: Option<io::Error>,
     closed: bool,
 }
 
 impl<D: Disk> SegmentPool<D> {
-    /// Opens the free files among `names`. Those that may not be recycled, or have another length,
-    /// are removed.
+    /// Opens the free files listed in `names`. Files that must not be recycled or have the wrong
+    /// length are removed.
     pub fn open(
         disk: &D,
         dir: &Path,
@@ -126,6 +132,7 @@ impl<D: Disk> SegmentPool<D> {
             failed: None,
             closed: false,
         };
+
         for name in names {
             let Some(number) = parse_free_file_name(name) else { continue };
             state.next_number = state.next_number.max(number + 1);
@@ -137,6 +144,7 @@ impl<D: Disk> SegmentPool<D> {
                 disk.remove(&path)?;
             }
         }
+
         let shared = Arc::new(Shared {
             disk: disk.clone(),
             dir: dir.to_path_buf(),
@@ -150,17 +158,18 @@ impl<D: Disk> SegmentPool<D> {
         Ok(SegmentPool { shared, thread })
     }
 
-    /// The usual length of a segment.
+    /// Returns the usual segment length.
     pub fn segment_bytes(&self) -> u64 {
         self.shared.segment_bytes
     }
 
-    /// The length of a short segment, unless the usual length is shorter.
+    /// Returns the length of a short segment, capped at the usual length.
     pub fn short_bytes(&self) -> u64 {
         SHORT_SEGMENT_BYTES.min(self.shared.segment_bytes)
     }
 
-    /// The length of the segment that follows one of `previous_bytes`, which is zero for the first.
+    /// Returns the length of the segment that follows a segment of `previous_bytes`. Pass zero to
+    /// get the length of the first segment.
     pub fn length_after(&self, previous_bytes: u64) -> u64 {
         let usual = self.shared.segment_bytes;
         if self.shared.sizing == Sizing::Fixed {
@@ -171,7 +180,8 @@ impl<D: Disk> SegmentPool<D> {
         grown.min(self.shared.state().length_max).clamp(self.short_bytes(), usual)
     }
 
-    /// Limits the new segments of a growing log to about `bytes`, and removes longer free files.
+    /// Limits the new segments of a growing log to about `bytes`, and removes any free files that
+    /// exceed the limit.
     pub fn limit_length(&self, bytes: u64) {
         let length_max = bytes.checked_ilog2().map_or(0, |exponent| 1 << exponent);
         self.shared.state().length_max = length_max;
@@ -180,14 +190,16 @@ impl<D: Disk> SegmentPool<D> {
         }
     }
 
-    /// The bytes of all free files.
+    /// Returns the total size of the free files.
     pub fn size_bytes(&self) -> u64 {
         self.shared.state().free.len() as u64 * self.shared.segment_bytes
     }
 
-    /// Returns a file of `length` bytes: a free one if it has that length, else a new one.
+    /// Returns a file of `length` bytes. Reuses a free file of that length if there is one, and
+    /// otherwise creates a new file.
     pub fn take(&self, length: u64) -> io::Result<FreeFile<D::File>> {
         if length != self.shared.segment_bytes {
+            // If the next segment will have the usual length, start preparing a file for it.
             let reaches_usual_length = self.length_after(length) == self.shared.segment_bytes;
             if self.shared.sizing == Sizing::Growing && reaches_usual_length {
                 self.shared.state().refill = true;
@@ -195,12 +207,14 @@ impl<D: Disk> SegmentPool<D> {
             }
             return self.shared.create(length);
         }
+
         let open = |path: &Path| {
             self.shared.disk.open(path).map(|file| FreeFile { path: path.to_owned(), file })
         };
         if let Some(free) = self.use_released(open)? {
             return Ok(free);
         }
+
         let free = {
             let mut state = self.shared.state();
             state.refill = true;
@@ -211,18 +225,19 @@ impl<D: Disk> SegmentPool<D> {
         free.map_or_else(|| self.shared.create(length), Ok)
     }
 
-    /// Lets the file at `path` become a segment before any other. It does not count towards the
-    /// budget.
+    /// Offers the file at `path` for reuse as a segment, ahead of any free file. The file does not
+    /// count towards the budget.
     pub fn release(&self, path: PathBuf) {
         self.shared.state().released.push(path);
     }
 
-    /// The bytes of the released files.
+    /// Returns the total size of the released files.
     pub fn released_bytes(&self) -> u64 {
         self.shared.state().released.len() as u64 * self.shared.segment_bytes
     }
 
-    /// Takes out a released file for `act`, unless that fails.
+    /// Takes a released file out of the pool and calls `act` on it. The file is put back if `act`
+    /// fails.
     pub fn use_released<T>(
         &self,
         act: impl FnOnce(&Path) -> io::Result<T>,
@@ -231,12 +246,12 @@ impl<D: Disk> SegmentPool<D> {
         if_exists(act(&path)).inspect_err(|_| self.release(path))
     }
 
-    /// Recycles the files of dropped segments as long as all free files take at most
-    /// `free_bytes_max`, and removes the others. The thread does so later; without one it is done
-    /// on return.
+    /// Recycles the files of dropped segments as long as the free files total at most
+    /// `free_bytes_max`, and removes the rest. The background thread does this asynchronously.
+    /// Without a thread, the work is done before the call returns.
     ///
     /// # Errors
-    /// If this failed, or the thread failed with files that were retired before.
+    /// Fails if the work fails, or if the thread failed on files that were retired earlier.
     pub fn retire(
         &self,
         dropped: Vec<Arc<Segment<D::File>>>,
@@ -248,6 +263,7 @@ impl<D: Disk> SegmentPool<D> {
             drop(state);
             return self.shared.recycle_or_remove(dropped);
         }
+
         state.retired.extend(dropped);
         self.shared.changed.notify_all();
         state.failed.take().map_or(Ok(()), Err)
@@ -259,8 +275,8 @@ impl<D: Disk> Drop for SegmentPool<D> {
         self.shared.state().closed = true;
         self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take() {
-            // It panics only if the lock is poisoned, and then the thread that poisoned it has
-            // reported that.
+            // The thread only panics if the lock is poisoned, and the thread that poisoned the lock
+            // has already reported its own panic.
             let _ = thread.join();
         }
         if self.shared.sizing == Sizing::Growing {
@@ -282,7 +298,7 @@ impl<D: Disk> Shared<D> {
     fn create(&self, length: u64) -> io::Result<FreeFile<D::File>> {
         let path = self.next_path(&mut self.state());
         let file = self.disk.create(&path)?;
-        // If the removal fails too, the file is removed when the log is opened.
+        // If the removal also fails, the file is removed the next time the log is opened.
         file.allocate(length).inspect_err(|_| drop(self.disk.remove(&path)))?;
         Ok(FreeFile { path, file })
     }
@@ -290,14 +306,14 @@ impl<D: Disk> Shared<D> {
     fn remove_free_files(&self) {
         let free = mem::take(&mut self.state().free);
         for FreeFile { path, .. } in free {
-            // If this fails, the file is removed when the log is opened.
+            // If this fails, the file is removed the next time the log is opened.
             let _ = self.disk.remove(&path);
         }
     }
 
-    /// What the thread does until the pool is closed. If filling a file fails, it is not tried
-    /// again before the next segment is needed: the disk is full or broken then, and the writer
-    /// reports it.
+    /// Runs the background thread until the pool is closed. If filling a file fails, the thread
+    /// does not retry until the next segment is needed. Such a failure means that the disk is full
+    /// or broken, which the writer will report.
     fn run(&self) {
         loop {
             let retired = {
@@ -306,6 +322,7 @@ impl<D: Disk> Shared<D> {
                 let due = self.due(&state);
                 state.retired.drain(..due).collect::<Vec<_>>()
             };
+
             if !retired.is_empty() {
                 if let Err(error) = self.recycle_or_remove(retired) {
                     self.state().failed = Some(error);
@@ -313,9 +330,12 @@ impl<D: Disk> Shared<D> {
                 self.pause();
                 continue;
             }
+
             if self.state().closed {
                 return;
             }
+
+            // There is nothing to retire, so the thread was woken to prepare a free file.
             self.state().refill = false;
             let Ok(free) = self.create(self.segment_bytes) else { continue };
             match self.fill(&free.file) {
@@ -327,9 +347,9 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// How many of the retired segments to take now: those that can be recycled, and one more.
-    /// Segments of another length do not count. They are never recycled, so that a pace would let
-    /// them pile up.
+    /// Returns the number of retired segments to process now, which covers all that can be recycled
+    /// plus one to remove. Segments of an unusual length do not count towards this limit. They are
+    /// never recycled, so pacing their removal would let them pile up.
     fn due(&self, state: &State<D::File>) -> usize {
         let lengths = state.retired.iter().map(|segment| segment.length).enumerate();
         let mut usual = lengths.filter(|(_, length)| *length == self.segment_bytes);
@@ -339,7 +359,7 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// Waits before the next removal, or until the writer takes a file.
+    /// Pauses before the next removal. The pause ends early if the writer takes a file.
     fn pause(&self) {
         let state = self.state();
         if !state.retired.is_empty() && !state.closed {
@@ -348,14 +368,14 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// Renames the files of dropped segments to free files if they are needed and fit, and removes
-    /// the others.
+    /// Turns the files of dropped segments into free files while the pool has capacity for them,
+    /// and removes the rest.
     fn recycle_or_remove(&self, dropped: Vec<Arc<Segment<D::File>>>) -> io::Result<()> {
         let mut recycled = Vec::new();
         for segment in dropped {
             let path = segment.path.clone();
             let length = segment.length;
-            // A reader may still hold the segment; its file must not be overwritten then.
+            // A reader may still hold the segment, in which case its file must not be overwritten.
             match Arc::into_inner(segment) {
                 Some(segment)
                     if length == self.segment_bytes
@@ -368,20 +388,22 @@ impl<D: Disk> Shared<D> {
                 _ => self.disk.remove(&path)?,
             }
         }
-        // The old name must be gone for good before the file is overwritten: if a crash brought it
-        // back, the new content would look like a damaged segment.
+
+        // The rename must be durable before the file is overwritten. If a crash restored the old
+        // name, the new content would look like a corrupted segment.
         self.disk.sync_dir(&self.dir)?;
         self.state().free.append(&mut recycled);
         Ok(())
     }
 
-    /// How many more files the pool can keep.
+    /// Returns the number of additional files that the pool can hold.
     fn room(&self, state: &State<D::File>) -> usize {
         let fitting = usize::try_from(state.free_bytes_max / self.segment_bytes);
         self.free_files_max.min(fitting.unwrap_or(usize::MAX)).saturating_sub(state.free.len())
     }
 
-    /// Writes zeros over the whole file. Returns false if the pool was closed before the end.
+    /// Fills the whole file with zeros. Returns false if the pool was closed before the file was
+    /// complete.
     fn fill(&self, file: &D::File) -> io::Result<bool> {
         let zeros = vec![0; FILL_BYTES];
         for at in (0..self.segment_bytes).step_by(FILL_BYTES) {
@@ -419,18 +441,21 @@ mod tests {
     const USUAL: u64 = 4_096;
     const OTHER: u64 = 2 * USUAL;
 
-    /// How many of the segments with these lengths are due, where the pool has room for two.
+    /// Returns how many retired segments with these lengths are due when the pool has capacity for
+    /// two files.
     fn due(lengths: &[u64], closed: bool) -> usize {
         let disk = MemoryDisk::new();
         let dir = Path::new("/log");
         disk.create_dir(dir).expect("a directory");
         let options = LogOptions { segment_bytes: USUAL, prefill: false, ..LogOptions::default() };
         let pool = SegmentPool::open(&disk, dir, &options, Sizing::Fixed, &[], true).expect("open");
+
         let segments = lengths.iter().zip(1..).map(|(&length, sequence)| {
             let FreeFile { path, file } = pool.take(length).expect("a file");
             Arc::new(Segment::new(sequence, path, file, length, 0))
         });
         let retired = segments.collect();
+
         let mut state = pool.shared.state();
         (state.retired, state.free_bytes_max, state.closed) = (retired, 2 * USUAL, closed);
         pool.shared.due(&state)

@@ -1,7 +1,7 @@
-//! Writing to the log.
+//! The log's write path.
 //!
-//! The edits of one call are validated, encoded into a single record and written with a single
-//! system call. Only then does the index change, so that readers never see what could not be
+//! All edits in one call are validated, encoded into a single record and written with a single
+//! system call. The index is only updated afterward, so readers never see edits that failed to be
 //! written.
 
 use std::collections::HashMap;
@@ -23,29 +23,30 @@ use super::segment::{Segment, segment_path};
 use super::segment_pool::SegmentPool;
 use crate::disk::{MAPPED_BLOCK_BYTES, MAPPED_WRITE_BYTES_MAX};
 
-/// The most bytes that an edit takes besides its entries.
+/// The maximum encoded size of an edit, excluding its entries.
 const EDIT_BYTES: usize = 64;
 
-/// The unit of the page cache.
+/// The size of a page in the page cache.
 const PAGE_BYTES: u64 = 4_096;
 
-/// The record buffer is freed after use if it grew beyond this.
+/// The capacity above which the record buffer is freed after use.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
-/// The state of the writer. Its lock serializes all changes of the log.
+/// The writer's state. The lock around it serializes all changes to the log.
 #[derive(Debug)]
 pub(super) struct Writer<F> {
     /// The newest segment.
     pub active: Arc<Segment<F>>,
-    /// The offset of its next record.
+    /// The offset of the next record in the active segment.
     pub position: u32,
     /// See [`SharedLog::expect_unsynced_writes`].
     pub is_rarely_synced: bool,
-    /// The record that is being encoded: room for its frame, then its payload.
+    /// The record being encoded, which consists of space for the frame followed by the payload.
     pub record: Encoder,
-    /// For each edit of the current write its group, its change, and the group's metadata after it.
+    /// The group, the change and the resulting group metadata for each edit in the current write.
     planned: Vec<(GroupId, Change, GroupMetadata)>,
-    /// The metadata after the last planned edit of each group, for the edits that follow.
+    /// Each group's metadata after its last planned edit. Later edits in the same write are
+    /// validated against it.
     latest: HashMap<GroupId, GroupMetadata>,
 }
 
@@ -76,20 +77,24 @@ impl<F> Writer<F> {
     fn plan(&mut self, index: &Index<F>, edits: &[LogEdit]) -> Result<()> {
         self.planned.clear();
         self.latest.clear();
+
         let mut bytes = 0;
         for (at, edit) in edits.iter().enumerate() {
             bytes += EDIT_BYTES + entries_bytes(edit);
             let (id, change) = Change::from_edit(edit).map_err(LogError::Refused)?;
+
             let before = self.latest.get(&id).copied().or_else(|| index.metadata(id));
             let term_of = |entry| {
                 term_in(&edits[..at], id, entry).or_else(|| index.groups.get(&id)?.term(entry))
             };
             let after = metadata::apply(id, before, change, term_of).map_err(LogError::Refused)?;
+
             if at + 1 < edits.len() {
                 self.latest.insert(id, after);
             }
             self.planned.push((id, change, after));
         }
+
         if bytes > RECORD_BYTES_MAX {
             let what = format!("{bytes} bytes at once, the limit is {RECORD_BYTES_MAX}");
             return Err(LogError::Refused(what));
@@ -97,10 +102,12 @@ impl<F> Writer<F> {
         Ok(())
     }
 
-    /// Applies the planned edits, whose record is at `offset`, to the index.
+    /// Applies the planned edits to the index. `offset` is the offset of the record that contains
+    /// them.
     fn publish(&self, index: &mut Index<F>, edits: &[LogEdit], offset: u32) {
         let mut entry_offsets = self.record.entry_offsets.iter();
         let has_cache = index.eviction.bytes_max > 0;
+
         for (edit, (id, change, metadata)) in edits.iter().zip(&self.planned) {
             index.update(*id, *change, *metadata);
             let LogEdit::Append { entries, .. } = edit else { continue };
@@ -113,6 +120,7 @@ impl<F> Writer<F> {
                 };
                 index.push(*id, location, has_cache.then(|| (entry.kind, entry.data.clone())));
             }
+
             if has_cache {
                 index.eviction.evict(&mut index.groups, *id, metadata.last);
             }
@@ -125,7 +133,8 @@ fn entries_bytes(edit: &LogEdit) -> usize {
     entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.data.len()).sum()
 }
 
-/// The term of an entry that earlier edits of the same write append.
+/// Returns the term of the entry at `index`, if one of the earlier `edits` in the same write
+/// appends that entry.
 fn term_in(edits: &[LogEdit], id: GroupId, index: LogIndex) -> Option<Term> {
     edits.iter().rev().find_map(|edit| match edit {
         LogEdit::Append { group, entries } if *group == id => {
@@ -143,30 +152,36 @@ impl<D: Disk> SharedLog<D> {
         if edits.is_empty() {
             return Ok(());
         }
+
         let writer = &mut *writer;
         writer.plan(&self.index(), edits)?;
+
         writer.begin_record();
         for (edit, (_, _, metadata)) in edits.iter().zip(&writer.planned) {
             writer.record.put_edit(edit, metadata.base_term);
         }
+
         let offset = self.write_record(writer)?;
         writer.publish(&mut self.index_mut(), edits, offset);
         Ok(())
     }
 
-    /// Writes the record in the writer's buffer, and returns its offset in the active segment.
+    /// Writes the record in the writer's buffer and returns the record's offset in the active
+    /// segment.
     pub(super) fn write_record(&self, writer: &mut Writer<D::File>) -> Result<u32> {
         let length = record_bytes(writer.record.bytes.len() - FRAME_BYTES);
         if u64::from(writer.position) + length as u64 > writer.active.length {
             let wanted_bytes = self.pool.length_after(writer.active.length);
             self.rotate(writer, SegmentLength { wanted_bytes, record_bytes: length })?;
         }
+
         let active = &writer.active;
         let offset = writer.position;
         seal(&mut writer.record.bytes, active.sequence, offset, active.synced());
-        // To write a part of a page that it has not cached, the kernel first reads that page from
-        // the disk. So the first write to a page fills the rest of it with zeros. A mapping needs a
-        // whole block.
+
+        // The kernel has to read an uncached page from disk before it can write part of that page.
+        // To avoid the read, the first write to a page fills the rest of the page with zeros. With
+        // a mapping, the whole block has to be filled.
         let is_mapped = writer.is_rarely_synced && length <= MAPPED_WRITE_BYTES_MAX;
         let mask = if is_mapped { MAPPED_BLOCK_BYTES as u64 } else { PAGE_BYTES } - 1;
         let page_end = |at: u64| ((at + mask) & !mask).min(active.length);
@@ -175,6 +190,7 @@ impl<D: Disk> SharedLog<D> {
         if end > page_end(start) {
             writer.record.bytes.resize((page_end(end) - start) as usize, 0);
         }
+
         active.file.write_at(&writer.record.bytes, start).map_err(|source| {
             let act = format!("write {length} bytes to the log segment {}", active.path.display());
             self.stop(LogError::Disk { act, source })
@@ -183,9 +199,10 @@ impl<D: Disk> SharedLog<D> {
         Ok(offset)
     }
 
-    /// Syncs the active segment and replaces it by a new one.
+    /// Syncs the active segment and replaces it with a new one.
     pub(super) fn rotate(&self, writer: &mut Writer<D::File>, length: SegmentLength) -> Result<()> {
         self.sync_segment(&writer.active, writer.position)?;
+
         let header = Header::after(writer.active.sequence, writer.position);
         let stop = |error| self.stop(error);
         let (segment, position) =
@@ -193,10 +210,12 @@ impl<D: Disk> SharedLog<D> {
         if writer.is_rarely_synced {
             segment.file.expect_unsynced_writes();
         }
+
         writer.active = Arc::new(segment);
         writer.position = position;
         self.mark_end_of(&writer.active);
         self.index_mut().segments.insert(header.sequence, SegmentUsage::new(writer.active.clone()));
+
         if let Some(page_cache) = &self.page_cache {
             page_cache.evict_old(&self.index());
         }
@@ -204,30 +223,30 @@ impl<D: Disk> SharedLog<D> {
     }
 }
 
-/// The length of a new segment.
+/// The length requirements for a new segment.
 #[derive(Clone, Copy)]
 pub(super) struct SegmentLength {
     pub wanted_bytes: u64,
-    /// The length of the first record, which must fit in any case.
+    /// The length of the first record, which must fit regardless of `wanted_bytes`.
     pub record_bytes: usize,
 }
 
 impl SegmentLength {
-    /// The length of a segment for which no record is waiting.
+    /// Creates the length requirements for a segment that has no pending record.
     pub fn of(wanted_bytes: u64) -> Self {
         SegmentLength { wanted_bytes, record_bytes: 0 }
     }
 }
 
-/// Creates the segment that `header` describes, with a checkpoint, and returns it with the offset
-/// of its first record. The header's length is set here. On return the segment and its name are
-/// durable.
+/// Creates the segment that `header` describes and writes a checkpoint to it. Returns the segment
+/// and the offset for the first record after the checkpoint. This function sets the header's
+/// length. On return, the segment and its name are durable.
 ///
-/// The file gets its name last. So a file with the name of a segment and a bad header is damaged;
-/// it cannot be the result of a crash while the segment was created.
+/// The file is renamed to its segment name last. A file that has a segment name but an invalid
+/// header must therefore be corrupted, since a crash during creation cannot produce one.
 ///
-/// An error after which the segment may or may not survive a crash passes through `stop`. After any
-/// other one the log has not changed, and the call can be repeated.
+/// An error that leaves it unknown whether the segment would survive a crash is passed through
+/// `stop`. Any other error leaves the log unchanged, and the call can be retried.
 pub(super) fn create_segment<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -242,6 +261,7 @@ pub(super) fn create_segment<D: Disk>(
         act: format!("{act} the log segment {}", path.display()),
         source,
     };
+
     let mut encoder = Encoder { bytes: vec![0; FRAME_BYTES], ..Encoder::default() };
     encoder.put_checkpoint(index.groups.iter().map(|(id, group)| (*id, group.metadata)));
     let mut record = encoder.bytes;
@@ -252,13 +272,15 @@ pub(super) fn create_segment<D: Disk>(
     let header = Header { length: u32::try_from(length).expect("at most 1 GiB"), ..header };
     let mut bytes = header.encode().to_vec();
     bytes.append(&mut record);
+
     let free = pool.take(length).map_err(|e| failed("allocate", e))?;
     let written = free.file.write_at(&bytes, 0).and_then(|()| free.file.sync_data());
     if let Err(error) = written {
-        // If this fails too, the file is removed when the log is opened.
+        // If this also fails, the file is removed the next time the log is opened.
         let _ = disk.remove(&free.path);
         return Err(failed("write the header of", error));
     }
+
     disk.rename(&free.path, &path)
         .and_then(|()| disk.sync_dir(dir))
         .map_err(|e| stop(failed("rename a file to", e)))?;

@@ -1,13 +1,13 @@
-//! Limits the garbage collection of blob files to what the disk has room for.
+//! Limits blob file garbage collection to what fits in the free disk space.
 //!
-//! A compaction copies the live values that it meets in the oldest blob files, and a file is
-//! deleted only when none is left in it. Each file has values of all groups, so the copies can take
-//! as much space as all of these files.
+//! A compaction copies the live values that it encounters in the oldest blob files, and a blob file
+//! is only deleted once it has no live values left. Every file contains values from all groups, so
+//! the copies can take up as much space as all of those files combined.
 //!
-//! RocksDB counts dead values only in compactions, and not when an install drops whole tables.
-//! After that, all blob files are collected once. An empty file marks that this is still to do, so
-//! that it goes on after a restart. During the install nothing is collected: the values that are
-//! about to be dropped would be copied like live ones.
+//! RocksDB only counts dead values during compactions, not when an install drops whole tables.
+//! After such an install, all blob files are therefore collected once. An empty marker file records
+//! that this collection is pending, so that it resumes after a restart. Collection is paused during
+//! the install, because values that are about to be dropped would be copied as if they were live.
 
 use std::fs;
 use std::io;
@@ -18,18 +18,17 @@ use rocksdb::{DB, Options};
 
 use super::files::live_files;
 
-/// The part of the blob files, from the oldest on, whose live values are copied by automatic
-/// compactions.
+/// The fraction of blob files, oldest first, whose live values automatic compactions copy.
 pub(super) const AGE_CUTOFF: f64 = 0.25;
 
-/// The most passes in a row that free no old file. One pass is enough unless the disk is short of
-/// room for the copies.
+/// The maximum number of consecutive passes that fail to free an old file. One pass is enough
+/// unless the disk is short of space for the copies.
 const FUTILE_PASSES_MAX: u32 = 4;
 
-/// The file that exists while there is uncounted garbage.
+/// The marker file that exists while there is uncounted garbage.
 const MARKER: &str = "uncounted-garbage";
 
-/// The garbage collection of one database.
+/// The blob garbage collection state of one database.
 #[derive(Debug)]
 pub(super) struct BlobGc {
     state: Mutex<State>,
@@ -39,25 +38,25 @@ pub(super) struct BlobGc {
 #[derive(Debug)]
 struct State {
     free_bytes: u64,
-    /// The age cutoff that RocksDB has.
+    /// The age cutoff that is currently set in RocksDB.
     cutoff: f64,
-    /// The number of installs that have paused the collection.
+    /// The number of installs that are currently pausing collection.
     pauses: usize,
     uncounted: Option<UncountedGarbage>,
 }
 
-/// Blob files with dead values that RocksDB does not know of.
+/// A set of blob files that contain dead values that RocksDB does not know about.
 #[derive(Debug)]
 struct UncountedGarbage {
     newest_file: u64,
-    /// How many of these files were left before the last pass.
+    /// The number of these files that remained before the last pass.
     files: usize,
     passes_left: u32,
 }
 
 impl BlobGc {
-    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in
-    /// `db_folder`.
+    /// Creates the collector, which keeps its marker file in `folder`, and sets the initial cutoff
+    /// in `options` for the database in `db_folder`.
     pub(super) fn configure(
         options: &mut Options,
         folder: &Path,
@@ -71,7 +70,7 @@ impl BlobGc {
         BlobGc { state: Mutex::new(state), marker: folder.join(MARKER) }
     }
 
-    /// Goes on with the garbage that was left before a restart.
+    /// Resumes collecting any uncounted garbage that was left before a restart.
     pub(super) fn resume(&self, db: &DB) {
         if self.marker.exists() {
             self.note_dropped_tables(db);
@@ -83,20 +82,20 @@ impl BlobGc {
         self.set_cutoff(db, AGE_CUTOFF);
     }
 
-    /// Collects up to the part `wanted` of the files, as far as they fit into half of the free
-    /// space.
+    /// Sets the fraction of blob files to collect to `wanted`, or to less if those files would not
+    /// fit in half of the free space.
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) {
         let mut state = self.state.lock().expect(POISONED);
         let wanted = if state.pauses > 0 { 0.0 } else { wanted };
         let cutoff = fitting_cutoff(wanted, state.free_bytes, file_bytes(db));
         let option = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
-        // After a failure the next call tries again.
+        // If this fails, the next call retries it.
         if cutoff != state.cutoff && db.set_options(&option).is_ok() {
             state.cutoff = cutoff;
         }
     }
 
-    /// Does `work` while compactions copy no values.
+    /// Runs `work` with collection paused, so that compactions copy no values in the meantime.
     pub(super) fn paused(&self, db: &DB, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.state.lock().expect(POISONED).pauses += 1;
         self.set_cutoff(db, 0.0);
@@ -106,8 +105,9 @@ impl BlobGc {
         done
     }
 
-    /// Whether it is worth compacting files only for the values that they refer to: enough of the
-    /// blob files is dead, and there is room to collect at least one.
+    /// Returns whether it is worth compacting tables just to collect the blob values that they
+    /// refer to. That is the case if the blob files contain enough garbage and there is space to
+    /// collect at least one file.
     pub(super) fn is_worth_forcing(&self, db: &DB) -> bool {
         let files = file_count(db) as f64;
         let state = self.state.lock().expect(POISONED);
@@ -116,8 +116,8 @@ impl BlobGc {
             && (state.uncounted.is_some() || garbage_bytes > file_bytes(db) / 16)
     }
 
-    /// Tables were dropped without a compaction. That matters if blob files are a noticeable part
-    /// of the database.
+    /// Records that tables were dropped without a compaction. This only matters if blob files make
+    /// up a significant part of the database.
     pub(super) fn note_dropped_tables(&self, db: &DB) {
         if file_bytes(db) > property(db, "rocksdb.live-sst-files-size") / 16
             && let Some(newest_file) = file_numbers(db).max()
@@ -126,15 +126,17 @@ impl BlobGc {
             let files = usize::MAX;
             let passes_left = FUTILE_PASSES_MAX;
             state.uncounted = Some(UncountedGarbage { newest_file, files, passes_left });
-            // Without the marker only space is lost, and only by a restart.
+            // If the marker cannot be written, the only cost is wasted space, and only after a
+            // restart.
             let _ = fs::write(&self.marker, []);
         }
     }
 
-    /// Whether another pass over all tables should collect what dropped tables have left.
+    /// Returns whether another pass over all tables should run to collect the garbage that dropped
+    /// tables left behind.
     pub(super) fn take_pass(&self, db: &DB) -> bool {
         let mut state = self.state.lock().expect(POISONED);
-        // The garbage waits while there is no room to copy even one file.
+        // Postpone collection while there is not enough space to copy even one file.
         let has_room = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
         let can_collect = has_room && state.pauses == 0;
         let Some(garbage) = state.uncounted.take_if(|_| can_collect) else { return false };
@@ -146,23 +148,26 @@ impl BlobGc {
             let _ = fs::remove_file(&self.marker);
             return false;
         }
+
         state.uncounted = Some(UncountedGarbage { files, passes_left, ..garbage });
         true
     }
 }
 
-/// The part `wanted` of blob files with `file_bytes`, or as much as fits into half of the free
-/// space.
+/// Returns the fraction of blob files to collect, given their total size `file_bytes`. This is
+/// `wanted`, capped so that the files fit in half of the free space.
 fn fitting_cutoff(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
     let fitting = (free_bytes / 2).max(1) as f64 / file_bytes.max(1) as f64;
-    // A power of two changes rarely: RocksDB writes a file for each change of an option.
+    // Round down to a power of two so that the value rarely changes, because RocksDB writes a file
+    // every time an option changes.
     wanted.min(fitting.log2().floor().exp2())
 }
 
-/// The size of the blob files of a database that is not open.
+/// Returns the total size of the blob files of a database that is not open.
 fn bytes_in_folder(folder: &Path) -> u64 {
     let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    let blobs = files.filter(|file| file.path().extension().is_some_and(|it| it == "blob"));
+    let blobs =
+        files.filter(|file| file.path().extension().is_some_and(|extension| extension == "blob"));
     blobs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
 }
 

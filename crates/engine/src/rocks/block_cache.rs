@@ -1,11 +1,12 @@
-//! The size of RocksDB's block cache, and what gets into it.
+//! Controls the size of RocksDB's block cache and which blocks it admits.
 //!
-//! A read that misses the cache should cost one block of data. That holds only while the indexes
-//! and filters of all files are in the cache, and those grow with the data: by about 10 MiB for
-//! each GiB. So the cache grows with them, as far as it gets a loan.
+//! A read that misses the cache should cost only one data block. That is true only while the
+//! indexes and filters of all files are cached, and they grow with the data by about 10 MiB per
+//! GiB. The cache therefore grows with them, as far as it is allowed to borrow memory.
 //!
-//! Blocks of data that are read once would still push them out. The table caches records itself, so
-//! only a sample of their lookups fills this cache. Blocks that are read often get in all the same.
+//! Data blocks that are read only once would still evict the indexes and filters. Since the row
+//! cache already caches records, only a sample of record lookups fills the block cache. Frequently
+//! read blocks still get cached.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -14,10 +15,10 @@ use rocksdb::{Cache, DB, ReadOptions};
 
 use super::blob_gc::property;
 
-/// One in so many lookups of records fills the cache.
+/// The sampling interval. One in this many record lookups fills the cache.
 const LOOKUPS_PER_FILL: usize = 16;
-/// About the bytes of a file for each byte of its index. Compressed files have more blocks, and so
-/// fewer.
+/// The approximate ratio of a file's size to the size of its index. The ratio is lower for
+/// compressed files, because they contain more blocks.
 const FILE_BYTES_PER_INDEX_BYTE: u64 = 96;
 
 #[derive(derive_more::Debug)]
@@ -39,17 +40,18 @@ impl BlockCache {
         BlockCache { cache, own_bytes, lookups: AtomicUsize::new(0), filling, bypassing }
     }
 
-    /// The options for the next lookup, which is of `key` and perhaps of others like it.
+    /// Returns the options for the next lookup, which reads `key` and possibly other keys of the
+    /// same kind.
     pub(super) fn options_for(&self, key: &[u8]) -> &ReadOptions {
         let is_sampled = || self.lookups.fetch_add(1, Relaxed).is_multiple_of(LOOKUPS_PER_FILL);
         if !is_user_record(key) || is_sampled() { &self.filling } else { &self.bypassing }
     }
 
-    /// Makes room for the indexes and filters beside half of its own size, with a loan of at most
-    /// `bytes_max`. Returns the loan.
+    /// Resizes the cache so that it holds the indexes and filters while leaving half of its own
+    /// size for data, borrowing at most `bytes_max`. Returns the number of bytes borrowed.
     pub(super) fn grow_for_metadata(&self, db: &DB, bytes_max: usize) -> usize {
-        // For their exact size RocksDB would open every file, while it holds the lock that
-        // snapshots need.
+        // Estimate the sizes. To get exact sizes, RocksDB would open every file while holding the
+        // lock that snapshots need.
         let indexes = property(db, "rocksdb.live-sst-files-size") / FILE_BYTES_PER_INDEX_BYTE;
         let filters = property(db, "rocksdb.estimate-num-keys") * 3 / 2;
         let loan = ((indexes + filters) as usize).saturating_sub(self.own_bytes / 2).min(bytes_max);
@@ -76,7 +78,7 @@ mod tests {
         let put = |number| Edit::of(format!("key {number}").into(), Some(vec![7; 1_000].into()));
         engine.write(WriteBatch { edits: (0..8_000).map(put).collect() }).unwrap();
         engine.flush().unwrap();
-        // The filter alone has ten bits for each key.
+        // The filter alone takes ten bits per key.
         assert!((10_000..20_000).contains(&engine.borrow_cache(usize::MAX)));
         assert_eq!(engine.borrow_cache(5_000), 5_000);
     }

@@ -1,25 +1,25 @@
-//! The pace at which RocksDB deletes its obsolete files.
+//! Limits the rate at which RocksDB deletes obsolete files.
 //!
-//! A compaction ends by deleting all its inputs. On a file system that discards freed blocks, a
-//! gigabyte at once holds up the syncs of the log for most of a second. RocksDB's `SstFileManager`
-//! renames the files to `*.trash` and deletes them one by one. The crate `rocksdb` does not offer
-//! it, so this module calls the C API.
+//! A compaction deletes all of its input files when it finishes. On a file system that discards
+//! freed blocks, deleting a gigabyte in one go blocks log syncs for most of a second. RocksDB's
+//! `SstFileManager` instead renames the files to `*.trash` and deletes them one by one. The
+//! `rocksdb` crate does not expose it, so this module calls the C API directly.
 
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, Env, Error, Options};
 
-/// Files are deleted at once while more than this part of all bytes is trash. With the default, a
-/// quarter, that would be every compaction of a small database.
+/// The fraction of all bytes that may be trash before files are deleted immediately. With the
+/// default of 25%, every compaction of a small database would exceed the limit.
 const TRASH_RATIO_MAX: f64 = 0.9;
 
-/// Limits how many bytes a database that is opened with `options` deletes in a second.
+/// Limits the number of bytes per second that a database opened with `options` deletes.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn pace_deletions(options: &mut Options, bytes_per_second: i64) -> Result<(), Error> {
     let env = Env::new()?;
-    // SAFETY: `env` and `options` are alive during all calls, and `options` is borrowed
+    // SAFETY: `env` and `options` outlive all of these calls, and `options` is borrowed
     // exclusively. The manager keeps a pointer to RocksDB's default environment, which is static.
-    // The handle is used only before it is destroyed, and `options` then has its own reference to
-    // the manager.
+    // The handle is not used after it is destroyed, and by then `options` holds its own reference
+    // to the manager.
     unsafe {
         let manager = ffi::rocksdb_sst_file_manager_create(env.as_raw_ptr());
         ffi::rocksdb_sst_file_manager_set_delete_rate_bytes_per_second(manager, bytes_per_second);
@@ -41,7 +41,7 @@ mod tests {
 
     fn trash(dir: &Path) -> usize {
         let files = dir.read_dir().expect("a directory").map(|file| file.expect("a file").path());
-        files.filter(|path| path.extension().is_some_and(|it| it == "trash")).count()
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "trash")).count()
     }
 
     #[test]
@@ -52,13 +52,15 @@ mod tests {
         options.set_disable_auto_compactions(true);
         pace_deletions(&mut options, 1).expect("an environment");
         let db = DB::open(&options, dir.path()).expect("open");
+
         for version in 0..5 {
-            // With one key the files would not overlap, and be moved instead of merged.
+            // With a single key, the files would not overlap and would be moved instead of merged.
             for key in ["key", "other"] {
                 db.put_opt(key, [version], &without_wal()).expect("write");
             }
             db.flush().expect("flush");
         }
+
         db.compact_range(None::<&str>, None::<&str>);
         drop((db, options));
         assert!(trash(dir.path()) >= 4, "{}", trash(dir.path()));

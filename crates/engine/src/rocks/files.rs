@@ -1,6 +1,8 @@
-//! The files of the database: where they are cut, how they are added, and whether all are there.
+//! Manages the database's files: where compactions split them, how external files are ingested, and
+//! whether any files are missing.
 //!
-//! The crate `rocksdb` offers none of this fully, so this module calls the C API.
+//! The `rocksdb` crate does not fully expose these features, so this module calls the C API
+//! directly.
 
 use std::ffi::{CStr, CString, c_char};
 use std::io::{self, ErrorKind};
@@ -11,29 +13,29 @@ use std::{fs, ptr};
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, DB, Options};
 
-/// The length of the partition at the beginning of each key.
+/// The length of the partition id at the start of each key.
 const PARTITION_BYTES: usize = 2;
 
-/// A table or a blob file, as the MANIFEST lists it.
+/// A table or blob file that is listed in the MANIFEST.
 pub(super) struct LiveFile {
     pub(super) name: String,
     pub(super) bytes: u64,
 }
 
-/// Where ingested files may go.
+/// The levels that ingested files may be placed in.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Level {
-    /// Only to the last level. Otherwise the ingestion fails, and changes nothing.
+    /// Only the last level. If that is not possible, the ingestion fails without changing anything.
     Last,
-    /// To the lowest level that can take them.
+    /// The lowest level that can accept the files.
     Any,
 }
 
-/// Has compactions begin a new file for each partition.
+/// Makes compactions start a new file at each partition boundary.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn cut_at_partitions(options: &mut Options) {
-    // SAFETY: `options` is borrowed exclusively. The handle is used only before it is destroyed,
-    // and `options` then has its own reference to the factory.
+    // SAFETY: `options` is borrowed exclusively. The handle is not used after it is destroyed, and
+    // by then `options` holds its own reference to the factory.
     unsafe {
         let factory = ffi::rocksdb_sst_partitioner_fixed_prefix_factory_create(PARTITION_BYTES);
         ffi::rocksdb_options_set_sst_partitioner_factory(options.as_raw_ptr(), factory);
@@ -41,19 +43,22 @@ pub(super) fn cut_at_partitions(options: &mut Options) {
     }
 }
 
-/// Moves `files` into the database, atomically and durably. Open views see them too: with a
-/// sequence number that hid them, RocksDB would later write them again only to drop that number.
+/// Moves `files` into the database atomically and durably. The files are also visible to views that
+/// are already open. Hiding them would require a sequence number, and RocksDB would later rewrite
+/// the files just to drop that number.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()> {
     if files.is_empty() {
         return Ok(());
     }
+
     let paths = files.iter().map(|path| CString::new(path.as_os_str().as_bytes()));
     let paths: Vec<CString> = paths.collect::<Result<_, _>>()?;
     let paths: Vec<_> = paths.iter().map(|path| path.as_ptr()).collect();
+
     let mut error = ptr::null_mut();
-    // SAFETY: `db` and the strings are alive during the call, and the options are used only before
-    // they are destroyed.
+    // SAFETY: `db` and the strings outlive the call, and the options are not used after they are
+    // destroyed.
     unsafe {
         let options = ffi::rocksdb_ingestexternalfileoptions_create();
         ffi::rocksdb_ingestexternalfileoptions_set_move_files(options, 1);
@@ -68,8 +73,8 @@ pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()>
     }
 }
 
-/// Checks the name and size of every file. With a limit on open files, RocksDB checks only 16 of
-/// them.
+/// Checks that every file exists and has the expected size. When the number of open files is
+/// limited, RocksDB itself checks only 16 files.
 pub(super) fn check_all(db: &DB) -> io::Result<()> {
     let check = |LiveFile { name, bytes }| {
         let path = db.path().join(name);
@@ -82,26 +87,27 @@ pub(super) fn check_all(db: &DB) -> io::Result<()> {
         Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", path.display())))
     };
 
-    // A compaction may have begun.
+    // A compaction may already be running, so stop it from deleting files during the check.
     db.disable_file_deletions().map_err(io::Error::other)?;
     let checked = live_files(db).and_then(|files| files.into_iter().try_for_each(check));
     checked.and(db.enable_file_deletions().map_err(io::Error::other))
 }
 
-/// The tables and blob files.
+/// Lists the database's tables and blob files.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn live_files(db: &DB) -> io::Result<Vec<LiveFile>> {
     let mut error = ptr::null_mut();
-    // SAFETY: `db` is alive during the call. The options and the list are used only before they are
-    // destroyed, and each name is copied before that.
+    // SAFETY: `db` outlives the call. The options and the list are not used after they are
+    // destroyed, and each name is copied before the list is destroyed.
     let mut files = unsafe {
         let options = ffi::rocksdb_livefiles_storage_info_options_create();
-        // This means that it never flushes.
+        // The maximum threshold ensures that listing the files never triggers a flush.
         ffi::rocksdb_livefiles_storage_info_options_set_wal_size_for_flush(options, u64::MAX);
         let list =
             ffi::rocksdb_get_livefiles_storage_info(db.as_raw_ptr(), options, &raw mut error);
         ffi::rocksdb_livefiles_storage_info_options_destroy(options);
         take_error(error)?;
+
         let file = |index| {
             let name = ffi::rocksdb_livefiles_storage_info_relative_filename(list, index);
             let bytes = ffi::rocksdb_livefiles_storage_info_size(list, index);
@@ -112,20 +118,22 @@ pub(super) fn live_files(db: &DB) -> io::Result<Vec<LiveFile>> {
         ffi::rocksdb_livefiles_storage_info_destroy(list);
         files
     };
+
     files.retain(|file| file.name.ends_with(".sst") || file.name.ends_with(".blob"));
     Ok(files)
 }
 
-/// The outcome of a call of the C API.
+/// Converts the error output of a C API call into a `Result`.
 ///
 /// # Safety
-/// `error` is null, or the string that the call has returned. It is freed here.
+/// `error` must be null or the string that the call returned. This function frees the string.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) unsafe fn take_error(error: *mut c_char) -> io::Result<()> {
     if error.is_null() {
         return Ok(());
     }
-    // SAFETY: as the caller guarantees. The string is copied before it is freed.
+    // SAFETY: the caller guarantees that `error` is a valid string. It is copied before it is
+    // freed.
     unsafe {
         let why = CStr::from_ptr(error).to_string_lossy().into_owned();
         ffi::rocksdb_free(error.cast());

@@ -1,8 +1,8 @@
-//! Flushes that go on while compactions are behind.
+//! Flushes that proceed even when compactions have fallen behind.
 //!
-//! A flush usually waits until its file would not slow down writes. That turns RocksDB's gradual
-//! slowdown into a stop for as long as a compaction takes. The crate `rocksdb` does not offer the
-//! option against it, so this module calls the C API.
+//! Normally a flush waits until its output file would not slow down writes. That turns RocksDB's
+//! gradual slowdown into a full stall that lasts as long as a compaction. The `rocksdb` crate does
+//! not expose the option that disables this wait, so this module calls the C API directly.
 
 use std::ptr;
 
@@ -12,12 +12,11 @@ use rocksdb::{AsRawPtr, DB};
 
 use super::files::take_error;
 
-/// Begins to flush all memtables. With `waits` it returns once they are on the disk.
+/// Starts flushing all memtables. If `waits` is set, blocks until they are on disk.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn flush_despite_backlog(db: &DB, waits: bool) -> Result<()> {
     let mut error = ptr::null_mut();
-    // SAFETY: `db` is alive during the call, and the options are used only before they are
-    // destroyed.
+    // SAFETY: `db` outlives the call, and the options are not used after they are destroyed.
     unsafe {
         let options = ffi::rocksdb_flushoptions_create();
         ffi::rocksdb_flushoptions_set_wait(options, waits.into());

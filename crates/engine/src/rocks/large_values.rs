@@ -1,7 +1,7 @@
 //! Tracks whether the engine may hold large values, so that a batch of lookups can avoid them.
 //!
-//! RocksDB moves a large value to a blob file when it flushes or compacts the value. Until then the
-//! value is in a memtable or in the table file of a snapshot, and no property of RocksDB shows it.
+//! RocksDB moves a large value to a blob file when it flushes or compacts the value. Until then,
+//! the value is in a memtable or in a snapshot's table file, and no RocksDB property reveals it.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
-//! Repairing the end of RocksDB's MANIFEST after a power failure (ADR 15).
+//! Repairs the tail of RocksDB's MANIFEST after a power failure (docs/internals/storage.md).
 //!
-//! The MANIFEST is the list of the database's files: a version edit for each flush, compaction and
-//! ingestion, written and then synced. A power failure before the sync returns may leave a part of
-//! the last edits and zeros for the rest. RocksDB takes a truncated edit for the end of the list,
-//! but one with a hole for corruption, and does not open.
+//! The MANIFEST lists the database's files. For each flush, compaction and ingestion, RocksDB
+//! appends a version edit and then syncs the file. A power failure before the sync returns can
+//! leave the last edits partly written, with zeros in place of the rest. RocksDB treats a truncated
+//! edit as the end of the list, but it treats an edit with a hole as corruption and fails to open.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -11,36 +11,37 @@ use std::path::{Path, PathBuf};
 
 use crate::disk::if_exists;
 
-/// The block size of RocksDB's log format, which is that of LevelDB. No fragment of an edit crosses
-/// a block.
+/// The block size of RocksDB's log format, which it inherits from LevelDB. A fragment of an edit
+/// never crosses a block boundary.
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// The header of a fragment: a checksum of four bytes, the length in two, and the type in one. The
-/// rest of a block that has no room for a header is filled with zeros.
+/// The length of a fragment's header: a four-byte checksum, a two-byte length and a one-byte type.
+/// If the rest of a block is too short for a header, it is filled with zeros.
 const HEADER_BYTES: usize = 7;
 
-/// Types of fragments. Long edits have middle fragments (3) between the first and the last.
+/// The fragment types. A long edit has middle fragments (type 3) between its first and last
+/// fragments.
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
 const LAST: u8 = 4;
 
-/// The most edits that RocksDB writes before it syncs them: those of its background threads, with
-/// up to one for each memtable, and that of an install.
+/// The maximum number of edits that RocksDB writes before syncing them. This covers the edits from
+/// its background threads, including up to one per memtable, and the edit for an install.
 const UNSYNCED_EDITS_MAX: usize = 8;
 
-/// A MANIFEST is used only once at least so many edits are synced. The fourth one is the list of
-/// all files.
+/// The minimum number of edits that are synced before a MANIFEST is put into use. The fourth edit
+/// lists all files.
 const FIRST_EDITS: usize = 5;
 
-/// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the
-/// database.
+/// The file name for an unmodified copy of the most recently truncated MANIFEST. The copy is stored
+/// next to the database directory.
 const TORN_COPY: &str = "MANIFEST-torn";
 
-/// The path of the current MANIFEST; `None` in a new database.
+/// Returns the path of the current MANIFEST, or `None` for a new database.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] if `CURRENT` or the MANIFEST that it names is missing. RocksDB would
-/// begin a new list, and delete all files.
+/// Returns [`ErrorKind::InvalidData`] if `CURRENT` or the MANIFEST that it names is missing.
+/// RocksDB would otherwise start a new file list and delete all existing files.
 fn current_manifest(db: &Path) -> io::Result<Option<PathBuf>> {
     let current = db.join("CURRENT");
     let what = match fs::read(&current) {
@@ -59,7 +60,7 @@ fn current_manifest(db: &Path) -> io::Result<Option<PathBuf>> {
     Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", current.display())))
 }
 
-/// Whether there is no such file, or the name is impossible.
+/// Returns whether the error means that the file does not exist or that its name is invalid.
 fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
 }
@@ -73,37 +74,41 @@ fn has_tables(db: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Truncates the MANIFEST at the first edit that a power failure has torn, and keeps a copy.
+/// Truncates the MANIFEST at the first edit that was torn by a power failure, and keeps a copy of
+/// the original file.
 ///
-/// The sync of these edits never returned, so the shared log and the stages still have the data
-/// that they added. A MANIFEST that cannot be read at all is left to RocksDB, which reports it.
+/// The sync of the torn edits never returned, so the data that they added is still in the shared
+/// log and the stages. If the MANIFEST cannot be read at all, it is left for RocksDB to report.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] if it is missing, or if edits are damaged that must have been synced.
-/// The file is not changed then.
+/// Returns [`ErrorKind::InvalidData`] if the MANIFEST is missing, or if edits that must have been
+/// synced are corrupted. The file is left unchanged in that case.
 pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Some(path) = current_manifest(db)? else { return Ok(()) };
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
+
+    // A power failure can only tear the last few edits. Anything else is real corruption.
     if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
         let path = path.display();
         let offset = damage.offset;
         let what = format!("{path} is damaged at byte {offset}, and not by a power failure");
         return Err(io::Error::new(ErrorKind::InvalidData, what));
     }
+
     fs::write(db.with_file_name(TORN_COPY), &manifest)?;
     let file = OpenOptions::new().write(true).open(&path)?;
     file.set_len(damage.offset as u64)?;
     file.sync_all()
 }
 
-/// The first damage in a MANIFEST.
+/// A description of the first corrupted region in a MANIFEST.
 #[derive(Debug, PartialEq, Eq)]
 struct Damage {
     /// The offset of the first incomplete edit.
     offset: usize,
     edits_before: usize,
-    /// The number of valid edits after the damage, counted up to one more than
+    /// The number of valid edits after the corrupted region. Counting stops at one more than
     /// [`UNSYNCED_EDITS_MAX`].
     edits_after: usize,
 }
@@ -122,7 +127,9 @@ fn find_damage(manifest: &[u8]) -> Option<Damage> {
     if offset == manifest.len() {
         return None;
     }
-    // The length of the damaged fragment cannot be trusted, so the next one may begin at any byte.
+
+    // The corrupted fragment's length cannot be trusted, so the next fragment may start at any
+    // byte.
     let mut edits_after = 0;
     while at < manifest.len() && edits_after <= UNSYNCED_EDITS_MAX {
         let Some((kind, end)) = read_fragment(manifest, at) else {
@@ -132,10 +139,11 @@ fn find_damage(manifest: &[u8]) -> Option<Damage> {
         at = end;
         edits_after += usize::from([FULL, FIRST].contains(&kind));
     }
+
     Some(Damage { offset, edits_before, edits_after })
 }
 
-/// Reads the fragment at `at`. Returns its type and the offset of the next one.
+/// Reads the fragment at offset `at`. Returns its type and the offset of the next fragment.
 fn read_fragment(manifest: &[u8], at: usize) -> Option<(u8, usize)> {
     let block_end = (at / BLOCK_BYTES + 1) * BLOCK_BYTES;
     let block = &manifest[at..block_end.min(manifest.len())];
@@ -144,18 +152,21 @@ fn read_fragment(manifest: &[u8], at: usize) -> Option<(u8, usize)> {
     if !(FULL..=LAST).contains(&kind) {
         return None;
     }
-    // The checksum covers the type and the data, and is stored masked.
+
+    // The checksum covers the type and the data, and is stored in masked form.
     let checksum = crc32c(block.get(HEADER_BYTES - 1..len)?);
     let masked = checksum.rotate_right(15).wrapping_add(0xa282_ead8);
     if masked != u32::from_le_bytes([c0, c1, c2, c3]) {
         return None;
     }
+
     let end = at + len;
     let is_full = block_end - end < HEADER_BYTES;
     Some((kind, if is_full { block_end.min(manifest.len()) } else { end }))
 }
 
-/// CRC-32C, the checksum of RocksDB's files. `crc32fast` has another polynomial.
+/// Computes CRC-32C, the checksum that RocksDB's files use. `crc32fast` uses a different
+/// polynomial.
 fn crc32c(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
@@ -171,15 +182,15 @@ mod tests {
 
     const KEY: &[u8] = b"flushes";
 
-    /// Flushes an engine so often, each time with another value, and returns how long its MANIFEST
-    /// was after each.
+    /// Flushes an engine `times` times, each time with a different value. Returns the MANIFEST's
+    /// path and its length after each flush.
     fn flush(engine: &Path, times: u8) -> (PathBuf, Vec<usize>) {
-        let open = RocksEngine::open(engine, RocksOptions::default()).expect("open");
+        let opened = RocksEngine::open(engine, RocksOptions::default()).expect("open");
         let mut lengths = Vec::new();
         for value in 1..=times {
             let edit = Edit::Put { key: Bytes::from_static(KEY), value: Bytes::from(vec![value]) };
-            open.write(WriteBatch { edits: vec![edit] }).expect("write");
-            open.flush().expect("flush");
+            opened.write(WriteBatch { edits: vec![edit] }).expect("write");
+            opened.flush().expect("flush");
             let manifest = current_manifest(&engine.join("db"))
                 .ok()
                 .flatten()
@@ -216,10 +227,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (manifest, lengths) = flush(dir.path(), 3);
         let whole = fs::read(manifest).expect("read");
+
         // A flush may write several edits.
         let Damage { offset: last, edits_before, .. } =
             find_damage(&whole[..whole.len() - 1]).expect("the last edit is incomplete");
         assert!(last >= lengths[1], "{last} is in the last of {lengths:?}");
+
         for at in last + 1..whole.len() {
             let mut without_end = whole.clone();
             let mut without_begin = whole.clone();

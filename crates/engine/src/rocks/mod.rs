@@ -1,9 +1,9 @@
-//! The engine over RocksDB, with one column family and without RocksDB's write-ahead log.
+//! The RocksDB engine. It uses a single column family and disables RocksDB's write-ahead log.
 //!
-//! The shared log takes the place of the write-ahead log: what the engine loses in a crash is
-//! applied again from there. With a single column family, RocksDB flushes memtables in the order in
-//! which they were filled. So a crash leaves a prefix of the batches, and the applied index always
-//! matches the data.
+//! The shared log replaces the write-ahead log: any writes that the engine loses in a crash are
+//! reapplied from it. With a single column family, RocksDB flushes memtables in the order in which
+//! they were filled. A crash therefore leaves a prefix of the written batches, and the applied
+//! index always matches the data.
 //!
 //! ```text
 //! <path>/db/             the RocksDB database
@@ -53,80 +53,88 @@ use self::tombstones::TombstoneCompactor;
 use self::truncation::Truncator;
 use crate::disk::sync_dir;
 
-/// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
+/// The number of bloom filter bits per key. At this setting, 1% of the lookups for a missing key
+/// read a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
-/// The size of a memtable's bloom filter, as a part of the memtable. Each write of a new key looks
-/// for the key first.
+/// The size of a memtable's bloom filter, as a fraction of the memtable's size. The filter helps
+/// because every write of a new key looks the key up first.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.05;
 
-/// The most memtables, including those that wait to be flushed. With all in use writes stop until
-/// one is flushed. With one less RocksDB slows them down, but only if there may be more than three.
+/// The maximum number of memtables, including those waiting to be flushed. When all are in use,
+/// writes stop until one is flushed. RocksDB slows writes down one memtable before that point, but
+/// only if the maximum is greater than three.
 const WRITE_BUFFERS_MAX: i32 = 4;
 
-/// About what an edit takes in a batch of RocksDB besides its keys and its value.
+/// The approximate overhead of an edit in a RocksDB batch, in addition to its keys and value.
 const EDIT_HEADER_BYTES: usize = 8;
-/// The same in a memtable.
+/// The approximate overhead of a row in a memtable.
 const MEMTABLE_ROW_BYTES: usize = 32;
 
-/// Most of a compaction's time is compression. RocksDB's default is level 3.
+/// The zstd compression level. It is lower than RocksDB's default of 3 because compactions spend
+/// most of their time compressing.
 const ZSTD_LEVEL: i32 = 1;
-/// RocksDB's default, which only zlib uses.
+/// The compression window size. This is RocksDB's default, and only zlib uses it.
 const WINDOW_BITS: i32 = -14;
 
-/// The number of RocksDB's diagnostic logs that are kept, each of at most [`INFO_LOG_BYTES_MAX`].
+/// The number of RocksDB diagnostic log files to keep, each of at most [`INFO_LOG_BYTES_MAX`].
 const INFO_LOGS_MAX: usize = 3;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 
-/// The size at which RocksDB begins a new MANIFEST. It is read completely when the database is
+/// The size at which RocksDB starts a new MANIFEST. The whole file is read when the database is
 /// opened.
 const MANIFEST_BYTES_MAX: usize = 16 << 20;
-/// The step in which space for the MANIFEST is allocated. RocksDB's default of 4 MiB would be most
-/// of a small database.
+/// The increment in which space for the MANIFEST is preallocated. With RocksDB's default of 4 MiB,
+/// the MANIFEST would make up most of a small database.
 const MANIFEST_ALLOCATION_BYTES: usize = 64 << 10;
 
 /// The refill period of the rate limiter.
 const RATE_LIMIT_REFILL_US: i64 = 10_000;
-/// Flushes go before compactions, except once in so many times.
+/// The rate limiter's fairness setting. Flushes take priority over compactions, except for one in
+/// this many times.
 const RATE_LIMIT_FAIRNESS: i32 = 10;
 
-/// The size of most tables that compactions write. RocksDB frees 64 MiB of a larger file at once,
-/// before the [`Truncator`] can.
+/// The target size of the tables that compactions write. With larger files, RocksDB would free 64
+/// MiB in one go before the [`Truncator`] could shrink them.
 const TABLE_FILE_BYTES: u64 = 56 << 20;
 /// The size of a blob file.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
-/// The part of the oldest blob files that must be dead before RocksDB starts compactions only to
-/// collect them.
+/// The fraction of the oldest blob files that must be garbage before RocksDB starts compactions
+/// just to collect it.
 const BLOB_GC_FORCE_THRESHOLD: f64 = 0.5;
 
-/// The memory, threads and files that RocksDB may use.
+/// The limits on the memory, threads and files that RocksDB may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocksOptions {
-    /// Memory for blocks that were read from the disk, with their indexes and filters.
+    /// The size of the cache for blocks read from disk, including index and filter blocks.
     pub block_cache_bytes: usize,
-    /// The size of a memtable. There are at most four.
+    /// The size of each memtable. There are at most four memtables.
     pub write_buffer_bytes: usize,
-    /// The number of threads for flushes and compactions. With two, one long compaction lets level
-    /// 0 grow until writes are slowed down. RocksDB runs a second one only while it is behind.
+    /// The number of threads for flushes and compactions. With only two threads, one long
+    /// compaction lets level 0 grow until writes are throttled. RocksDB only runs a second
+    /// compaction when it has fallen behind.
     pub background_jobs: i32,
-    /// The number of files that are kept open.
+    /// The maximum number of files that are kept open.
     pub open_files_max: i32,
-    /// Values of at least this many bytes are stored in blob files, which compactions do not copy
-    /// each time (ADR 22).
+    /// The minimum size of a value that is stored in a blob file. Compactions do not have to copy
+    /// such values every time (docs/internals/storage.md).
     pub blob_bytes_min: u64,
-    /// The most bytes that flushes and compactions write, and delete, in a second. `None` is no
-    /// limit: the log then waits for the disk. RocksDB can also adjust the limit by itself, but
-    /// begins so low that a burst of writes stops for seconds.
+    /// The maximum number of bytes per second that flushes and compactions write, and also the
+    /// maximum that they delete. `None` means no limit, in which case the log may have to wait for
+    /// the disk. RocksDB can also tune the limit automatically, but it starts so low that a burst
+    /// of writes stalls for seconds.
     pub background_bytes_per_second: Option<u64>,
-    /// Whether the last level is compressed with zstd, which is smaller and slower than LZ4.
+    /// Whether the last level is compressed with zstd, which compresses better than LZ4 but is
+    /// slower.
     pub uses_zstd: bool,
-    /// The number of flushed files at which they are compacted.
+    /// The number of flushed files that triggers a compaction.
     pub level_0_files: i32,
-    /// The most input of one compaction, which needs as much free space. Compactions of flushed
-    /// files can be larger. `None` is RocksDB's default of 25 tables.
+    /// The maximum input size of a compaction. A compaction needs as much free space as its input.
+    /// Compactions of flushed files can exceed this limit. `None` selects RocksDB's default of 25
+    /// tables.
     pub compaction_bytes_max: Option<u64>,
-    /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while
-    /// it opens.
+    /// The free space to assume until [`Engine::set_free_space`] is called. It is needed because
+    /// RocksDB starts compactions while it is opening.
     pub free_bytes: u64,
 }
 
@@ -147,10 +155,10 @@ impl Default for RocksOptions {
     }
 }
 
-/// An [`Engine`] over RocksDB.
+/// An [`Engine`] backed by RocksDB.
 #[derive(Debug)]
 pub struct RocksEngine {
-    /// Dropped before the database.
+    /// The tombstone compactor, which is declared first so that it is dropped before the database.
     compactor: TombstoneCompactor,
     db: Arc<DB>,
     block_cache: BlockCache,
@@ -164,35 +172,41 @@ pub struct RocksEngine {
 }
 
 impl RocksEngine {
-    /// Opens the engine in the directory `path`, or creates it, and completes interrupted installs.
-    /// The caller makes sure that no other process uses the directory
-    /// ([`crate::data_dir::DataDir`]).
+    /// Opens the engine in the directory `path`, creating it if necessary, and completes any
+    /// interrupted installs. The caller must ensure that no other process is using the directory
+    /// (see [`crate::data_dir::DataDir`]).
     ///
     /// # Errors
-    /// If a file is missing or has another size, RocksDB finds damage, or the disk fails.
+    /// Fails if a file is missing or has the wrong size, RocksDB detects corruption, or the disk
+    /// fails.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
         let path = path.as_ref();
         let act = || format!("open the engine {}", path.display());
         let stages = path.join("stages");
         fs::create_dir_all(&stages).map_err(|e| EngineError::new(act(), e))?;
+
         let RocksOptions { write_buffer_bytes, free_bytes, .. } = options;
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
         let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
         let large_values = LargeValues::open(path, options.blob_bytes_min)
             .map_err(|e| EngineError::new(act(), e))?;
+
         let block_cache = BlockCache::new(options.block_cache_bytes);
         let mut options =
             db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
+
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
-        // RocksDB syncs its own directory, but not those above.
+
+        // RocksDB syncs its own directory, but not the parent directories.
         for dir in [path.to_owned(), path.join("..")] {
             sync_dir(&dir).map_err(|e| EngineError::new(act(), e))?;
         }
+
         blob_gc.resume(&db);
         let engine = RocksEngine {
             compactor: TombstoneCompactor::new(db.clone()),
@@ -210,7 +224,8 @@ impl RocksEngine {
         Ok(engine)
     }
 
-    /// A row is absent while an install replaces its range.
+    /// Reads a row with `read`, but reports the row as absent while an install is replacing its
+    /// range.
     fn unless_replaced(
         &self,
         key: &[u8],
@@ -222,21 +237,22 @@ impl RocksEngine {
         Ok(read()?.filter(|_| !self.replacements.hides(key)))
     }
 
-    /// The size of all SST and blob files.
+    /// Returns the total size of all SST and blob files.
     pub fn size_bytes(&self) -> u64 {
         let properties = ["rocksdb.total-sst-files-size", "rocksdb.total-blob-file-size"];
         properties.into_iter().map(|name| property(&self.db, name)).sum()
     }
 }
 
-/// The options with which the engine opens RocksDB.
+/// Builds the options that the engine opens RocksDB with.
 fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
-    // Indexes and filters are in the block cache, so that its size limits their memory. They are
-    // partitioned: the index of a large file would not fit into a small cache, and would be read
-    // and decompressed for every key.
+
+    // Keep indexes and filters in the block cache, so that the cache size bounds their memory use.
+    // Partition them, because a large file's index would not fit in a small cache and would then be
+    // read and decompressed for every key.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
@@ -247,11 +263,13 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
     db.create_if_missing(true);
     db.set_paranoid_checks(true);
     db.set_block_based_table_factory(&blocks);
+
     db.set_compression_type(DBCompressionType::Lz4);
     if options.uses_zstd {
         db.set_bottommost_compression_type(DBCompressionType::Zstd);
         db.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
     }
+
     db.set_level_compaction_dynamic_level_bytes(true);
     db.set_target_file_size_base(TABLE_FILE_BYTES);
     db.set_write_buffer_size(options.write_buffer_bytes);
@@ -263,6 +281,7 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
         db.set_max_compaction_bytes(bytes);
     }
     throttle::raise_limits(&mut db);
+
     db.set_max_background_jobs(options.background_jobs);
     db.set_max_open_files(options.open_files_max);
     db.set_bytes_per_sync(1 << 20);
@@ -271,12 +290,14 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
         db.set_ratelimiter(bytes, RATE_LIMIT_REFILL_US, RATE_LIMIT_FAIRNESS);
         deletion::pace_deletions(&mut db, bytes)?;
     }
+
     db.set_enable_blob_files(true);
     db.set_min_blob_size(options.blob_bytes_min);
     db.set_blob_file_size(BLOB_FILE_BYTES);
     db.set_blob_compression_type(DBCompressionType::Lz4);
     db.set_enable_blob_gc(true);
     db.set_blob_gc_force_threshold(BLOB_GC_FORCE_THRESHOLD);
+
     db.set_stats_dump_period_sec(0);
     db.set_log_level(LogLevel::Warn);
     db.set_keep_log_file_num(INFO_LOGS_MAX);
@@ -286,10 +307,11 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
     Ok(db)
 }
 
-/// The options of a manual compaction. One that `is_forced` also writes the last level again.
+/// Builds the options for a manual compaction. If `is_forced` is set, the compaction also rewrites
+/// the last level.
 fn compact_options(is_forced: bool) -> CompactOptions {
     let mut options = CompactOptions::default();
-    // Automatic compactions go on, because writes may wait for them.
+    // Let automatic compactions continue, because writes may be waiting for them.
     options.set_exclusive_manual_compaction(false);
     if is_forced {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -297,7 +319,7 @@ fn compact_options(is_forced: bool) -> CompactOptions {
     options
 }
 
-/// Writes do not go to RocksDB's write-ahead log.
+/// Returns write options that bypass RocksDB's write-ahead log.
 fn without_wal() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
@@ -318,7 +340,7 @@ impl Reader for RocksEngine {
     }
 }
 
-/// A batch with the changes of the indexes.
+/// A batch whose rows include the corresponding index changes.
 struct IndexedBatch(Batch);
 
 impl Rows for IndexedBatch {
@@ -339,7 +361,9 @@ impl Engine for RocksEngine {
     fn write_rows(&self, rows: &dyn Rows) -> Result<()> {
         let (edits, bytes) = rows.size();
         let failed = |error| EngineError::new(format!("write a batch of {edits} edits"), error);
-        // A large batch gets a memtable of its own, and the memory of the others.
+
+        // Flush before a large batch, so that it gets its own memtable and can use the memory of
+        // the other memtables.
         let is_large = bytes + edits * MEMTABLE_ROW_BYTES >= self.write_buffer_bytes / 2;
         if is_large {
             flush_despite_backlog(&self.db, true)?;
@@ -352,7 +376,7 @@ impl Engine for RocksEngine {
                 out.put(key, value);
             }
             RowEdit::Delete { key } => out.delete(key),
-            // RocksDB refuses a range whose start is above its end.
+            // RocksDB rejects a range whose start is greater than its end.
             RowEdit::DeleteRange { from, to } if from >= to => {}
             RowEdit::DeleteRange { from, to } => out.delete_range(from, to),
         });
@@ -360,8 +384,8 @@ impl Engine for RocksEngine {
         self.throttle.update(&self.db);
 
         if is_large {
-            // The batch is written whatever becomes of this. The next write returns a lasting
-            // failure.
+            // The batch has been written whether or not this flush succeeds. If the failure
+            // persists, the next write returns it.
             let _ = flush_despite_backlog(&self.db, false);
         }
         Ok(())
@@ -382,10 +406,11 @@ impl Engine for RocksEngine {
     }
 
     fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
-        // For one key `MultiGet` is the slower call.
+        // `MultiGet` is slower than a plain lookup for a single key.
         if keys.len() <= 1 || keys.iter().any(|key| self.replacements.hides(key)) {
             return keys.iter().map(|key| self.get(key)).collect();
         }
+
         let options = self.block_cache.options_for(keys[0]);
         let found = keys.iter().zip(self.db.multi_get_opt(keys, options));
         found.map(|(key, value)| self.unless_replaced(key, || get(value))).collect()
@@ -472,16 +497,17 @@ mod tests {
     fn writes_are_slowed_down_before_they_have_to_stop() {
         const WORDS: u64 = 1_024;
         let dir = tempfile::tempdir().expect("a directory");
-        // The disk takes less than is written.
+        // Limit the flush rate to less than the rate of writes.
         let options = RocksOptions {
             write_buffer_bytes: 64 << 10,
             background_bytes_per_second: Some(256 << 10),
             ..RocksOptions::default()
         };
         let engine = RocksEngine::open(dir.path(), options).expect("open");
+
         let is_slowed_down = |number: u32| {
             let key = Bytes::copy_from_slice(&number.to_be_bytes());
-            // Values that cannot be compressed.
+            // Use incompressible values.
             let hasher = RandomState::new();
             let value: Vec<u8> =
                 (0..WORDS).flat_map(|word| hasher.hash_one(word).to_le_bytes()).collect();
@@ -490,6 +516,7 @@ mod tests {
             let rate = engine.db.property_int_value("rocksdb.actual-delayed-write-rate");
             rate.expect("a property").is_some_and(|rate| rate > 0)
         };
+
         assert!((0..100).any(is_slowed_down));
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of a snapshot of RocksDB.
+//! Reads from a RocksDB snapshot.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -11,20 +11,20 @@ use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, Snapshot};
 use super::RocksEngine;
 use super::tombstones::TombstoneCount;
 
-/// An ascending scan bypasses the block cache after so many bytes. A backup, or the move of a
-/// replica, would otherwise evict what clients read.
+/// The number of bytes after which an ascending scan bypasses the block cache. Otherwise a backup
+/// or a replica move would evict the blocks that clients read.
 const CACHED_SCAN_BYTES: usize = 2 << 20;
-/// It then takes a new iterator after so many bytes. Each keeps the memtables and files of its
-/// moment, those of all partitions.
+/// The number of bytes after which an uncached scan switches to a new iterator. An iterator pins
+/// the memtables and files that existed when it was created, for all partitions.
 const ITERATOR_BYTES: usize = 64 << 20;
 
 pub(super) struct RocksReader<'a> {
     engine: &'a RocksEngine,
     snapshot: &'a Snapshot<'a>,
-    /// [`ReadTier::BlockCache`] does not read from the disk, only from memtables and the block
-    /// cache.
+    /// The tier to read from. [`ReadTier::BlockCache`] reads only from the memtables and the block
+    /// cache, never from disk.
     tier: ReadTier,
-    /// Whether something was not there.
+    /// Whether a read needed data that was not available in `tier`.
     missed: Cell<bool>,
 }
 
@@ -47,7 +47,8 @@ impl<'a> RocksReader<'a> {
         self.missed.set(self.missed.get() || error.kind() == ErrorKind::Incomplete);
     }
 
-    /// Visits about `bytes_max` of a range in ascending order, and returns where the rest begins.
+    /// Visits about `bytes_max` bytes of a range in ascending order, and returns the key at which
+    /// the rest of the range starts.
     fn scan_part(
         &self,
         options: ReadOptions,
@@ -68,7 +69,7 @@ impl<'a> RocksReader<'a> {
         Ok(rest)
     }
 
-    /// Visits the pairs with `from <= key < to`.
+    /// Visits the key-value pairs with `from <= key < to`.
     fn visit(
         &self,
         mut options: ReadOptions,
@@ -79,11 +80,13 @@ impl<'a> RocksReader<'a> {
         if from >= to {
             return Ok(());
         }
+
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
         let tombstones = TombstoneCount::begin();
         let mut rows = 0;
         let mut cursor = self.snapshot.raw_iterator_opt(options);
+
         match direction {
             Direction::Ascending => cursor.seek_to_first(),
             Direction::Descending => cursor.seek_to_last(),
@@ -125,8 +128,8 @@ impl Reader for RocksReader<'_> {
     }
 }
 
-/// See [`Engine::scrub`](flin_storage::engine::Engine::scrub). The blocks that it reads stay out of
-/// the cache.
+/// Implements [`Engine::scrub`](flin_storage::engine::Engine::scrub). The blocks that it reads are
+/// not added to the cache.
 pub(super) fn scrub(db: &DB, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

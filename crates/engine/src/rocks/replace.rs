@@ -1,28 +1,28 @@
-//! Replaces ranges of the database by staged files, without writing old or new data again.
+//! Replaces ranges of the database with staged files, without rewriting the old or the new data.
 //!
-//! RocksDB ingests a file into the last level only if nothing above overlaps its keys, and no file
-//! of that level spans them. Any other file ends in a higher level, from where compactions copy it
-//! down. In level 0, a few dozen of them stop all writes. So the old rows of a partition are not
-//! covered by a tombstone. Their files are dropped:
+//! RocksDB only ingests a file into the last level if no higher level overlaps the file's keys and
+//! no file in the last level spans them. Otherwise the file ends up in a higher level, and
+//! compactions have to copy it down. A few dozen such files in level 0 stall all writes. So instead
+//! of covering a partition's old rows with a tombstone, the engine drops their files:
 //!
-//! 1. Compactions cut their output at the end of each partition ([`files`](super::files)), so most
-//!    files belong to one partition. Those of the ranges are dropped.
-//! 2. The files of level 0 have rows of all partitions. A compaction divides them, and the parts
-//!    are dropped too.
-//! 3. The staged files are ingested. Automatic compactions pause for all this, because one from
-//!    level 0 counts as an overlap.
+//! 1. Compactions split their output at partition boundaries ([`files`](super::files)), so most
+//!    files belong to a single partition. The files inside the replaced ranges are dropped.
+//! 2. Level 0 files contain rows from all partitions. A compaction splits them up, and the
+//!    resulting files inside the ranges are dropped too.
+//! 3. The staged files are ingested. Automatic compactions are paused throughout, because a running
+//!    level 0 compaction counts as an overlap.
 //!
-//! Most of the time goes to the second step, so it is left out where it gains nothing. A node that
-//! does not have the partitions ingests at once. Without files for the last level the partitions
-//! are only *cleared*: the first step then needs no pause, and tombstones cover what is left, if
-//! that is little.
+//! The second step takes most of the time, so it is skipped when it gains nothing. A node that does
+//! not have the partitions yet ingests the files immediately. If there are no files for the last
+//! level, the partitions are only *cleared*. In that case the first step needs no pause, and if few
+//! rows remain afterward, they are covered with tombstones.
 //!
 //! The first file of a stage may go to any level, where it costs as much as a flush. A small
-//! snapshot has no other, so it waits for no compaction, unless it has to free the space of many
-//! old rows.
+//! snapshot consists of only that file, so it does not wait for a compaction unless it has to free
+//! the space of many old rows.
 //!
-//! Dropping files ignores the snapshots of RocksDB, and can uncover older versions of rows for a
-//! moment. [`Replacements`] keeps readers from seeing either.
+//! Dropping files ignores RocksDB snapshots and can briefly expose older versions of rows.
+//! [`Replacements`] hides both effects from readers.
 
 use std::io;
 use std::path::PathBuf;
@@ -41,18 +41,20 @@ use super::replacements::Replacements;
 use super::stage::FIRST_FILE_BYTES;
 use super::{RocksEngine, compact_options, without_wal};
 
-/// How long a replacement waits for the compactions that are running. After that its files may be
-/// written once more.
+/// How long a replacement waits for running compactions to finish. If it gives up, its files may
+/// have to be rewritten once.
 const COMPACTIONS_WAIT: Duration = Duration::from_secs(60);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl RocksEngine {
-    /// Replaces `ranges` by the content of `files`, durably. It can be repeated after a crash.
+    /// Durably replaces `ranges` with the content of `files`. It is safe to repeat this after a
+    /// crash.
     pub(super) fn replace(&self, ranges: &[KeyRange], files: &[PathBuf]) -> io::Result<()> {
         let _replacement = self.replacements.begin(ranges);
         let (partitions, others): (Vec<_>, Vec<_>) = ranges.iter().cloned().partition(is_partition);
-        // The last file of a snapshot has the record of its group, which lies among those of other
-        // groups.
+
+        // A snapshot's last file contains the group's record, which sorts among the records of
+        // other groups.
         let (files, last) = files.split_at(files.len().saturating_sub(1));
         let (first, rest) = files.split_at(files.len().min(1));
 
@@ -64,6 +66,7 @@ impl RocksEngine {
         } else {
             self.delete_rows(&partitions)?;
         }
+
         ingest(&self.db, first, Level::Any)?;
         self.delete_rows(&others)?;
         ingest(&self.db, last, Level::Any)?;
@@ -92,7 +95,7 @@ impl RocksEngine {
         }
 
         self.without_compactions(|| {
-            // The first attempt may have met a compaction.
+            // The first attempt may have failed because of a running compaction.
             if try_last_level() {
                 return Ok(());
             }
@@ -104,7 +107,8 @@ impl RocksEngine {
         })
     }
 
-    /// The first two steps. Compactions are paused.
+    /// Performs the first two steps from the module documentation. Automatic compactions must be
+    /// paused.
     fn drop_rows(&self, ranges: &[KeyRange]) -> io::Result<()> {
         self.drop_files(ranges)?;
 
@@ -114,26 +118,26 @@ impl RocksEngine {
         }
         self.drop_files(ranges)?;
 
-        // Rows are left if the compaction has failed, which RocksDB's C API does not tell, or if
-        // another one has their files.
+        // Rows remain if the compaction failed, which RocksDB's C API does not report, or if
+        // another compaction is using their files.
         self.delete_rows(ranges)
     }
 
-    /// Whether the old rows of `ranges` may take more space than a small snapshot. Any blob file
-    /// may have their values.
+    /// Returns whether the old rows in `ranges` may take up more space than a small snapshot. All
+    /// blob files count, because any of them may contain the rows' values.
     fn may_have_many_rows(&self, ranges: &[KeyRange]) -> io::Result<bool> {
         let ranges = self.with_rows(ranges)?;
         let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
         Ok(!ranges.is_empty() && bytes + file_bytes(&self.db) > FIRST_FILE_BYTES as u64)
     }
 
-    /// Whether the space of `ranges` is not worth a compaction of its own.
+    /// Returns whether `ranges` take up too little space to be worth a dedicated compaction.
     fn is_small_part(&self, ranges: &[KeyRange]) -> bool {
         let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
         bytes < property(&self.db, "rocksdb.live-sst-files-size") / 16
     }
 
-    /// Does `work` without automatic compactions, and without collecting blob files.
+    /// Runs `work` with automatic compactions and blob garbage collection paused.
     fn without_compactions(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let pause = |value| self.db.set_options(&[("disable_auto_compactions", value)]);
         self.blob_gc.paused(&self.db, || {
@@ -151,8 +155,8 @@ impl RocksEngine {
         }
     }
 
-    /// Drops the files below level 0 that lie within `ranges`. RocksDB includes the end of a range,
-    /// but no row has that key.
+    /// Drops the files below level 0 that are entirely within `ranges`. RocksDB treats the end of a
+    /// range as inclusive, but no row has that key.
     fn drop_files(&self, ranges: &[KeyRange]) -> io::Result<()> {
         for (from, to) in ranges {
             self.db.delete_file_in_range(from, to).map_err(io::Error::other)?;
@@ -160,7 +164,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Covers the ranges that have rows by tombstones.
+    /// Writes a range tombstone for each range that contains rows.
     fn delete_rows(&self, ranges: &[KeyRange]) -> io::Result<()> {
         let mut batch = WriteBatch::default();
         self.with_rows(ranges)?.into_iter().for_each(|(from, to)| batch.delete_range(from, to));
@@ -170,7 +174,7 @@ impl RocksEngine {
         self.db.write_opt(batch, &without_wal()).map_err(io::Error::other)
     }
 
-    /// Those of `ranges` that have rows.
+    /// Returns the `ranges` that contain at least one row.
     fn with_rows<'a>(&self, ranges: &'a [KeyRange]) -> io::Result<Vec<&'a KeyRange>> {
         let mut found = Vec::new();
         for range in ranges {

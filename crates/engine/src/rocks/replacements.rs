@@ -1,8 +1,10 @@
-//! Keeps readers from what a [replacement](super::replace) leaves of the old rows.
+//! Prevents readers from seeing what is left of the old rows during a
+//! [replacement](super::replace).
 //!
-//! No client reads a range while it is replaced. Two kinds of readers remain. Other groups look at
-//! the records of partitions and groups, and find none meanwhile. A lasting view, such as that of a
-//! backup, fails in a range that was replaced since it was opened.
+//! No client reads a range while it is being replaced, which leaves two kinds of readers. Other
+//! Raft groups look up partition and group records, which appear to be absent during the
+//! replacement. A lasting view, such as a backup's, fails when it reads a range that has been
+//! replaced since the view was opened.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -11,10 +13,10 @@ use bytes::Bytes;
 use flin_storage::engine::{EngineError, KeyRange, Reader, Result, Visit, contains};
 use flin_storage::mutex::lock;
 
-/// The running replacement of an engine, and its lasting views.
+/// An engine's running replacement and its open lasting views.
 #[derive(Debug, Default)]
 pub(super) struct Replacements {
-    /// Spares readers the lock.
+    /// Whether a replacement is running. The flag lets readers skip the lock.
     is_running: AtomicBool,
     state: Mutex<State>,
 }
@@ -25,13 +27,13 @@ struct State {
     views: Vec<Weak<Mutex<Vec<KeyRange>>>>,
 }
 
-/// A replacement, which ends when this is dropped.
+/// A guard for a running replacement, which ends when the guard is dropped.
 pub(super) struct Replacement<'a>(&'a Replacements);
 
-/// The ranges that were replaced since a view was opened.
+/// The ranges that have been replaced since a view was opened.
 pub(super) struct Replaced(Arc<Mutex<Vec<KeyRange>>>);
 
-/// A view that fails in replaced ranges.
+/// A view whose reads fail in ranges that have been replaced.
 pub(super) struct LastingReader<'a> {
     pub(super) view: &'a dyn Reader,
     pub(super) replaced: &'a Replaced,
@@ -48,13 +50,14 @@ impl Replacements {
         Replacement(self)
     }
 
-    /// Whether `key` is being replaced.
+    /// Returns whether `key` is being replaced.
     pub(super) fn hides(&self, key: &[u8]) -> bool {
         self.is_running.load(Ordering::SeqCst)
             && lock(&self.state).running.iter().any(|range| contains(range, key))
     }
 
-    /// Collects the replacements from now on. Call it before the view is opened.
+    /// Starts recording the ranges that are replaced from this point on. Call this before opening
+    /// the view.
     pub(super) fn watch(&self) -> Replaced {
         let mut state = lock(&self.state);
         let replaced = Arc::new(Mutex::new(state.running.clone()));
@@ -73,7 +76,8 @@ impl Drop for Replacement<'_> {
 }
 
 impl LastingReader<'_> {
-    /// Has to follow the read, which is good if no replacement had begun by its end.
+    /// Fails if a replacement affects the read. This must be called after the read, because a read
+    /// is only valid if no replacement had begun by the time it finished.
     fn check(&self, is_affected: impl Fn(&KeyRange) -> bool) -> Result<()> {
         if lock(&self.replaced.0).iter().any(is_affected) {
             return Err(EngineError::new("read a view", "the data were replaced meanwhile"));

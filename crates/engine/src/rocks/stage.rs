@@ -1,16 +1,16 @@
-//! Staged ranges: pairs that are written to SST files beside the database, and then replace ranges
-//! of it atomically.
+//! Staged ranges. Key-value pairs are written to SST files alongside the database, and then
+//! atomically replace ranges of the database.
 //!
 //! ```text
-//! stages/<name>/000001.sst ...  the pairs; only the first file has those of several partitions
-//! stages/<name>/finished        exists once the stage is complete: the number of its files
-//! stages/<name>/installing      exists while the stage is being installed: the ranges that it replaces
+//! stages/<name>/000001.sst ...  the pairs; only the first file spans several partitions
+//! stages/<name>/finished        exists once the stage is complete; stores the number of files
+//! stages/<name>/installing      exists during the install; stores the ranges to replace
 //! stages/<name>.gone/           a stage that is being removed
 //! ```
-//! The [replacement](super::replace) has several steps, and the marker `installing` makes them
-//! atomic. RocksDB gets hard links, so the stage stays complete until it is known to be installed.
-//! An install that a crash interrupts is repeated when the engine is opened, which does no harm if
-//! it had been finished.
+//! A [replacement](super::replace) takes several steps, and the `installing` marker makes them
+//! atomic. RocksDB is given hard links to the files, so the stage stays complete until it is known
+//! to be installed. If a crash interrupts an install, the install is repeated when the engine is
+//! opened. That is harmless even if the install had already finished.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -27,14 +27,14 @@ use super::large_values::LargeValues;
 use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
 use crate::disk::{if_exists, sync_dir, write_durably};
 
-/// What staged files are written with. Their format depends on no [`RocksOptions`].
+/// The options for writing staged files. The file format does not depend on any [`RocksOptions`].
 static FILE_OPTIONS: LazyLock<Options> = LazyLock::new(|| {
     let options = db_options(&RocksOptions::default(), &rocksdb::Cache::new_lru_cache(0));
     options.expect("the defaults are valid")
 });
 
-/// The first file takes the pairs of further partitions until it has so many bytes, so a small
-/// snapshot is one file.
+/// The size up to which the first file accepts pairs from additional partitions, so that a small
+/// snapshot is a single file.
 pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;
 
 const FINISHED: &str = "finished";
@@ -44,11 +44,11 @@ const GONE: &str = "gone";
 /// A stage that is being written.
 struct RocksStage {
     dir: PathBuf,
-    /// The number of files, the open one included.
+    /// The number of files, including the open one.
     files: u32,
     open: Option<SstFileWriter<'static>>,
     last: Vec<u8>,
-    /// The size of all pairs so far.
+    /// The total size of the pairs written so far.
     bytes: usize,
     large_values: Arc<LargeValues>,
 }
@@ -83,13 +83,14 @@ impl RocksEngine {
         self.clear(&dir).map_err(failed)
     }
 
-    /// Completes interrupted installs and removes all other stages: their transfers have ended with
-    /// the process.
+    /// Completes any interrupted installs and removes all other stages, whose transfers ended when
+    /// the process exited.
     pub(super) fn recover_stages(&self) -> Result<()> {
         let recover = failed("recover the stages of", "the engine");
         let list = || -> io::Result<Vec<PathBuf>> {
             fs::read_dir(&self.stages)?.map(|entry| Ok(entry?.path())).collect()
         };
+
         for dir in list().map_err(&recover)? {
             let marker_path = dir.join(INSTALLING);
             if dir.extension().is_some_and(|extension| extension == GONE) {
@@ -106,7 +107,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Marks a stage as being installed, durably, and returns its directory.
+    /// Durably marks a stage as being installed and returns its directory.
     fn begin_install(&self, name: &str, ranges: &[KeyRange]) -> Result<PathBuf> {
         let dir = self.stage_dir(name)?;
         let failed = failed("install the stage", name);
@@ -116,20 +117,22 @@ impl RocksEngine {
         if if_exists(fs::read(dir.join(FINISHED))).map_err(&failed)?.is_none() {
             return Err(failed(io::Error::other("it is not finished")));
         }
-        // If the install survives a crash, all batches before it must survive too.
+
+        // If the install survives a crash, all earlier batches must survive it too.
         flush_despite_backlog(&self.db, true)?;
         write_durably(&dir, INSTALLING, &encode_ranges(ranges)).map_err(&failed)?;
         Ok(dir)
     }
 
-    /// Installs the marked stage in `dir`, and removes it. It can be repeated after a crash.
+    /// Installs the marked stage in `dir` and then removes it. It is safe to repeat this after a
+    /// crash.
     fn complete_install(&self, dir: &Path, ranges: &[KeyRange]) -> io::Result<()> {
         let files = link_files(dir)?;
         self.replace(ranges, &files)?;
         self.clear(dir)
     }
 
-    /// Removes a stage atomically, by renaming it first.
+    /// Removes a stage atomically by renaming it before deleting it.
     fn clear(&self, dir: &Path) -> io::Result<()> {
         let gone = dir.with_extension(GONE);
         if gone.try_exists()? {
@@ -152,7 +155,8 @@ impl RocksEngine {
     }
 }
 
-/// Returns new names of the files of a finished stage, which an ingestion may take away.
+/// Creates hard links to the files of a finished stage and returns their paths. An ingestion can
+/// consume the links without affecting the stage.
 fn link_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let count = decode_finished(&fs::read(dir.join(FINISHED))?)
         .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the stage is damaged"))?;
@@ -183,7 +187,7 @@ impl Stage for RocksStage {
 
     fn finish(mut self: Box<Self>) -> Result<()> {
         self.close_file()?;
-        // The files must be durable before the marker that says that the stage is complete.
+        // The files must be durable before the marker that declares the stage complete.
         let marked = sync_dir(&self.dir)
             .and_then(|()| write_durably(&self.dir, FINISHED, &encode_finished(self.files)));
         marked.map_err(|error| self.failed(error))
@@ -198,7 +202,7 @@ impl RocksStage {
         is_full || (partition != partition_of_row(&self.last) && !is_shared)
     }
 
-    /// The open file, or else the next one.
+    /// Returns the open file, opening the next one if necessary.
     fn file(&mut self) -> Result<&mut SstFileWriter<'static>, rocksdb::Error> {
         if self.open.is_none() {
             self.files += 1;
@@ -209,7 +213,7 @@ impl RocksStage {
         Ok(self.open.as_mut().expect("it was just opened"))
     }
 
-    /// Completes the open file, which syncs it.
+    /// Finishes the open file, which also syncs it.
     fn close_file(&mut self) -> Result<()> {
         let Some(mut file) = self.open.take() else { return Ok(()) };
         file.finish().map_err(|error| self.failed(error))
@@ -228,14 +232,14 @@ fn stage_file(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:06}.sst"))
 }
 
-/// Adds a checksum in front of the bytes. Persisted: keep stable.
+/// Prepends a checksum to the bytes. The encoding is persisted and must stay stable.
 fn with_checksum(bytes: Vec<u8>) -> Vec<u8> {
     let mut all = crc32fast::hash(&bytes).to_le_bytes().to_vec();
     all.extend(bytes);
     all
 }
 
-/// Verifies the checksum, and returns the bytes after it.
+/// Verifies the checksum and returns the bytes that follow it.
 fn verify(mut bytes: &[u8]) -> Option<&[u8]> {
     let crc = bytes.try_get_u32_le().ok()?;
     (crc32fast::hash(bytes) == crc).then_some(bytes)
@@ -249,8 +253,9 @@ fn decode_finished(bytes: &[u8]) -> Option<u32> {
     verify(bytes)?.try_get_u32_le().ok()
 }
 
-/// Each key follows its length and the number of further ranges. The last key has neither, so that
-/// one range has the form that 0.2.0 reads.
+/// Encodes `ranges` for the install marker. Each key is preceded by its length and the number of
+/// ranges minus one. The last key has neither prefix, so that a single range is encoded in the form
+/// that 0.2.0 reads.
 fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut keys: Vec<_> = ranges.iter().flat_map(|(from, to)| [from, to]).collect();
@@ -269,9 +274,9 @@ fn decode_ranges(bytes: &[u8]) -> Option<Vec<KeyRange>> {
     let mut keys = Vec::new();
     loop {
         let length = bytes.try_get_u32_le().ok()?;
-        let further = bytes.try_get_u32_le().ok()?;
+        let extra_ranges = bytes.try_get_u32_le().ok()?;
         keys.push(bytes.split_off(..length as usize)?.to_vec());
-        if keys.len() as u64 > 2 * u64::from(further) {
+        if keys.len() as u64 > 2 * u64::from(extra_ranges) {
             keys.push(bytes.to_vec());
             let pairs = keys.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone()));
             return Some(pairs.collect());
@@ -286,7 +291,7 @@ mod tests {
 
     use super::*;
 
-    /// The steps of an install, after each of which the process may be killed.
+    /// The steps of an install. The process may be killed after any of them.
     #[derive(Clone, Copy, Debug)]
     enum Step {
         Marked,
@@ -330,7 +335,7 @@ mod tests {
             if entry.file_type().expect("stat").is_dir() {
                 copy(&entry.path(), &target);
             } else {
-                // RocksDB removes logs that are no longer needed in the background.
+                // RocksDB removes obsolete logs in the background.
                 match fs::copy(entry.path(), target) {
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     other => drop(other.expect("copy")),
@@ -345,11 +350,13 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let engine = RocksEngine::open(dir.path().join("a"), RocksOptions::default());
             let engine = engine.expect("open");
-            // A compaction would replace files while they are copied, which no crash does.
+            // A compaction could replace files while they are being copied, which cannot happen in
+            // a crash.
             engine.db.set_options(&[("disable_auto_compactions", "true")]).expect("an option");
             for (key, value) in [("a1", "old"), ("b1", "old"), ("b2", "old"), ("c1", "old")] {
                 put(&engine, key, value);
             }
+
             let mut stage = engine.stage("b").expect("stage");
             stage.put(b"b2", b"new").expect("put");
             stage.put(b"b3", b"new").expect("put");
@@ -357,7 +364,7 @@ mod tests {
             install_until(&engine, "b", &[(b"b".into(), b"c".into())], step);
             put(&engine, "z", "after, and not flushed");
 
-            // What a process that is killed here leaves behind.
+            // Copy the directory to simulate killing the process at this point.
             copy(&dir.path().join("a"), &dir.path().join("b"));
             for round in 0..2 {
                 let reopened = RocksEngine::open(dir.path().join("b"), RocksOptions::default());
@@ -397,6 +404,7 @@ mod tests {
             "as 0.2.0 has it"
         );
         assert_eq!(decode_ranges(&encode_ranges(&ranges[..1])), Some(ranges[..1].into()));
+
         let range = encode_ranges(&ranges);
         assert_eq!(decode_ranges(&range), Some(ranges.into()));
         for byte in 0..range.len() {

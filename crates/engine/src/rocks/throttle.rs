@@ -1,12 +1,13 @@
-//! Slows writers down while compactions are behind.
+//! Throttles writers while compactions are behind.
 //!
-//! RocksDB does that too, but it delays whole batches, and gets the table in memory as one batch of
-//! tens of megabytes. Its rate also keeps falling for as long as one compaction runs. Together that
-//! stops all writes for up to half a minute. So RocksDB's limits are set high, and before they are
-//! reached each writer pauses for its own bytes, as in the flow control of TiKV.
+//! RocksDB has its own throttling, but it delays whole batches, and it receives the row cache as a
+//! single batch of tens of megabytes. Its write rate also keeps falling for as long as a compaction
+//! runs. Together, these stall all writes for up to half a minute. The engine therefore sets
+//! RocksDB's limits high and, before they are reached, makes each writer pause in proportion to the
+//! bytes it writes, like TiKV's flow control.
 //!
-//! The rate depends only on the number of files in level 0. Writes therefore settle at what the
-//! compactions can do.
+//! The rate depends only on the number of files in level 0, so writes settle at the rate that
+//! compactions can sustain.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,39 +16,40 @@ use rocksdb::{DB, Options};
 
 use super::blob_gc::property;
 
-/// From so many files in level 0 on, writers get [`FIRST_BYTES_PER_SECOND`].
+/// The number of level 0 files at which throttling starts, limiting writers to
+/// [`FIRST_BYTES_PER_SECOND`].
 const FIRST_FILES: u64 = 20;
 const FIRST_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
-/// So many more files halve the rate.
+/// The number of additional files that halves the rate.
 const FILES_PER_HALVING: f64 = 4.0;
-/// Far below the time after which an executor counts as stuck.
+/// The longest pause. It is far below the timeout after which an executor is considered stuck.
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// The files at which RocksDB itself delays writes, and stops them.
+/// The level 0 file counts at which RocksDB itself delays and stops writes.
 const ROCKSDB_DELAY_FILES: i32 = 52;
 const ROCKSDB_STOP_FILES: i32 = 64;
 
-/// The throttle of one database.
+/// The write throttle for one database.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     level_0_files: AtomicU64,
 }
 
-/// Lets the throttle act before RocksDB does.
+/// Raises RocksDB's own limits so that the throttle takes effect first.
 pub(super) fn raise_limits(options: &mut Options) {
     options.set_level_zero_slowdown_writes_trigger(ROCKSDB_DELAY_FILES);
     options.set_level_zero_stop_writes_trigger(ROCKSDB_STOP_FILES);
 }
 
 impl Throttle {
-    /// Counts the files again. That takes the lock of the database.
+    /// Refreshes and returns the number of level 0 files. This takes the database's lock.
     pub(super) fn update(&self, db: &DB) -> u64 {
         let files = property(db, "rocksdb.num-files-at-level0");
         self.level_0_files.store(files, Ordering::Relaxed);
         files
     }
 
-    /// How long the writer of so many bytes pauses.
+    /// Returns how long a writer should pause for a write of `bytes`.
     pub(super) fn pause(&self, db: &DB, bytes: usize) -> Duration {
         match self.level_0_files.load(Ordering::Relaxed) {
             ..FIRST_FILES => Duration::ZERO,
@@ -81,7 +83,8 @@ mod tests {
     fn writers_pause_before_rocksdb_delays_them_and_only_until_the_compaction() {
         let dir = tempfile::tempdir().expect("a directory");
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
-        // With `disable_auto_compactions`, RocksDB would delay nothing either.
+        // Raise the trigger instead of setting `disable_auto_compactions`, which would also disable
+        // RocksDB's own delays.
         let trigger = ROCKSDB_DELAY_FILES.to_string();
         engine.db.set_options(&[("level0_file_num_compaction_trigger", &trigger)]).expect("set");
         let add_files = |count| {

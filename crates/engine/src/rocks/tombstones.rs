@@ -1,11 +1,11 @@
-//! Compacts ranges whose tombstones slow down scans.
+//! Compacts ranges in which tombstones slow down scans.
 //!
-//! A deleted row stays as a tombstone until a compaction brings it to the last level, and every
-//! scan of its range passes it. RocksDB compacts only when levels are full. Compacting after every
-//! burst of deletions would be wasted on queues, which never look back. So scans count the
-//! tombstones that they pass, and when these have cost as much time as a compaction does, the range
-//! of the last such scan is compacted. The more time a range wastes, the more likely it is that
-//! one.
+//! A deleted row remains as a tombstone until a compaction moves it to the last level, and every
+//! scan of its range has to skip over it. RocksDB only compacts when a level is full. Compacting
+//! after every burst of deletions would be wasted on queues, which never rescan the rows they have
+//! deleted. Instead, scans count the tombstones that they skip. Once the skipped tombstones have
+//! cost as much time as a compaction takes, the range of the latest slow scan is compacted. The
+//! more time a range wastes, the more likely it is to be picked.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,25 +20,27 @@ use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use super::blob_gc::property;
 use super::compact_options;
 
-/// A scan may pass so many tombstones, and one more for each row, before it counts.
+/// The number of tombstones that a scan may skip for free, plus one more for each row that it
+/// visits.
 const FREE_TOMBSTONES: u64 = 256;
-/// How many tombstones a scan passes in a millisecond, about.
+/// The approximate number of tombstones that a scan skips per millisecond.
 const TOMBSTONES_PER_MS: i64 = 5_000;
-/// The least time that scans lose before a compaction.
+/// The minimum time that scans must waste before a compaction is triggered.
 const WASTED_MS_MIN: i64 = 100;
-/// One step of a compaction can write 1.6 GB before it deletes its inputs.
+/// The free space that is always enough for a compaction. One compaction step can write 1.6 GB
+/// before it deletes its inputs.
 const FREE_BYTES_MIN: u64 = 2 << 30;
 
 #[derive(Debug)]
 pub(super) struct TombstoneCompactor {
     db: Arc<DB>,
-    /// How many more tombstones scans may pass.
+    /// The number of tombstones that scans may still skip before the next compaction.
     allowance: Arc<AtomicI64>,
     has_room: AtomicBool,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Counts the tombstones that iterators pass on this thread.
+/// A counter of the tombstones that iterators skip on this thread.
 pub(super) struct TombstoneCount {
     context: PerfContext,
     before: u64,
@@ -63,13 +65,15 @@ impl TombstoneCompactor {
     }
 
     pub(super) fn set_free_space(&self, bytes: u64) {
-        // A compaction writes at most the size of all tables, and blobs in half of the free space.
+        // A compaction writes at most the total size of all tables, plus blobs that fit in half of
+        // the free space.
         let table_bytes = || property(&self.db, "rocksdb.live-sst-files-size");
         let has_room = bytes >= FREE_BYTES_MIN || bytes / 4 > table_bytes();
         self.has_room.store(has_room, Ordering::Relaxed);
     }
 
-    /// Notes a scan that has visited so many `rows` of `range` since `count` began.
+    /// Records a scan that has visited `rows` rows in `range` since `count` was started, and starts
+    /// a compaction if scans have wasted enough time.
     pub(super) fn note_scan(
         &self,
         count: &TombstoneCount,
@@ -80,6 +84,7 @@ impl TombstoneCompactor {
         if wasted == 0 || self.allowance.fetch_sub(wasted, Ordering::Relaxed) > wasted {
             return;
         }
+
         let mut thread = lock(&self.thread);
         let is_running = thread.as_ref().is_some_and(|thread| !thread.is_finished());
         if is_running || !self.has_room.load(Ordering::Relaxed) {
@@ -96,12 +101,12 @@ impl TombstoneCompactor {
             let next = took_ms.max(WASTED_MS_MIN).saturating_mul(TOMBSTONES_PER_MS);
             allowance.store(next, Ordering::Relaxed);
         };
-        // If the system refuses the thread, the next slow scan tries again.
+        // If the thread cannot be spawned, the next slow scan tries again.
         *thread = thread::Builder::new().name("flin-compact".to_owned()).spawn(compact).ok();
     }
 }
 
-/// The thread must not keep the database open.
+/// Stops the compaction thread so that it does not keep the database open.
 impl Drop for TombstoneCompactor {
     fn drop(&mut self) {
         if let Some(thread) = lock(&self.thread).take() {
@@ -144,11 +149,13 @@ mod tests {
             assert_eq!(rows, 500);
             count.passed()
         };
+
         assert_eq!(passed_by_a_scan(), 49_500);
         let deadline = Instant::now() + Duration::from_secs(120);
         while passed_by_a_scan() > 0 {
             assert!(Instant::now() < deadline, "the tombstones stay");
         }
+
         drop(engine);
         RocksEngine::open(dir.path(), RocksOptions::default()).expect("it was closed");
     }

@@ -1,14 +1,14 @@
 //! Frees the space of deleted tables in small steps.
 //!
-//! A file system that discards freed blocks takes about a millisecond for each megabyte, and syncs
-//! of the log wait meanwhile. RocksDB [paces](super::deletion) whole files, and its C API cannot
-//! make the steps smaller. So a thread keeps the newest tables open, which are the ones that
-//! compactions delete most. Deleting one then frees nothing, and the thread truncates it step by
-//! step.
+//! A file system that discards freed blocks takes about a millisecond per megabyte, and log syncs
+//! are blocked during that time. RocksDB [paces](super::deletion) the deletion of whole files, but
+//! its C API cannot make the steps any smaller. A thread therefore holds the newest tables open,
+//! since compactions delete those most often. Deleting an open table frees no space, and the thread
+//! then truncates it step by step.
 //!
-//! Invariant: **only a file without any name is truncated.** Both the directory and the count of
-//! links have to say so, because some file systems do not keep that count. A crash leaves nothing
-//! to clean up.
+//! Invariant: **a file is only truncated if it has no name left.** Both the directory listing and
+//! the link count must confirm this, because some file systems do not maintain link counts. A crash
+//! leaves nothing to clean up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -21,18 +21,20 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
-/// The most files that are kept open.
+/// The maximum number of files that are kept open.
 const FILES_MAX: usize = 32;
-/// About what they can hold. With less free space, deleted tables are freed at once.
+/// The approximate amount of space that the open files can occupy. With less free space than this,
+/// deleted tables are freed immediately.
 const FREE_BYTES_MIN: u64 = 2 << 30;
-/// How often the thread looks for new and for deleted tables.
+/// How often the thread checks for new and deleted tables.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_BYTES: u64 = 2 << 20;
-/// The pause after a step, divided by the number of files that wait. It spreads the inputs of a
-/// compaction over several seconds, so that new tables take their pages in the cache.
+/// The pause after each step, which is divided by the number of files waiting to be truncated. It
+/// spreads the freeing of a compaction's inputs over several seconds, so that new tables can reuse
+/// their pages in the page cache.
 const PAUSE: Duration = Duration::from_millis(256);
 
-/// The thread, which ends when this is dropped.
+/// A handle to the truncation thread, which stops when the handle is dropped.
 #[derive(Debug)]
 pub(super) struct Truncator {
     has_room: Arc<AtomicBool>,
@@ -41,15 +43,15 @@ pub(super) struct Truncator {
 
 #[derive(Default)]
 struct OpenTables {
-    /// By their number, which grows with time.
+    /// The live tables by file number. Newer tables have higher numbers.
     live: BTreeMap<u64, File>,
     deleted: VecDeque<File>,
-    /// The greatest number that was seen.
+    /// The highest file number seen so far.
     newest: u64,
 }
 
 impl Truncator {
-    /// Looks after the tables of the database in `dir`.
+    /// Starts a thread that watches the tables of the database in `dir`.
     pub(super) fn start(dir: PathBuf) -> io::Result<Self> {
         let (stop, stopped) = mpsc::sync_channel(0);
         let has_room = Arc::new(AtomicBool::new(true));
@@ -78,12 +80,14 @@ fn run(dir: &Path, has_room: &AtomicBool, stopped: &Receiver<()>) {
     let mut next_scan = Instant::now();
     loop {
         if Instant::now() >= next_scan {
-            // A table that is not open here is freed when RocksDB deletes it.
+            // It is safe to close all files, because a table that is not open here is freed when
+            // RocksDB deletes it.
             if !has_room.load(Ordering::Relaxed) || tables.scan(dir).is_err() {
                 tables = OpenTables::default();
             }
             next_scan = Instant::now() + SCAN_INTERVAL;
         }
+
         let pause = tables.step().unwrap_or(SCAN_INTERVAL);
         if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return;
@@ -92,13 +96,14 @@ fn run(dir: &Path, has_room: &AtomicBool, stopped: &Receiver<()>) {
 }
 
 impl OpenTables {
-    /// Opens the new tables in `dir`, and queues those that were deleted.
+    /// Opens the new tables in `dir` and queues the deleted tables for truncation.
     fn scan(&mut self, dir: &Path) -> io::Result<()> {
         let mut listed = BTreeMap::new();
         for entry in dir.read_dir()? {
             let path = entry?.path();
             listed.extend(table_number(&path).map(|number| (number, path)));
         }
+
         for (number, file) in mem::take(&mut self.live) {
             if listed.contains_key(&number) {
                 self.live.insert(number, file);
@@ -109,7 +114,7 @@ impl OpenTables {
 
         for (&number, path) in listed.range(self.newest.saturating_add(1)..).rev().take(FILES_MAX) {
             self.newest = self.newest.max(number);
-            // It may be gone by now.
+            // The file may have been deleted since it was listed.
             let Ok(file) = File::options().write(true).open(path) else { continue };
             if file.metadata()?.nlink() > 0 {
                 self.live.insert(number, file);
@@ -121,12 +126,14 @@ impl OpenTables {
         Ok(())
     }
 
-    /// Truncates a deleted table by one step, and returns the pause before the next; `None` if
-    /// there is none.
+    /// Truncates a deleted table by one step and returns the pause before the next step. Returns
+    /// `None` if there is no deleted table.
     fn step(&mut self) -> Option<Duration> {
         let file = self.deleted.front()?;
         let pause = PAUSE / self.deleted.len() as u32;
-        // To end a file within a block, the kernel reads that block and writes it again.
+
+        // Truncate to an aligned length. If the file ended in the middle of a block, the kernel
+        // would have to read and rewrite that block.
         let length = file.metadata().map_or(0, |metadata| metadata.len());
         let rest = length.next_multiple_of(STEP_BYTES).saturating_sub(STEP_BYTES);
         if rest == 0 || file.set_len(rest).is_err() {
@@ -136,7 +143,8 @@ impl OpenTables {
     }
 }
 
-/// The number in `<number>.sst`, and in the name of such a file that waits for its deletion.
+/// Parses the number from a `<number>.sst` file name, even if the file has been renamed to trash
+/// and is awaiting deletion.
 fn table_number(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     name.trim_end_matches(".trash").strip_suffix(".sst")?.parse().ok()
@@ -182,8 +190,10 @@ mod tests {
     fn table_that_has_any_name_keeps_its_length() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut tables = OpenTables::default();
-        let [live, renamed, linked, replaced] = [1, 2, 3, 4].map(|it| create(dir.path(), it));
+        let [live, renamed, linked, replaced] =
+            [1, 2, 3, 4].map(|number| create(dir.path(), number));
         tables.scan(dir.path()).unwrap();
+
         fs::rename(&renamed.0, dir.path().join(".nfs0001")).unwrap();
         fs::hard_link(&linked.0, dir.path().join("backup")).unwrap();
         fs::remove_file(&linked.0).unwrap();

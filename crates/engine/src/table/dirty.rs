@@ -1,8 +1,9 @@
-//! The rows that were written during some time, and that reach the engine as one batch.
+//! A generation of dirty rows: the rows written during one period, which reach the engine as a
+//! single batch.
 //!
-//! The index finds them by hash, and their [order](super::order) is made when a reader scans them.
-//! Rows of the indexes for `SCAN` and expiry are not stored here: readers and the drain compute
-//! them from the records.
+//! The index finds these rows by hash, and they are only put in [order](super::order) when a reader
+//! scans them. The rows of the `SCAN` and expiry indexes are not stored here. Readers and the flush
+//! derive them from the records.
 
 use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,19 +20,21 @@ use super::index::{Index, KeyHash};
 use super::order::Order;
 use super::row::{POISONED, ROW_OVERHEAD_BYTES, Row, Sequence, Version};
 
-/// With so many range tombstones the rows are drained: every read that misses the index looks at
-/// all of them.
+/// The number of range tombstones that triggers a flush. The limit exists because every read that
+/// misses the index has to check all of them.
 const RANGE_TOMBSTONES_MAX: usize = 64;
 
-/// The keys that a scan takes at a time. Writers wait meanwhile, and most scans need few.
+/// The number of keys that a scan fetches at a time. It is small because writers are blocked during
+/// the fetch, and most scans need only a few keys.
 const PAGE_KEYS: usize = 16;
 
-/// About the memory of a sorted key besides its bytes.
+/// The approximate memory overhead of a sorted key, in addition to its bytes.
 const SORTED_KEY_OVERHEAD_BYTES: usize = 64;
 
-/// Draining a row costs about as much as passing so many tombstones in a scan.
+/// The approximate cost of flushing a row, measured in tombstones skipped by a scan.
 const TOMBSTONES_PER_DRAINED_ROW: usize = 32;
-/// Scans that have passed fewer tombstones have lost too little time to matter.
+/// The minimum number of skipped tombstones that justifies a flush. Below this number, scans have
+/// lost too little time to matter.
 const PASSED_TOMBSTONES_MIN: usize = 1 << 16;
 
 #[derive(Debug, Default)]
@@ -39,17 +42,17 @@ pub(super) struct DirtyRows(RwLock<Content>);
 
 #[derive(Debug, Default)]
 pub(super) struct Content {
-    /// All versions here are later.
+    /// The sequence number after which all versions in these rows were written.
     after: Sequence,
-    /// One for each key, in the order of their first edits.
+    /// One history per key, ordered by the key's first edit.
     histories: Vec<History>,
-    /// A range tombstone hides what is below, and the earlier rows here. Records in its range are
-    /// deleted one by one instead.
+    /// The range tombstones. Each one hides the rows in lower layers and the earlier rows in this
+    /// generation. Records in its range are instead deleted one by one.
     range_tombstones: Vec<(Sequence, Range<Bytes>)>,
     order: Order,
-    /// Their [weight](Row::weight_bytes).
+    /// The total [weight](Row::weight_bytes) of the rows.
     bytes: usize,
-    /// How many deleted rows scans have passed.
+    /// The number of deleted rows that scans have skipped.
     passed_tombstones: AtomicUsize,
     pub(super) lacks_hash_index: bool,
 }
@@ -59,25 +62,25 @@ pub(super) struct Content {
 pub(super) struct History {
     hash: KeyHash,
     newest: Version,
-    /// Those that were overwritten while a snapshot was open, the oldest first.
+    /// The versions that were overwritten while a snapshot was open, oldest first.
     older: Vec<Version>,
-    /// For a record: what the indexes have for it below these rows.
+    /// For a record, its entry in the indexes of the layers below these rows.
     pub(super) indexed: Option<IndexEntry>,
-    /// Whether the order has its row of the hash index.
+    /// Whether the record's hash index row has been added to the order.
     is_hashed: bool,
 }
 
-/// What the edits of one batch share.
+/// The state that all edits in one batch share.
 pub(super) struct Writer<'a> {
     pub(super) index: &'a Index,
-    /// The last edit so far.
+    /// The sequence number of the most recent edit.
     pub(super) last: Sequence,
     /// Whether overwritten versions have to be kept.
     pub(super) has_snapshots: bool,
 }
 
 impl Writer<'_> {
-    /// Numbers the next edit.
+    /// Assigns a sequence number to the next edit.
     pub(super) fn next(&mut self) -> Sequence {
         self.last.0 += 1;
         self.last
@@ -85,7 +88,8 @@ impl Writer<'_> {
 }
 
 impl DirtyRows {
-    /// No rows yet, and room for as many as these. They will be written `after` that edit.
+    /// Creates the empty next generation, with capacity for as many rows as this one holds. Its
+    /// rows will be written `after` the given edit.
     pub(super) fn successor(&self, after: Sequence, mut histories: Vec<History>) -> DirtyRows {
         histories.reserve_exact(self.read().histories.len());
         let lacks_hash_index = self.read().lacks_hash_index;
@@ -100,8 +104,8 @@ impl DirtyRows {
         self.0.write().expect(POISONED)
     }
 
-    /// The rows with `from <= key < to` that were written. `from` is less than `to`. No lock is
-    /// held between two items.
+    /// Returns the changed rows with `from <= key < to`. `from` must be less than `to`. The
+    /// iterator holds no lock between items.
     pub(super) fn changes<'a>(
         &'a self,
         (from, to): (&'a [u8], &'a [u8]),
@@ -114,19 +118,23 @@ impl DirtyRows {
             if is_complete {
                 return None;
             }
+
             let rest = match (&last, direction) {
                 (None, _) => (Bound::Included(from), to),
                 (Some(last), Direction::Ascending) => (Bound::Excluded(&last[..]), to),
                 (Some(last), Direction::Descending) => (Bound::Included(from), &last[..]),
             };
+
             let content = self.read();
             let page = content.order.page(rest, direction, PAGE_KEYS, &|at| content.key_at(at));
             is_complete = page.len() < PAGE_KEYS;
             last = page.last().map(|(key, _)| key.clone());
 
             let change =
-                |(key, at): (Bytes, u32)| content.value(&key, at, as_of).map(|it| (key, it));
+                |(key, at): (Bytes, u32)| content.value(&key, at, as_of).map(|value| (key, value));
             let changes: Vec<_> = page.into_iter().filter_map(change).collect();
+
+            // Count pages that contain only tombstones, so that slow scans can trigger a flush.
             if !is_complete && changes.iter().all(|(_, value)| value.is_none()) {
                 content.passed_tombstones.fetch_add(PAGE_KEYS, Ordering::Relaxed);
             }
@@ -149,28 +157,33 @@ impl Content {
         self.bytes >= bytes_max || self.range_tombstones.len() >= RANGE_TOMBSTONES_MAX
     }
 
-    /// Whether scans have spent more time on deleted rows than a drain takes, or a range tombstone
-    /// keeps records out of the cache.
+    /// Returns whether scans have spent more time skipping deleted rows than a flush would take, or
+    /// a range tombstone is keeping records out of the cache.
     pub(super) fn slows_down_reads(&self) -> bool {
         let drain = self.histories.len() * TOMBSTONES_PER_DRAINED_ROW;
         self.passed_tombstones.load(Ordering::Relaxed) >= drain.max(PASSED_TOMBSTONES_MIN)
             || self.hides_records()
     }
 
-    /// Whether a range tombstone may hide records of user keys.
+    /// Returns whether a range tombstone may hide records of user keys.
     pub(super) fn hides_records(&self) -> bool {
-        self.range_tombstones.iter().any(|(_, it)| may_hold_user_records(&it.start, &it.end))
+        self.range_tombstones
+            .iter()
+            .any(|(_, range)| may_hold_user_records(&range.start, &range.end))
     }
 
-    /// Adds `row`, whose key has this `hash`, here and to the index. Returns its position.
+    /// Adds `row` to these rows and to the index, and returns its position. `hash` is the hash of
+    /// the row's key.
     pub(super) fn put(&mut self, writer: &mut Writer<'_>, hash: KeyHash, row: Row) -> u32 {
         let version = Version { row, since: writer.next() };
         self.bytes += version.row.weight_bytes();
         writer.index.write(hash, version.clone(), |replaced| {
+            // If the key already has a history in this generation, update that history in place.
             let own = replaced.filter(|slot| slot.version.since > self.after);
             let Some(position) = own.and_then(|slot| slot.position) else {
                 return self.push(hash, version);
             };
+
             let history = &mut self.histories[position as usize];
             let overwritten = mem::replace(&mut history.newest, version);
             if writer.has_snapshots || is_active(Bug::DrainOldValue) {
@@ -186,15 +199,16 @@ impl Content {
         let position = u32::try_from(self.histories.len()).expect("no batch has billions of edits");
         let key = newest.row.key();
         self.order.add(key, position);
-        // Elements are scanned far more often than records.
+        // Elements are scanned far more often than records, so charge for sorting their keys up
+        // front.
         self.bytes += if is_user_record(key) { 0 } else { SORTED_KEY_OVERHEAD_BYTES + key.len() };
         let older = Vec::new();
         self.histories.push(History { hash, newest, older, indexed: None, is_hashed: false });
         position
     }
 
-    /// Notes that the row which was just put at `position` is a record, and has `replaced` one with
-    /// that entry in the indexes.
+    /// Marks the row that was just put at `position` as a record. `replaced` is the index entry of
+    /// the record that it replaced.
     pub(super) fn index_record(&mut self, position: u32, replaced: IndexEntry) {
         let History { newest, indexed, is_hashed, .. } = &mut self.histories[position as usize];
         indexed.get_or_insert(replaced);
@@ -210,15 +224,16 @@ impl Content {
                 self.order.add_hash(key, position);
                 added += 1;
             }
-            // From the next change on, the replaced row is one that was added here.
+            // Only the first change needs this. For later changes, the replaced row has already
+            // been added here.
             added += usize::from(self.order.add_expiry(key, &replaced, position));
         }
         added += usize::from(self.order.add_expiry(key, &entry, position));
         self.bytes += added * (SORTED_KEY_OVERHEAD_BYTES + key.len());
     }
 
-    /// Notes that a range tombstone has deleted the row at `position`, and with a record its rows
-    /// in the indexes.
+    /// Records that a range tombstone has deleted the row at `position`. For a record, the
+    /// tombstone has also deleted its index rows.
     pub(super) fn unindex(&mut self, position: u32) {
         self.histories[position as usize].indexed = None;
     }
@@ -228,67 +243,74 @@ impl Content {
         self.range_tombstones.push((since, range));
     }
 
-    /// The ranges that were deleted.
+    /// Returns the ranges that had been deleted at `as_of`.
     pub(super) fn range_tombstones(&self, as_of: Sequence) -> impl Iterator<Item = &Range<Bytes>> {
         let earlier = self.range_tombstones.iter().take_while(move |(since, _)| *since <= as_of);
         earlier.map(|(_, range)| range)
     }
 
-    /// Whether a range tombstone hides what is below at `key`.
+    /// Returns whether a range tombstone hides `key` in the layers below these rows.
     pub(super) fn hides(&self, key: &[u8], as_of: Sequence) -> bool {
         self.range_tombstones(as_of).any(|range| range.start[..] <= *key && *key < range.end[..])
     }
 
-    /// Whether a range tombstone has deleted this `version`, which may be of older rows.
+    /// Returns whether a range tombstone has deleted `version`, which may belong to an older
+    /// generation of rows.
     pub(super) fn hides_version(&self, version: &Version, as_of: Sequence) -> bool {
         let key = version.row.key();
-        let later = self.range_tombstones.iter().rev().take_while(|it| it.0 > version.since);
+        let later =
+            self.range_tombstones.iter().rev().take_while(|(since, _)| *since > version.since);
         let mut later = later.filter(|(since, _)| *since <= as_of);
-        !is_user_record(key) && later.any(|(_, it)| it.start[..] <= *key && *key < it.end[..])
+        !is_user_record(key)
+            && later.any(|(_, range)| range.start[..] <= *key && *key < range.end[..])
     }
 
-    /// The value of `key`, which may be none; the outer `None` if there was no edit of it. This
-    /// sorts its key space.
+    /// Returns the value of `key`, or `None` if the key has not been edited. Returns `Some(None)`
+    /// if the key was deleted. This sorts the key's key space.
     pub(super) fn search(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
         let position = self.order.find(key, &|at| self.key_at(at));
         let found = position.and_then(|position| self.value(key, position, as_of));
         found.or_else(|| self.hides(key, as_of).then_some(None))
     }
 
-    /// The row that the index has at `position` of these rows, if it is of `key` and was written by
-    /// then.
+    /// Returns the row at `position`, as reported by the index, provided that the row belongs to
+    /// `key` and had been written by `as_of`.
     pub(super) fn row_at(&self, position: u32, key: &[u8], as_of: Sequence) -> Option<&Row> {
         self.row(self.histories.get(position as usize)?, as_of).filter(|row| row.key() == key)
     }
 
-    /// The row of a `history`; `None` if it was first written later, or a range tombstone hides it.
+    /// Returns the row that `history` had at `as_of`. Returns `None` if the key was first written
+    /// later or a range tombstone hides the row.
     pub(super) fn row<'a>(&self, history: &'a History, as_of: Sequence) -> Option<&'a Row> {
-        history.version(as_of).filter(|it| !self.hides_version(it, as_of)).map(|it| &it.row)
+        history
+            .version(as_of)
+            .filter(|version| !self.hides_version(version, as_of))
+            .map(|version| &version.row)
     }
 
-    /// Reads what a write of the key at `position` will change, to load it into the processor's
-    /// cache. The position may be that of other rows.
+    /// Reads the fields that a write to the key at `position` will change, in order to load them
+    /// into the CPU cache. The position may belong to a different generation of rows.
     pub(super) fn touch(&self, position: u32) -> u8 {
         let history = self.histories.get(position as usize);
-        history.map_or(0, |it| it.newest.since.0 as u8 ^ u8::from(it.is_hashed))
+        history.map_or(0, |found| found.newest.since.0 as u8 ^ u8::from(found.is_hashed))
     }
 
     pub(super) fn histories(&self) -> &[History] {
         &self.histories
     }
 
-    /// What names the newest version of each key in the index.
+    /// Returns the hash and sequence number that identify each key's newest version in the index.
     pub(super) fn newest(&self) -> impl Iterator<Item = (KeyHash, Sequence)> {
         self.histories.iter().map(|history| (history.hash, history.newest.since))
     }
 
-    /// The records of user keys that exist after these rows.
+    /// Returns the records of user keys that exist once these rows are applied.
     pub(super) fn records(&self) -> impl Iterator<Item = (KeyHash, &[u8])> {
-        let records = self.histories.iter().filter(|it| is_user_record(it.last().key()));
-        records.filter_map(|it| Some((it.hash, it.last().value()?)))
+        let records = self.histories.iter().filter(|history| is_user_record(history.last().key()));
+        records.filter_map(|history| Some((history.hash, history.last().value()?)))
     }
 
-    /// The keys of the records in `range`, deleted ones too.
+    /// Returns the keys of the records in `range`, including deleted records.
     pub(super) fn record_keys(&self, range: &Range<Bytes>) -> impl Iterator<Item = &[u8]> {
         let keys = self.order.records(range).into_iter().map(|position| self.key_at(position));
         keys.filter(|key| range.start[..] <= **key && **key < range.end[..])
@@ -298,8 +320,9 @@ impl Content {
         self.histories[position as usize].newest.row.key()
     }
 
-    /// The value of `key`, which is that of the row at `position` or one of its index rows; the
-    /// outer `None` if it has no [row](Content::row) then.
+    /// Returns the value of `key`, which is either the key of the row at `position` or the key of
+    /// one of that row's index rows. Returns `None` if the position has no [row](Content::row) at
+    /// `as_of`.
     fn value(&self, key: &[u8], position: u32, as_of: Sequence) -> Option<Option<Bytes>> {
         let row = self.row(&self.histories[position as usize], as_of)?;
         let is_own = key.get(2) == row.key().get(2);
@@ -308,13 +331,14 @@ impl Content {
 }
 
 impl History {
-    /// The row that the engine is to get.
+    /// Returns the row to write to the engine.
     pub(super) fn last(&self) -> &Row {
         let older = self.older.last().filter(|_| is_active(Bug::DrainOldValue));
         &older.unwrap_or(&self.newest).row
     }
 
-    /// `None` if the key was first written later.
+    /// Returns the version that was current at `as_of`, or `None` if the key was first written
+    /// later.
     fn version(&self, as_of: Sequence) -> Option<&Version> {
         if self.newest.since <= as_of {
             return Some(&self.newest);

@@ -1,4 +1,4 @@
-//! Turns sealed rows into one batch for the engine.
+//! Converts sealed rows into a single batch for the engine.
 
 use flin_data::keys::{EngineKey, Space, indexes};
 use flin_mutant::{Bug, is_active};
@@ -10,21 +10,21 @@ use super::order::{head_of, sort_by_heads};
 use super::overcount::{OVERCOUNT_KEY, overcount_after};
 use super::row::Sequence;
 
-/// The effect of all edits of some dirty rows: the range tombstones, then the last version of each
-/// key, then what has changed in the indexes. The last two are sorted, because RocksDB inserts a
-/// key several times faster beside the one before.
+/// The net effect of all edits in a generation of dirty rows. It consists of the range tombstones,
+/// then the last version of each key, then the index changes. The last two are sorted, because
+/// RocksDB inserts a key several times faster if it is adjacent to the previous key.
 pub(super) struct DrainedRows<'a> {
     content: &'a Content,
-    /// The keys and values of the index rows.
+    /// The concatenated keys and values of the index rows.
     index_bytes: Vec<u8>,
     index_rows: Vec<(u128, IndexRow)>,
-    /// The head of each key, and its position.
+    /// The head of each key, with the position of its row.
     rows: Vec<(u128, usize)>,
     bytes: usize,
     overcount: Option<u64>,
 }
 
-/// A row among the bytes of all.
+/// The location of an index row within `index_bytes`.
 struct IndexRow {
     start: usize,
     key_length: usize,
@@ -41,11 +41,13 @@ impl<'a> DrainedRows<'a> {
             bytes: 0,
             overcount: None,
         };
+
         let mut scratch = Vec::new();
         for (position, history) in content.histories().iter().enumerate() {
             let key = history.last().key();
             let value = history.last().value();
-            // Such a key needs no tombstone.
+
+            // A key that does not exist in the engine needs no tombstone.
             let is_absent_below = || {
                 history.indexed == Some(IndexEntry::default())
                     || content.hides(key, Sequence::LATEST)
@@ -54,6 +56,7 @@ impl<'a> DrainedRows<'a> {
             if is_hidden || (value.is_none() && is_absent_below()) || is_lost(key) {
                 continue;
             }
+
             drained.rows.push((head_of(key), position));
             drained.bytes += key.len() + value.map_or(0, <[u8]>::len);
             if let Some(old) = &history.indexed {
@@ -61,12 +64,14 @@ impl<'a> DrainedRows<'a> {
                 indexes::for_each_change(key, (old, &indexes::entry_of(value)), &mut scratch, add);
             }
         }
+
         sort_by_heads(&mut drained.rows, |position| content.histories()[*position].last().key());
         sort_by_heads(&mut drained.index_rows, |row| row.pair(&drained.index_bytes).0);
         drained
     }
 
-    /// Adds the row of the [overcount](super::overcount), before `engine` gets them.
+    /// Adds the [overcount](super::overcount) row. This must be called before the rows are written
+    /// to `engine`.
     pub(super) fn count_blind_writes(
         &mut self,
         engine: &dyn Engine,
@@ -86,6 +91,7 @@ impl<'a> DrainedRows<'a> {
         if self.content.lacks_hash_index && !Space::Expiry.has(key) {
             return;
         }
+
         let start = self.index_bytes.len();
         let value_length = value.map(|value| value.len() as u8);
         self.index_rows
@@ -124,7 +130,7 @@ impl IndexRow {
     }
 }
 
-/// Whether a deliberate bug leaves out this row.
+/// Returns whether a deliberate bug drops this row.
 fn is_lost(key: &[u8]) -> bool {
     is_active(Bug::DrainWithoutAppliedIndex)
         && matches!(EngineKey::parse(key), Some((_, EngineKey::Meta)))

@@ -1,5 +1,5 @@
-//! The two generations of dirty rows: the active ones, which take writes, and the sealed ones,
-//! which are being drained.
+//! The two generations of dirty rows: the active rows, which receive writes, and the sealed rows,
+//! which are being flushed.
 
 use std::mem;
 use std::ops::Range;
@@ -15,26 +15,27 @@ use super::dirty::{DirtyRows, History, Writer};
 use super::index::{Index, KeyHash, PREFETCHED_KEYS};
 use super::row::{Row, Sequence};
 
-/// Writers do not wait for a drain that is younger than this: an engine that keeps up needs about
-/// as long.
+/// How long a flush can run before writers start to pause for it. An engine that is keeping up
+/// takes about this long.
 const DRAIN_TIME: Duration = Duration::from_millis(500);
-/// The longest pause of a writer before the rows are full.
+/// The longest that a writer pauses while the active rows are not yet full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Generations {
-    /// Only snapshots hold further references.
+    /// The rows that receive writes. Only snapshots hold additional references to them.
     pub(super) active: Arc<DirtyRows>,
     pub(super) sealed: Option<Arc<DirtyRows>>,
-    /// When they were sealed; `None` without a flusher.
+    /// The time at which rows were last sealed, or `None` if there is no flusher thread.
     pub(super) sealed_at: Option<Instant>,
-    /// The record of a partition after the last batch, if that has no row yet. See
+    /// The partition's record after the last batch, if that record has no row yet. See
     /// [`super::Table::write_with_state`].
     pub(super) state: Option<(PartitionId, PartitionState)>,
-    /// Room for the next rows. The flusher allocates it, or the allocator would keep as much for
-    /// each thread that has sealed some.
+    /// Preallocated space for the next generation. The flusher thread allocates it, because
+    /// otherwise the allocator would retain this much memory for every thread that has ever sealed
+    /// rows.
     pub(super) spare: Vec<History>,
-    /// Where rows are put together.
+    /// A scratch buffer for assembling rows.
     scratch: Vec<u8>,
 }
 
@@ -43,8 +44,8 @@ impl Generations {
         [&self.active].into_iter().chain(&self.sealed)
     }
 
-    /// Seals the active rows, whose last edit is `last`, unless they are empty or others are
-    /// sealed. Returns whether it did.
+    /// Seals the active rows, whose last edit is `last`, unless they are empty or other rows are
+    /// still sealed. Returns whether the rows were sealed.
     pub(super) fn seal(&mut self, last: Sequence) -> bool {
         if self.sealed.is_some() || self.active.read().is_empty() {
             return false;
@@ -55,12 +56,16 @@ impl Generations {
         true
     }
 
-    /// Adds a batch after the edit `last`, and returns its own last edit.
+    /// Adds a batch after the edit `last`, and returns the sequence number of the batch's last
+    /// edit.
     pub(super) fn write(&mut self, index: &Index, batch: WriteBatch, last: Sequence) -> Sequence {
         let has_snapshots = Arc::strong_count(&self.active) > 1;
         let mut writer = Writer { index, last, has_snapshots };
         let mut edits = batch.edits.into_iter();
+
         while edits.len() > 0 {
+            // Process the edits in chunks, prefetching each chunk's slots so that the cache misses
+            // overlap.
             let mut hashes = [KeyHash::default(); PREFETCHED_KEYS];
             let hashes = &mut hashes[..edits.len().min(PREFETCHED_KEYS)];
             for (hash, edit) in hashes.iter_mut().zip(edits.as_slice()) {
@@ -77,7 +82,7 @@ impl Generations {
         writer.last
     }
 
-    /// Adds an edit, whose key has this `hash`.
+    /// Adds an edit. `hash` is the hash of the edit's key.
     fn edit(&mut self, writer: &mut Writer<'_>, hash: KeyHash, edit: Edit) {
         let (key, value, replaced) = match edit {
             Edit::Record { key, value, replaced } => (key, value, Some(replaced)),
@@ -86,6 +91,7 @@ impl Generations {
             Edit::DeleteRange { from, to } if from >= to => return,
             Edit::DeleteRange { from, to } => return self.delete_range(writer, from..to),
         };
+
         let mut active = self.active.write();
         let position = active.put(writer, hash, Row::new(&key, value.as_ref(), &mut self.scratch));
         if let Some(replaced) = replaced {
@@ -93,8 +99,8 @@ impl Generations {
         }
     }
 
-    /// For elements that is constant work: the tombstone hides their dirty rows. Records are
-    /// deleted one by one, because their rows in the indexes follow from them.
+    /// Deletes a range. For elements this takes constant time, because the tombstone hides their
+    /// dirty rows. Records are deleted one by one, because their index rows are derived from them.
     fn delete_range(&mut self, writer: &mut Writer<'_>, range: Range<Bytes>) {
         if may_hold_user_records(&range.start, &range.end) {
             let records = self.records_in(&range);
@@ -104,7 +110,9 @@ impl Generations {
                 let position = active.put(writer, writer.index.hash(&key), row);
                 active.unindex(position);
             }
-            // A hash table cannot tell which rows are in a range without a look at each.
+
+            // Evict all clean rows, because a hash table cannot find the rows in a range without
+            // examining every row.
             writer.index.evict_where(|_| true);
         }
 
@@ -113,8 +121,8 @@ impl Generations {
         self.active.write().put_range_tombstone(range, since);
     }
 
-    /// The keys of the dirty records in `range`, deleted ones too: they may have left rows of their
-    /// indexes to delete.
+    /// Returns the keys of the dirty records in `range`. Deleted records are included, because they
+    /// may still have index rows to delete.
     fn records_in(&self, range: &Range<Bytes>) -> Vec<Bytes> {
         let mut keys = Vec::new();
         for rows in self.newest_first() {
@@ -123,16 +131,17 @@ impl Generations {
         keys
     }
 
-    /// Whether writers will soon [pause](Generations::pause) if the active rows go on growing.
+    /// Returns whether writers will soon have to [pause](Generations::pause) if the active rows
+    /// keep growing.
     pub(super) fn is_behind(&self, bytes_max: usize) -> bool {
         self.sealed_at.is_some()
             && self.sealed.is_some()
             && self.active.read().size_bytes() >= bytes_max / 4
     }
 
-    /// How long a writer waits that has made the active rows grow `from` that size. While the
-    /// engine is slow, writes are spread over the time of its drain; otherwise they would fill the
-    /// rows at once, and then all stop for seconds.
+    /// Returns how long a writer should pause after growing the active rows from `from_bytes` to
+    /// their current size. While the engine is slow, the pauses spread writes over the duration of
+    /// the flush. Otherwise writers would fill the rows immediately and then all stall for seconds.
     pub(super) fn pause(&self, from_bytes: usize, bytes_max: usize) -> Duration {
         let Some(since) = self.sealed_at.filter(|_| self.sealed.is_some()) else {
             return Duration::ZERO;

@@ -1,5 +1,5 @@
-//! The hash index of the table: the newest version of every dirty row, and of the clean records
-//! that fit into the cache.
+//! The row cache's hash index. It contains the newest version of every dirty row, plus as many
+//! clean records as fit in the cache.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -12,55 +12,56 @@ use hashbrown::hash_table::Entry;
 
 use super::row::{POISONED, Row, Sequence, Version};
 
-/// Parts of the index, each with its own lock.
+/// The number of shards in the index. Each shard has its own lock.
 pub(super) const SHARDS: usize = 64;
 
-/// How many buckets the clock hand moves at a time. It is odd, so the hand visits all. Evicting
-/// neighbours one after the other would leave the buckets ahead of the hand overfull.
+/// The number of buckets that the clock hand advances per step. It is odd, so the hand visits every
+/// bucket. Evicting from adjacent buckets in turn would leave the buckets ahead of the hand
+/// overfull.
 const HAND_STEP: usize = 0x9E37_79B1;
 
-/// How many keys are prefetched together. Their shards are locked meanwhile.
+/// The number of keys that are prefetched together. Their shards stay locked during the prefetch.
 pub(super) const PREFETCHED_KEYS: usize = 32;
-/// For fewer keys the locks cost more than the waits, and a common lookup on the disk gains
-/// nothing.
+/// The minimum number of keys worth prefetching. With fewer keys, the locks cost more than the
+/// memory stalls, and a batched disk lookup gains nothing.
 const PREFETCHED_KEYS_MIN: usize = 4;
 
-/// The hash of an engine key. It is computed once for each edit, and kept with the row.
+/// The hash of an engine key. It is computed once per edit and stored with the row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyHash(pub(super) u64);
 
 impl KeyHash {
-    /// Buckets are chosen by the lowest bits of a hash, and told apart by the highest.
+    /// Returns the key's shard. This uses the middle bits of the hash, because the hash table
+    /// selects buckets with the lowest bits and distinguishes their entries with the highest bits.
     fn shard(self) -> usize {
         (self.0 >> 32) as usize % SHARDS
     }
 }
 
-/// Counts the events after which a key that is missing from the index may have another value in the
-/// engine than before.
+/// A counter of the events that may change the engine's value for a key that is not in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Epoch(u64);
 
-/// When a row that enters the cache is read again.
+/// A hint about when a newly cached row will be read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reuse {
     Unknown,
-    /// It was loaded for a reader, and has to stay until that comes.
+    /// The row was preloaded for a reader and must stay cached until that reader arrives.
     Soon,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
     shards: Vec<Mutex<Shard>>,
-    /// The most memory of the clean rows of one shard.
+    /// The maximum memory for the clean rows in one shard.
     shard_bytes_max: usize,
-    /// What the engine has borrowed of that.
+    /// The part of `shard_bytes_max` that the engine has borrowed.
     lent_bytes: AtomicUsize,
-    /// What sealed rows take of that.
+    /// The part of `shard_bytes_max` that is reserved for the sealed rows.
     reserved_bytes: AtomicUsize,
     hasher: ahash::RandomState,
     epoch: AtomicU64,
-    /// The sequence of the last range tombstone.
+    /// The sequence number of the latest range tombstone.
     last_range_tombstone: AtomicU64,
 }
 
@@ -76,11 +77,13 @@ struct Shard {
 pub(super) struct Slot {
     hash: KeyHash,
     pub(super) version: Version,
-    /// The row's position among the dirty rows that have this version; `None` if the engine has it.
+    /// The row's position in the dirty rows that contain this version, or `None` if the row is
+    /// clean.
     pub(super) position: Option<u32>,
-    /// Whether it was read since it was last considered for eviction.
+    /// Whether the row has been read since it was last considered for eviction.
     was_read: bool,
-    /// Whether it leaves a full cache once the engine has it, unless it is read before.
+    /// Whether the row is dropped from a full cache once it has been flushed, unless it is read
+    /// first.
     is_released: bool,
 }
 
@@ -103,19 +106,19 @@ impl Slot {
     }
 }
 
-/// Whether a row may stay when the engine has it. Ranges of other rows are deleted often, and would
-/// empty the cache each time.
+/// Returns whether a row may stay cached after it has been flushed. Only records qualify, because
+/// ranges of other rows are deleted often, and each deletion would empty the cache.
 fn is_cacheable(row: &Row) -> bool {
     row.is_small() && is_user_record(row.key())
 }
 
 impl Index {
-    /// An index that caches up to about `clean_bytes_max` bytes.
+    /// Creates an index that caches up to about `clean_bytes_max` bytes.
     pub(super) fn new(clean_bytes_max: usize) -> Self {
         Index {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             shard_bytes_max: clean_bytes_max / SHARDS,
-            // Clients choose the keys, so the hash function has a secret.
+            // Clients choose the keys, so the hash function uses a secret seed.
             hasher: ahash::RandomState::new(),
             ..Index::default()
         }
@@ -137,18 +140,19 @@ impl Index {
         Epoch(self.epoch.load(Ordering::SeqCst))
     }
 
-    /// Keeps out what readers have found in the engine so far.
+    /// Starts a new epoch, which prevents readers from caching values that they have already found
+    /// in the engine.
     pub(super) fn begin_epoch(&self) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Precedes the publication of a range tombstone.
+    /// Records a range tombstone. This must be called before the tombstone is published.
     pub(super) fn note_range_tombstone(&self, since: Sequence) {
         self.last_range_tombstone.store(since.0, Ordering::Release);
     }
 
-    /// Whether a `version` in the index has to be [checked](super::dirty::Content::hides_version)
-    /// against range tombstones.
+    /// Returns whether a `version` from the index has to be
+    /// [checked](super::dirty::Content::hides_version) against the range tombstones.
     pub(super) fn may_be_hidden(&self, version: &Version) -> bool {
         version.since.0 < self.last_range_tombstone.load(Ordering::Acquire)
             && !is_user_record(version.row.key())
@@ -158,7 +162,7 @@ impl Index {
         self.shard(hash).slots.find(hash.0, |slot| slot.is_of(hash, key)).is_some()
     }
 
-    /// The slot of `key`, which counts as read.
+    /// Returns the slot for `key` and marks it as read.
     pub(super) fn read(&self, hash: KeyHash, key: &[u8]) -> Option<Slot> {
         let mut shard = self.shard(hash);
         let slot = shard.slots.find_mut(hash.0, |slot| slot.is_of(hash, key))?;
@@ -166,19 +170,20 @@ impl Index {
         Some(slot.clone())
     }
 
-    /// Loads the slots and rows of up to [`PREFETCHED_KEYS`] `hashes` into the processor's cache,
-    /// and lets `touch_dirty` do the same for their [positions](Slot::position).
+    /// Loads the slots and rows for up to [`PREFETCHED_KEYS`] `hashes` into the CPU cache, and
+    /// calls `touch_dirty` to do the same for their [positions](Slot::position).
     ///
-    /// A lookup waits for memory three times in a row. Here no load depends on those of another
-    /// key, and no lock comes between them, so the processor waits for many at once.
+    /// A normal lookup stalls on memory three times in a row. Here, no load depends on another
+    /// key's loads and no lock is taken between them, so the CPU can overlap many of the stalls.
     ///
-    /// Returns how many it has looked for in vain.
+    /// Returns the number of keys that were looked up but not found.
     pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) -> usize {
         if hashes.len() < PREFETCHED_KEYS_MIN {
             return 0;
         }
+
         let needed = hashes.iter().fold(0_u64, |needed, hash| needed | 1 << hash.shard());
-        // In ascending order, so two threads cannot wait for each other.
+        // Lock the shards in ascending order, so that two threads cannot deadlock.
         let lock =
             |at: usize| (needed >> at & 1 == 1).then(|| self.shards[at].lock().expect(POISONED));
         let shards: [_; SHARDS] = array::from_fn(lock);
@@ -194,8 +199,9 @@ impl Index {
         found[..hashes.len()].iter().filter(|slot| slot.is_none()).count()
     }
 
-    /// Makes `version` the newest of its key. `place` adds it to the dirty rows and returns its
-    /// position there; it gets the slot that is replaced. Returns that position.
+    /// Makes `version` the newest version of its key, and returns its position in the dirty rows.
+    /// `place` receives the slot that is being replaced, if any. It must add the version to the
+    /// dirty rows and return its position.
     pub(super) fn write(
         &self,
         hash: KeyHash,
@@ -219,8 +225,8 @@ impl Index {
         }
     }
 
-    /// Caches the `value` that a reader as of `since` has found in the engine, unless the key may
-    /// have changed since `epoch`.
+    /// Caches a `value` that a reader found in the engine as of `since`, unless the key may have
+    /// changed since `epoch`.
     pub(super) fn fill(
         &self,
         hash: KeyHash,
@@ -232,6 +238,7 @@ impl Index {
         if !is_user_record(key) {
             return;
         }
+
         let version = Version { row: Row::new(key, value, &mut Vec::new()), since };
         let mut shard = self.shard(hash);
         let bytes = version.row.size_bytes();
@@ -239,6 +246,7 @@ impl Index {
         if !fits || self.epoch() != epoch {
             return;
         }
+
         if let Entry::Vacant(entry) =
             shard.slots.entry(hash.0, |slot| slot.is_of(hash, key), |slot| slot.hash.0)
         {
@@ -248,14 +256,15 @@ impl Index {
         }
     }
 
-    /// The engine has got these versions. Those that are still the newest become clean, or leave
-    /// the index.
+    /// Records that these versions have been written to the engine. Each version that is still its
+    /// key's newest either becomes clean or is removed from the index.
     pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
         self.begin_epoch();
         let own_bytes = self.shard_own_bytes();
+
         for (hash, since) in drained {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
-            // No two edits have the same sequence.
+            // The sequence number identifies the version, because no two edits share one.
             let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
             let room_bytes = own_bytes.saturating_sub(*clean_bytes);
             match slots.find_entry(hash.0, is_drained) {
@@ -268,23 +277,25 @@ impl Index {
                 Err(_) => {}
             }
         }
+
         self.make_room(0);
     }
 
-    /// Keeps the dirty row of `key` out of a full cache.
+    /// Marks the dirty row for `key` so that it is not kept in a full cache after it has been
+    /// flushed.
     pub(super) fn release(&self, hash: KeyHash, key: &[u8]) {
         if let Some(slot) = self.shard(hash).slots.find_mut(hash.0, |slot| slot.is_of(hash, key)) {
             (slot.was_read, slot.is_released) = (false, slot.position.is_some());
         }
     }
 
-    /// Keeps so many `bytes` of the cache free, but at most half, until the next call.
+    /// Keeps `bytes` of the cache free until the next call, up to a maximum of half the cache.
     pub(super) fn make_room(&self, bytes: usize) {
         self.reserved_bytes.store(bytes / SHARDS, Ordering::Relaxed);
         self.all_shards().for_each(|mut shard| shard.evict(self.shard_limit_bytes()));
     }
 
-    /// The bytes of a shard that the engine has not borrowed.
+    /// Returns the part of a shard's capacity that the engine has not borrowed.
     fn shard_own_bytes(&self) -> usize {
         self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed)
     }
@@ -295,7 +306,7 @@ impl Index {
         own - reserved.min(own / 2)
     }
 
-    /// Offers up to three quarters of the cache to `borrow`, which returns how much it takes.
+    /// Offers up to 75% of the cache to `borrow`, which returns the number of bytes that it takes.
     pub(super) fn lend(&self, borrow: impl FnOnce(usize) -> usize) {
         let bytes = borrow(self.shard_bytes_max / 4 * 3 * SHARDS);
         self.lent_bytes.store(bytes / SHARDS, Ordering::Relaxed);
@@ -307,7 +318,7 @@ impl Index {
         self.all_shards().for_each(|mut shard| shard.evict(0));
     }
 
-    /// Drops the clean rows whose keys have changed in the engine, or are being deleted.
+    /// Drops the clean rows whose keys have changed in the engine or are being deleted.
     pub(super) fn evict_where(&self, is_outdated: impl Fn(&[u8]) -> bool) {
         self.begin_epoch();
         for mut shard in self.all_shards().filter(|shard| shard.clean_bytes > 0) {
@@ -320,8 +331,8 @@ impl Index {
 }
 
 impl Shard {
-    /// Evicts clean rows until the limit holds. One that was read since the hand last passed gets a
-    /// second chance (CLOCK).
+    /// Evicts clean rows until the shard is within the limit. A row that has been read since the
+    /// hand last passed it gets a second chance (the CLOCK algorithm).
     fn evict(&mut self, bytes_max: usize) {
         while self.clean_bytes > bytes_max {
             // The number of buckets is a power of two.

@@ -1,10 +1,11 @@
-//! A Bloom filter of the records in the engine. It spares the write of a new key a search in each
-//! file of RocksDB. A record with an expiry or with elements has further bits, so that the others
-//! can be [overwritten blindly](super::overcount).
+//! A Bloom filter of the records in the engine. It saves a write of a new key from searching every
+//! RocksDB file. Records that have an expiry or elements set additional bits, so that all other
+//! records can be [overwritten blindly](super::overcount).
 //!
-//! A drain adds its keys before they can leave the index. The older ones are added by a scan in the
-//! background, and the filter answers only after that. Deleted keys stay in it, so it is built
-//! again when it is full. An engine with too many records goes without.
+//! A flush adds its keys to the filter before they can leave the index. A background scan adds the
+//! keys that were already in the engine, and the filter is only used once that scan is complete.
+//! Deleted keys stay in the filter, so it is rebuilt when it fills up. If the engine has too many
+//! records, the filter is not used.
 
 use std::ops::ControlFlow;
 use std::sync::Mutex;
@@ -18,29 +19,31 @@ use flin_storage::mutex::lock;
 
 use super::index::{Index, KeyHash};
 
-/// With so many keys in each word, one in ten absent keys passes, or more if they expire. A scan
-/// gives up at half of that.
+/// The maximum number of keys per word. At this load the false positive rate is 10%, or higher if
+/// keys have an expiry. A scan gives up at half of this load.
 const KEYS_PER_WORD_MAX: usize = 12;
-/// In a scan so many bytes count as one more key, so that it ends early among large values.
+/// The number of value bytes that a scan counts as one additional key, so that it gives up early if
+/// the values are large.
 const BYTES_PER_KEY: usize = 256;
-/// The keys that one step of a scan adds. Drains wait meanwhile.
+/// The number of keys that one step of a scan adds. Flushes are blocked during a step.
 const STEP_KEYS: usize = 16_384;
 
-/// Only the thread that may drain changes it.
+/// The filter. Only the thread that is currently allowed to flush modifies it.
 #[derive(Debug)]
 pub(super) struct KeyFilter {
-    /// Each key has four bits in one of them. Their number is a power of two.
+    /// The filter's bits. Each key sets four bits in a single word. The number of words is a power
+    /// of two.
     words: Box<[AtomicU64]>,
     keys: AtomicUsize,
     is_complete: AtomicBool,
     pub(super) partition: PartitionId,
     records: KeyRange,
-    /// Where the scan goes on, and how many keys it has counted.
+    /// The key at which the scan resumes, and the number of keys that it has counted.
     scan: Mutex<Option<(Vec<u8>, usize)>>,
 }
 
 impl KeyFilter {
-    /// A filter of at most `bytes` for the records of `partition`.
+    /// Creates a filter of at most `bytes` for the records in `partition`.
     pub(super) fn new(partition: PartitionId, bytes: usize) -> Self {
         let records = space_range(partition, Space::Data);
         let words = (0..1_usize << (bytes / 8).max(1).ilog2()).map(|_| AtomicU64::new(0)).collect();
@@ -48,13 +51,14 @@ impl KeyFilter {
         KeyFilter { words, keys: 0.into(), is_complete: false.into(), partition, records, scan }
     }
 
-    /// Whether the engine is sure to have no such record.
+    /// Returns whether the engine definitely has no record with this hash.
     pub(super) fn lacks(&self, hash: KeyHash) -> bool {
         let (word, bits) = self.bits_of(hash);
         self.is_complete.load(Acquire) && word.load(Relaxed) & bits != bits
     }
 
-    /// Whether the engine is sure to have no such record with an expiry or with elements.
+    /// Returns whether the engine definitely has no record with this hash that has an expiry or
+    /// elements.
     pub(super) fn has_no_other_rows(&self, hash: KeyHash) -> bool {
         self.lacks(with_other_rows(hash))
     }
@@ -62,7 +66,7 @@ impl KeyFilter {
     pub(super) fn add(&self, hash: KeyHash, record: &[u8]) {
         let (word, mut bits) = self.bits_of(hash);
         let header = RecordHeader::parse(record);
-        if header.is_none_or(|(it, _)| it.expires.is_some() || it.has_elements()) {
+        if header.is_none_or(|(parsed, _)| parsed.expires.is_some() || parsed.has_elements()) {
             bits |= self.bits_of(with_other_rows(hash)).1;
         }
         let before = word.load(Relaxed);
@@ -70,8 +74,8 @@ impl KeyFilter {
         self.keys.store(self.keys.load(Relaxed) + usize::from(before & bits != bits), Relaxed);
     }
 
-    /// Empties a full filter. `await_readers` returns once no earlier call of [`KeyFilter::lacks`]
-    /// counts.
+    /// Clears the filter if it is full. `await_readers` must block until no reader still relies on
+    /// an earlier call to [`KeyFilter::lacks`].
     pub(super) fn reset_if_full(&self, await_readers: impl FnOnce()) {
         if self.keys.load(Relaxed) > self.words.len() * KEYS_PER_WORD_MAX
             && self.is_complete.swap(false, Release)
@@ -83,10 +87,11 @@ impl KeyFilter {
         }
     }
 
-    /// Does one step of the scan. Returns whether there is another.
+    /// Runs one step of the scan. Returns whether more steps remain.
     pub(super) fn scan(&self, engine: &dyn Reader, index: &Index) -> bool {
         let mut scan = lock(&self.scan);
         let Some((from, mut count)) = scan.take() else { return false };
+
         let count_max = self.words.len() * KEYS_PER_WORD_MAX / 2;
         let end = count_max.min(count + STEP_KEYS);
         let mut rest = None;
@@ -111,7 +116,7 @@ impl KeyFilter {
     }
 }
 
-/// A hash with other bits in the same word.
+/// Returns a hash that selects different bits in the same word.
 fn with_other_rows(KeyHash(hash): KeyHash) -> KeyHash {
     KeyHash(hash ^ (hash >> 16 << 40))
 }
@@ -131,11 +136,12 @@ mod tests {
     }
 
     fn write(engine: &dyn Engine, numbers: std::ops::Range<u32>, exists: bool) {
-        let edits = numbers.map(|it| Edit::of(key(it), exists.then(|| "\x01".into()))).collect();
+        let edits =
+            numbers.map(|number| Edit::of(key(number), exists.then(|| "\x01".into()))).collect();
         engine.write(WriteBatch { edits }).unwrap();
     }
 
-    /// A table without a cache, over so many keys.
+    /// Creates a table without a cache on top of an engine that contains `keys` keys.
     fn table(keys: u32, filter_bytes: usize) -> Table<MemoryEngine> {
         let engine = MemoryEngine::new();
         write(&engine, 0..keys, true);
@@ -143,9 +149,11 @@ mod tests {
             .with_key_filter(PartitionId(0), filter_bytes)
     }
 
-    /// How many of a thousand absent keys the filter keeps from the engine.
+    /// Returns how many of 1,000 absent keys the filter rules out without an engine lookup.
     fn spared(table: &Table<MemoryEngine>) -> usize {
-        (0..1_000_u32).filter(|it| table.shared.lacks(table.shared.index.hash(&key(!it)))).count()
+        (0..1_000_u32)
+            .filter(|number| table.shared.lacks(table.shared.index.hash(&key(!number))))
+            .count()
     }
 
     #[test]
@@ -153,7 +161,7 @@ mod tests {
         for (filter_bytes, spared_in_the_end) in [(64 << 10, 900..=1_000), (1 << 10, 0..=0)] {
             let table = table(20_000, filter_bytes);
             for _ in 0..3 {
-                assert!((0..20_000).all(|it| table.get(&key(it)).unwrap().is_some()));
+                assert!((0..20_000).all(|number| table.get(&key(number)).unwrap().is_some()));
                 table.shared.build_filter();
             }
             assert!(spared_in_the_end.contains(&spared(&table)));
@@ -167,7 +175,9 @@ mod tests {
             write(&table, first..first + 100, true);
             table.shared.build_filter();
             assert!(
-                (0..100).chain(first..first + 100).all(|it| table.get(&key(it)).unwrap().is_some())
+                (0..100)
+                    .chain(first..first + 100)
+                    .all(|number| table.get(&key(number)).unwrap().is_some())
             );
             write(&table, first..first + 100, false);
         }

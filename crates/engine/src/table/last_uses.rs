@@ -1,20 +1,21 @@
-//! When records were last looked up, so that a cache can evict the least recently used keys.
+//! Tracks when records were last looked up, so that a cache can evict its least recently used keys.
 //!
-//! The cache of records cannot tell: it holds only a part of the keys, and no long values. So this
-//! is a set-associative table with eight bytes for each key. Its clock is the sequence of edits. A
-//! full bucket forgets its oldest use, which then counts as older than all others. Threads do not
-//! wait for each other, so one may overwrite what another has just noted.
+//! The row cache cannot provide this information, because it holds only some of the keys and no
+//! large values. This module therefore uses a set-associative table with eight bytes per key, and
+//! uses the edit sequence number as its clock. A full bucket forgets its oldest use, and that key
+//! then counts as older than all others. Threads do not synchronize, so one thread may overwrite a
+//! use that another has just recorded.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::index::KeyHash;
 use super::row::Sequence;
 
-/// The lower bits of a slot tell the keys of a bucket apart. The others are the sequence, which
-/// lasts for years at a million edits a second.
+/// The number of low bits in a slot that distinguish the keys in a bucket. The remaining bits store
+/// the sequence number, and last for years at a million edits per second.
 const TAG_BITS: u32 = 16;
 
-/// One line of the processor's cache.
+/// A bucket, which fills one CPU cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Bucket([AtomicU64; 8]);
@@ -23,7 +24,7 @@ struct Bucket([AtomicU64; 8]);
 pub(super) struct LastUses(Box<[Bucket]>);
 
 impl LastUses {
-    /// A table of about so many `bytes`.
+    /// Creates a table that uses about `bytes` of memory.
     pub(super) fn new(bytes: usize) -> Self {
         LastUses((0..=bytes / size_of::<Bucket>()).map(|_| Bucket::default()).collect())
     }
@@ -35,8 +36,8 @@ impl LastUses {
         }
     }
 
-    /// Frees the slot of a key that is removed. Its removal has looked it up, so it would otherwise
-    /// outlast keys that are in use.
+    /// Frees the slot of a removed key. Removing the key involved a lookup, so its slot would
+    /// otherwise outlive the slots of keys that are still in use.
     pub(super) fn forget(&self, hash: KeyHash) {
         self.slot(hash).inspect(|slot| slot.store(0, Relaxed));
     }
@@ -55,7 +56,7 @@ impl LastUses {
     }
 }
 
-/// Never 0, which a free slot has.
+/// Returns the tag for a hash. The tag is never 0, which marks a free slot.
 fn tag(hash: KeyHash) -> u16 {
     (hash.0 as u16).max(1)
 }

@@ -1,10 +1,11 @@
-//! The table in memory: a write-back cache in front of an engine.
+//! The row cache: an in-memory, write-back table in front of an engine.
 //!
-//! A write is durable once it is in the log, so nothing has to reach RocksDB soon. RocksDB keeps
-//! recent writes in a skip list, where each insertion and each search costs about a dozen misses of
-//! the processor's caches, and it keeps every version of a key. A hash table costs one or two
-//! misses, and overwrites in place. So writes end here, and most reads too. The engine gets tens of
-//! megabytes at once, in the order of their keys, and only the last value of each.
+//! A write is durable once it is in the log, so there is no hurry to get it into RocksDB. RocksDB
+//! keeps recent writes in a skip list, where every insertion and lookup costs about a dozen CPU
+//! cache misses, and it keeps every version of a key. A hash table costs one or two misses and
+//! overwrites values in place. All writes and most reads are therefore served by the row cache. The
+//! engine receives tens of megabytes at a time, sorted by key, with only the last value of each
+//! key.
 //!
 //! ```text
 //!                  index: key -> newest version           get, peek
@@ -16,31 +17,32 @@
 //!                    engine: rows, and indexes for SCAN and expiry
 //! ```
 //!
-//! A row is *dirty* until the engine has it. A write adds it to the [index] and to the *active*
-//! [dirty rows](dirty), which share its memory. When those are full they are *sealed*, and a thread
-//! [*drains*](drain) them into the engine. Records of user keys then stay in the index as *clean*
-//! rows until they are evicted; other rows leave it.
+//! A row is *dirty* until it has been written to the engine. A write adds the row to the [index]
+//! and to the *active* [dirty rows](dirty), which share the row's memory. When the active rows are
+//! full they are *sealed*, and a thread [*flushes*](drain) them to the engine (the code calls this
+//! a drain). After the flush, the records of user keys stay in the index as *clean* rows until they
+//! are evicted. All other rows are removed from the index.
 //!
-//! Take a session that is created with a time to live, refreshed a hundred times, and deleted. Each
-//! write replaces one row in memory. Its rows in the indexes for `SCAN` and expiry exist only for a
-//! reader that looks there meanwhile. If it is deleted before the next drain, the engine never
-//! learns of it.
+//! For example, consider a session that is created with a time to live, refreshed a hundred times,
+//! and then deleted. Each write replaces one row in memory. The session's rows in the `SCAN` and
+//! expiry indexes are only computed if a reader looks at those indexes in the meantime. If the
+//! session is deleted before the next flush, it never reaches the engine.
 //!
-//! Each edit gets a sequence number, and a batch is *published* by moving one number to its last
-//! edit. A reader that finds a later version waits until the batch is complete. A [snapshot] is
-//! such a number, the dirty rows of its moment, and a snapshot of the engine, so no reader waits
-//! for a drain.
+//! Every edit is assigned a sequence number, and a batch is *published* by advancing a single
+//! counter to the batch's last edit. A reader that finds a newer version waits until the batch is
+//! complete. A [snapshot] consists of such a sequence number, the dirty rows at that moment and an
+//! engine snapshot, so readers never wait for a flush.
 //!
 //! Invariants:
-//! - **The engine has a prefix of the batches, and the dirty rows are the rest.** No batch is
-//!   divided by a seal, and sealed rows are written as one batch. So a crash leaves a prefix of the
-//!   batches, as the contract of [`Engine`] demands.
-//! - **Every dirty row is in the index, and the index has only newest versions.** A key that is
-//!   missing there has its value in the engine, unless a dirty range tombstone covers it. Such a
-//!   tombstone also hides the earlier dirty elements in its range.
-//! - **A reader never sees an older row than an earlier reader, and never a part of a batch.** What
-//!   a reader found in the engine is cached only if no rows were drained and no range of records
-//!   was deleted since before it looked.
+//! - **The engine contains a prefix of the batches, and the dirty rows contain the rest.** Sealing
+//!   never splits a batch, and the sealed rows are written as a single batch. A crash therefore
+//!   leaves a prefix of the batches, as the [`Engine`] contract requires.
+//! - **Every dirty row is in the index, and the index contains only the newest version of each
+//!   key.** If a key is not in the index, its value is in the engine, unless a dirty range
+//!   tombstone covers the key. Such a tombstone also hides the earlier dirty elements in its range.
+//! - **A reader never sees an older row than an earlier reader did, and never sees a partial
+//!   batch.** A value that a reader found in the engine is only cached if no rows have been flushed
+//!   and no range of records has been deleted since the lookup began.
 
 mod dirty;
 mod drain;
@@ -80,25 +82,26 @@ use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
 
-/// A first scan sorts the dirty rows of its key space, and a flush deletes them one by one, while
-/// other threads wait.
+/// The upper bound on the size of the active rows. It limits how long other threads wait while a
+/// first scan sorts the dirty rows of its key space, or while a command such as `FLUSHALL` deletes
+/// them one by one.
 const DIRTY_BYTES_MAX: usize = 64 << 20;
 
 type StateOf<'a> = (PartitionId, &'a PartitionState);
 
-/// The memory of a [`Table`].
+/// The memory limits of a [`Table`].
 #[derive(Clone, Copy, Debug)]
 pub struct TableOptions {
     /// The size at which the active rows are sealed.
     pub dirty_bytes: usize,
-    /// The most memory of clean records. Up to half of them make room for the sealed rows.
+    /// The maximum memory for clean records. Up to half of it is freed up to hold the sealed rows.
     pub cache_bytes: usize,
 }
 
 impl TableOptions {
-    /// Divides the memory of four write buffers and of a cache. Dirty rows are in memory up to four
-    /// times: active, sealed, in a batch for RocksDB, and in its memtable. They may take more than
-    /// a write buffer, because the cache makes room for the sealed ones.
+    /// Divides up the memory of four write buffers and a cache. Dirty rows can be in memory in up
+    /// to four forms: active, sealed, in a RocksDB batch, and in a RocksDB memtable. They may take
+    /// more than one write buffer, because the cache frees up space for the sealed rows.
     pub fn beside_rocksdb(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
         let borrowed = (write_buffer_bytes / 2).min(cache_bytes / 8);
         let dirty_bytes = write_buffer_bytes.saturating_add(borrowed).min(DIRTY_BYTES_MAX);
@@ -106,7 +109,7 @@ impl TableOptions {
     }
 }
 
-/// An engine with the table in front of it.
+/// An engine with the row cache in front of it.
 #[derive(Debug)]
 pub struct Table<E: Engine> {
     shared: Arc<Shared<E>>,
@@ -115,17 +118,19 @@ pub struct Table<E: Engine> {
 }
 
 impl<E: Engine> Table<E> {
-    /// Puts a table in front of `engine`. All writes must go through it. The thread that fills the
-    /// active rows drains the sealed ones, and dropping the table loses both, as a crash does.
+    /// Puts a row cache in front of `engine`. All writes must go through the row cache. The thread
+    /// that fills the active rows also flushes the sealed rows. Dropping the table loses both sets
+    /// of rows, just as a crash would.
     pub fn new(engine: E, options: TableOptions) -> Self {
         let shared = Arc::new(Shared::new(engine, options.cache_bytes));
         Table { shared, dirty_bytes_max: options.dirty_bytes, flusher: None }
     }
 
-    /// The same, but a thread of its own drains the rows, the last ones when the table is dropped.
+    /// Creates a table like `new`, but with a dedicated thread that flushes the rows. The thread
+    /// flushes any remaining rows when the table is dropped.
     ///
     /// # Errors
-    /// If the system refuses the thread.
+    /// Fails if the operating system cannot create the thread.
     pub fn with_flusher(engine: E, options: TableOptions) -> io::Result<Self> {
         let mut table = Table::new(engine, options);
         let shared = table.shared.clone();
@@ -135,14 +140,14 @@ impl<E: Engine> Table<E> {
         Ok(table)
     }
 
-    /// Keeps no hash index. It is for a new table whose readers never `SCAN`.
+    /// Disables the hash index. Use this only on a new table whose readers never run `SCAN`.
     pub fn without_hash_index(self) -> Self {
         self.shared.dirty().active.write().lacks_hash_index = true;
         self
     }
 
-    /// Keeps a [filter](key_filter) of so many `bytes`. It is for a new table that installs
-    /// nothing, and has one `partition`.
+    /// Enables a [filter](key_filter) that uses `bytes` of memory. Use this only on a new table
+    /// that has a single `partition` and never installs a stage.
     pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
         self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
         match self.flusher() {
@@ -152,13 +157,15 @@ impl<E: Engine> Table<E> {
         self
     }
 
-    /// Tracks the [last use](Engine::last_use) of records in so many `bytes`, eight for each.
+    /// Enables tracking of each record's [last use](Engine::last_use), using `bytes` of memory at
+    /// eight bytes per record.
     pub fn with_last_uses(self, bytes: usize) -> Self {
         self.shared.last_uses.get_or_init(|| LastUses::new(bytes));
         self
     }
 
-    /// Calls `prepare` before the engine gets any rows. It makes durable what they point to.
+    /// Registers `prepare` to be called before any rows are written to the engine. The callback
+    /// makes the data that the rows point to durable.
     pub fn before_each_drain(
         self,
         prepare: impl Fn() -> Result<()> + Send + Sync + 'static,
@@ -167,33 +174,35 @@ impl<E: Engine> Table<E> {
         self
     }
 
-    /// Whether the filter knows that the engine has no expiry and no elements for `key`. That is a
-    /// hint, which a drain can outdate.
+    /// Returns whether the filter shows that the engine has neither an expiry nor elements for
+    /// `key`. The result is only a hint, because a flush can make it stale.
     pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
         let Shared { key_filter, index, .. } = &*self.shared;
         key_filter.get().is_some_and(|filter| filter.has_no_other_rows(index.hash(key)))
     }
 
-    /// Says that `key` was just written for no user, so its record shall not take the place of
-    /// another in the cache.
+    /// Signals that `key` was just written, but not on behalf of a user, so its record should not
+    /// displace another record from the cache.
     pub fn release(&self, key: &[u8]) {
         self.shared.index.release(self.shared.index.hash(key), key);
     }
 
-    /// As [`Engine::write`] of a batch that also saves the `state` of the only partition, which is
-    /// then always saved in this way. Its row would double the work of a single write, so it is
-    /// made only for a drain, and for a lookup in a snapshot.
+    /// Writes a batch like [`Engine::write`], and also saves the `state` of the table's only
+    /// partition. A caller that uses this method must always save the state this way. Writing the
+    /// state's row would double the cost of a single write, so the row is only built for a flush or
+    /// for a lookup in a snapshot.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns any error from the engine.
     pub fn write_with_state(&self, batch: WriteBatch, state: StateOf<'_>) -> Result<()> {
         self.write_and_pause(batch, Some(state), Blocking::DIRECT)
     }
 
-    /// As [`Engine::flush`], but only for the rows that are drained.
+    /// Works like [`Engine::flush`], but only persists the rows that have already been written to
+    /// the underlying engine.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns any error from the engine.
     pub fn flush_drained(&self) -> Result<()> {
         self.shared.engine.flush()
     }
@@ -217,23 +226,25 @@ impl<E: Engine> Table<E> {
         Ok(())
     }
 
-    /// Adds and publishes a batch. Returns how long its writer should pause; `None` if the active
-    /// rows are full.
+    /// Adds and publishes a batch. Returns how long the writer should pause, or `None` if the
+    /// active rows are full.
     fn publish(&self, batch: WriteBatch, state: Option<StateOf<'_>>) -> Result<Option<Duration>> {
         let shared = &*self.shared;
         shared.check()?;
+
         let mut dirty = shared.dirty_mut();
         let bytes_before = dirty.active.read().size_bytes();
         shared.write(&mut dirty, batch);
         if let Some((partition, state)) = state {
             dirty.state = Some((partition, state.clone()));
         }
+
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
         Ok((!is_full).then(|| dirty.pause(bytes_before, self.dirty_bytes_max)))
     }
 
-    /// Seals the active rows if they are full and no others are sealed. Returns whether they have
-    /// room now.
+    /// Seals the active rows if they are full and no other rows are sealed. Returns whether the
+    /// active rows have free capacity afterward.
     fn seal_if_full(&self) -> bool {
         let mut dirty = self.shared.dirty_mut();
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
@@ -244,14 +255,16 @@ impl<E: Engine> Table<E> {
         has_sealed || !is_full
     }
 
-    /// Seals the active rows, which are full. If the engine is slower than the writes, they wait
-    /// for it here.
+    /// Seals the active rows once they are full. If the engine cannot keep up with the writes, this
+    /// is where writers wait for it.
     fn wait_for_room(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
             self.finish_drain()?;
         }
-        // Large values do not stay in memory beside those of the next batch.
+
+        // Flush an oversized batch right away, so that its large values are not in memory at the
+        // same time as the next batch's.
         if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_drain() } else { Ok(()) }
     }
 
@@ -267,7 +280,8 @@ impl<E: Engine> Table<E> {
         self.shared.drain(self.flusher())
     }
 
-    /// Calls `read` with the table on top of the view that `with_view` takes of the engine.
+    /// Calls `read` with a snapshot of the row cache, layered on the engine view that `with_view`
+    /// provides.
     fn snapshot<T>(&self, with_view: impl FnOnce(&E, ReadView<'_>) -> T, read: ReadView<'_>) -> T {
         let Shared { engine, index, last_uses, .. } = &*self.shared;
         let locked = self.shared.dirty();
@@ -279,8 +293,10 @@ impl<E: Engine> Table<E> {
         if is_active(Bug::PublishPartOfBatch) {
             as_of.0 = as_of.0.saturating_sub(2);
         }
-        // Until the view is taken the active rows must not be sealed, or the view might have edits
-        // after `as_of`. Whether it has the sealed ones makes no difference.
+
+        // Hold the lock until the engine view has been taken. If the active rows were sealed before
+        // that, the view might contain edits after `as_of`. It does not matter whether the view
+        // contains the rows that are already sealed.
         let mut locked = Some(locked);
         with_view(engine, &mut |engine| {
             drop(locked.take());
@@ -311,8 +327,8 @@ impl<E: Engine> Reader for Table<E> {
         found.map_or_else(|| self.shared.load(hash, key), |row| Ok(row.into_value()))
     }
 
-    /// Knows only small records of user keys. Its callers have no snapshot, and could combine an
-    /// element with another version of its record.
+    /// Returns only small records of user keys. Callers have no snapshot, so if elements were
+    /// returned, they could combine an element with a different version of its record.
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
         self.shared.note_use(hash, key);
@@ -375,7 +391,7 @@ impl<E: Engine> Engine for Table<E> {
     fn allows_blind_write(&self, key: &[u8]) -> bool {
         let shared = &*self.shared;
         let hash = self.shared.index.hash(key);
-        // In this order, because a row is in the filter before it leaves the index.
+        // Check the index first, because a row is added to the filter before it leaves the index.
         !shared.index.has(hash, key) && !shared.lacks(hash) && {
             let _no_reset = shared.dirty();
             shared.key_filter.get().is_some_and(|filter| filter.has_no_other_rows(hash))
@@ -404,7 +420,7 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
-        // A failure is returned to the next writer.
+        // If this fails, the next writer receives the error.
         let _ = self.drain();
         self.shared.engine.reclaim(from, to);
     }
@@ -438,11 +454,13 @@ impl<E: Engine> Engine for Table<E> {
 
     fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
         let shared = &*self.shared;
-        // The ranges get no new dirty rows, so later drains go on beside the install.
+        // The ranges receive no new dirty rows, so later flushes can run concurrently with the
+        // install.
         self.drain()?;
         let result = shared.engine.install(name, ranges);
 
-        // It counts as an edit, so that earlier snapshots ignore what is cached from now on.
+        // Count the install as an edit, so that earlier snapshots ignore rows that are cached after
+        // it.
         let no_batch = shared.dirty_mut();
         shared.published.fetch_add(1, Ordering::AcqRel);
         drop(no_batch);

@@ -1,7 +1,7 @@
-//! The order of dirty rows, and of the index rows that follow from them.
+//! Maintains the sort order of the dirty rows and of the index rows derived from them.
 //!
-//! Keys are put into order only when a reader scans their key space, so a write only notes its
-//! position. Keys that no reader scans are sorted once, when they are drained.
+//! Keys are only sorted when a reader scans their key space, so a write merely records its
+//! position. Keys that are never scanned are sorted once, when they are flushed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,58 +16,60 @@ use flin_storage::merge::Direction;
 
 use super::row::POISONED;
 
-/// So many rows are sorted by their heads before they go into the tree, which halves the time for
-/// which writers wait.
+/// The minimum number of rows that are presorted by their heads before being inserted into the
+/// tree. Presorting halves the time for which writers are blocked.
 const PRESORTED_ROWS_MIN: usize = 64;
 
-/// The first three bytes of an engine key: its partition and its key space.
+/// The first three bytes of an engine key, which identify its partition and key space.
 type Prefix = u32;
 
-/// The engine key of the dirty row at a position.
+/// A function that returns the engine key of the dirty row at a given position.
 pub(super) type KeyAt<'a> = &'a dyn Fn(u32) -> &'a [u8];
 
-/// The positions of dirty rows by their keys. An index row has the position of its record.
+/// The positions of the dirty rows, ordered by key. An index row maps to the position of its
+/// record.
 #[derive(Debug, Default)]
 pub(super) struct Order(BTreeMap<Prefix, Box<Mutex<KeySpace>>>);
 
 #[derive(Debug, Default)]
 struct KeySpace {
     sorted: BTreeMap<Bytes, u32>,
-    /// The rows that were added since the last scan.
+    /// The rows that have been added since the last scan.
     unsorted: Vec<u32>,
-    /// The records that were added to a hash index since then.
+    /// The records that have been added to a hash index since the last scan.
     hashed: Vec<u32>,
-    /// The times that records have or had in an expiry index. Most scans end at the present, and
-    /// leave the later ones here.
+    /// The current and former expiry times of the records in an expiry index. Most scans stop at
+    /// the current time, so later expiry times stay in this heap.
     expiries: BinaryHeap<Reverse<(Timestamp, u32)>>,
 }
 
 impl Order {
-    /// Adds the row of `key`.
+    /// Adds the row for `key`.
     pub(super) fn add(&mut self, key: &[u8], position: u32) {
         self.space(prefix_of(key)).unsorted.push(position);
     }
 
-    /// Adds the row that the record at `key` has in the hash index.
+    /// Adds the hash index row for the record at `key`.
     pub(super) fn add_hash(&mut self, key: &[u8], position: u32) {
         self.index(key, indexes::hash_space(key)).hashed.push(position);
     }
 
-    /// Adds the row that the record at `key` has in the expiry index with this `entry`. Returns
-    /// whether there is one.
+    /// Adds the expiry index row for the record at `key`, whose index entry is `entry`. Returns
+    /// whether the record has such a row.
     pub(super) fn add_expiry(&mut self, key: &[u8], entry: &IndexEntry, position: u32) -> bool {
         let Some(expires) = indexes::expiry_of(entry) else { return false };
         self.index(key, Space::Expiry).expiries.push(Reverse((expires, position)));
         true
     }
 
-    /// The position of `key`.
+    /// Returns the position of `key`.
     pub(super) fn find(&self, key: &[u8], key_at: KeyAt<'_>) -> Option<u32> {
         let mut space = self.0.get(&prefix_of(key))?.lock().expect(POISONED);
         space.sorted_until(key, key_at).get(key).copied()
     }
 
-    /// The positions of the records in the partitions that `range` touches, in no order.
+    /// Returns the positions of the records in all partitions that overlap `range`, in no
+    /// particular order.
     pub(super) fn records(&self, range: &Range<Bytes>) -> Vec<u32> {
         let spaces = self.0.range(prefix_of(&range.start)..=prefix_of(&range.end));
         let mut positions = Vec::new();
@@ -78,7 +80,8 @@ impl Order {
         positions
     }
 
-    /// The first `count` keys between `from` and `to`, which is excluded, with their positions.
+    /// Returns the first `count` keys between `from` and `to`, along with their positions. `to` is
+    /// exclusive.
     pub(super) fn page(
         &self,
         (from, to): (Bound<&[u8]>, &[u8]),
@@ -90,12 +93,15 @@ impl Order {
             Bound::Included(from) | Bound::Excluded(from) => prefix_of(from),
             Bound::Unbounded => Prefix::default(),
         };
+
         let mut page = Vec::new();
         for (prefix, space) in direction.order(self.0.range(first..=prefix_of(to))) {
-            // A scan of one key space ends at the prefix of the next one, which it must not sort.
+            // A scan of one key space uses the next key space's prefix as its upper bound. Avoid
+            // sorting that next key space.
             if prefix.to_be_bytes()[1..] == *to && to.last() != Some(&0) {
                 continue;
             }
+
             let mut space = space.lock().expect(POISONED);
             let keys = space.sorted_until(to, key_at).range::<[u8], _>((from, Bound::Excluded(to)));
             let found = direction.order(keys).take(count - page.len());
@@ -117,7 +123,7 @@ impl Order {
 }
 
 impl KeySpace {
-    /// Sorts at least the keys up to `last`.
+    /// Sorts the keys at least up to `last`, and returns the sorted keys.
     fn sorted_until(&mut self, last: &[u8], key_at: KeyAt<'_>) -> &BTreeMap<Bytes, u32> {
         if self.unsorted.len() >= PRESORTED_ROWS_MIN {
             let heads = self.unsorted.drain(..).map(|at| (head_of(key_at(at)), at));
@@ -134,7 +140,7 @@ impl KeySpace {
         let rows = self.unsorted.drain(..).map(|at| (Bytes::copy_from_slice(key_at(at)), at));
         let added = rows.chain(self.hashed.drain(..).map(|position| index_key(position, None)));
         if self.sorted.is_empty() {
-            // Building a tree is several times faster than inserting into one.
+            // Building a tree in bulk is several times faster than inserting into one.
             self.sorted = added.collect();
         } else {
             self.sorted.extend(added);
@@ -150,32 +156,32 @@ impl KeySpace {
     }
 }
 
-/// Whether all rows from the time `expires` on come after `last`, in the expiry index that has the
-/// record at `record_key`.
+/// Returns whether all rows with an expiry time of `expires` or later sort after `last`, in the
+/// expiry index that contains the record at `record_key`.
 fn is_after(record_key: &[u8], expires: Timestamp, last: &[u8]) -> bool {
     let is_earlier = |(_, key)| matches!(key, EngineKey::Expiry(until, _) if until < expires);
     last.get(..2) == record_key.get(..2) && EngineKey::parse(last).is_some_and(is_earlier)
 }
 
-/// A shorter key is filled with zeros, which keeps the order.
+/// Returns the key's prefix. A short key is padded with zeros, which preserves the order.
 fn prefix_of(key: &[u8]) -> Prefix {
     (0..3).fold(0, |prefix, at| prefix << 8 | u32::from(key.get(at).copied().unwrap_or(0)))
 }
 
-/// Sorts items with the heads of their keys. Most comparisons end within those or the next heads,
-/// without a look at the memory of the keys.
+/// Sorts items that are paired with the heads of their keys. Most comparisons are decided by those
+/// heads or by the next 16 bytes, without accessing the keys' memory.
 pub(super) fn sort_by_heads<'k, T>(items: &mut [(u128, T)], key: impl Fn(&T) -> &'k [u8]) {
     items.sort_unstable_by_key(|(head, _)| *head);
-    for same in items.chunk_by_mut(|a, b| a.0 == b.0).filter(|same| same.len() > 1) {
-        for (head, item) in &mut *same {
+    for ties in items.chunk_by_mut(|a, b| a.0 == b.0).filter(|ties| ties.len() > 1) {
+        for (head, item) in &mut *ties {
             *head = head_of(key(item).get(size_of::<u128>()..).unwrap_or_default());
         }
-        same.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(&a.1).cmp(key(&b.1))));
+        ties.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(&a.1).cmp(key(&b.1))));
     }
 }
 
-/// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their
-/// keys.
+/// Returns the key's head, which is its first 16 bytes, padded with zeros if the key is shorter.
+/// Heads sort in the same order as their keys.
 pub(super) fn head_of(key: &[u8]) -> u128 {
     let mut head = [0; 16];
     let length = key.len().min(head.len());

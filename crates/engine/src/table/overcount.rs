@@ -1,12 +1,12 @@
-//! The keys that [blind writes](Engine::allows_blind_write) have counted as new although they
-//! existed.
+//! Tracks the number of keys that [blind writes](Engine::allows_blind_write) counted as new even
+//! though they already existed.
 //!
-//! A drain looks them up in the order of their keys, which costs a fraction of single lookups. It
-//! stores their number with its rows. So in every state of the engine, the keys of the partition
-//! less this number are exact.
+//! A flush looks up the blindly written keys in sorted order, which costs a fraction of what
+//! individual lookups would, and stores the overcount together with its rows. In every state of the
+//! engine, the partition's key count minus the overcount is therefore exact.
 //!
-//! If a scan of all records would cost less than the lookups, the drain stores that the number is
-//! unknown. The scan is left to whoever asks for it next.
+//! If scanning all records would be cheaper than the lookups, the flush stores the overcount as
+//! unknown instead. The scan is then left to the next caller that needs the count.
 
 use std::ops::ControlFlow;
 
@@ -23,14 +23,14 @@ use super::row::Sequence;
 pub(super) const OVERCOUNT_KEY: &[u8] = b"\0\0O";
 const UNKNOWN: u64 = u64::MAX;
 
-/// A lookup costs about as much as a scan of so many records.
+/// The approximate cost of a lookup, measured in scanned records.
 const SCANNED_PER_LOOKUP: u64 = 32;
 
-/// The record of `partition` in a [lasting snapshot](Engine::with_lasting_snapshot), with the exact
-/// number of its keys. That may take a scan of all records.
+/// Returns the record of `partition` in a [lasting snapshot](Engine::with_lasting_snapshot), with
+/// an exact key count. This may require scanning all records.
 ///
 /// # Errors
-/// Those of the engine.
+/// Returns any error from the engine.
 pub fn exact_state(view: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
     let overcount = overcount(view, partition)?;
     let state = PartitionState::load(view, partition)?;
@@ -62,19 +62,19 @@ fn counted(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
 }
 
 impl<E: Engine> Table<E> {
-    /// Whether the rows that were drained may have counted a key twice.
+    /// Returns whether the flushed rows may have counted a key twice.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns any error from the engine.
     pub fn may_overcount(&self) -> Result<bool> {
         Ok(stored(&self.shared.engine)? > 0)
     }
 
-    /// Does the scan of [`exact_state`] if that is needed, and keeps its result unless other rows
-    /// are drained meanwhile.
+    /// Runs the scan that [`exact_state`] needs if the overcount is unknown, and stores the result
+    /// unless more rows are flushed in the meantime.
     ///
     /// # Errors
-    /// Those of the engine.
+    /// Returns any error from the engine.
     pub fn recount(&self, partition: PartitionId) -> Result<()> {
         let shared = &*self.shared;
         self.drain()?;
@@ -83,6 +83,7 @@ impl<E: Engine> Table<E> {
         if stored(&shared.engine)? != UNKNOWN {
             return Ok(());
         }
+
         let mut scan = |view: &dyn Reader| overcount(view, partition).map(|count| found = count);
         shared.engine.with_lasting_snapshot(&mut scan)?;
 
@@ -90,21 +91,22 @@ impl<E: Engine> Table<E> {
         if shared.drains() != drains {
             return Ok(());
         }
+
         let value = Bytes::copy_from_slice(&found.to_be_bytes());
         let edits = vec![Edit::Put { key: OVERCOUNT_KEY.into(), value }];
         shared.engine.write(WriteBatch { edits })
     }
 }
 
-/// What to store once the engine has these `rows`, whose histories are `sorted`; `None` if it stays
-/// the same.
+/// Returns the overcount to store when `rows` are written to the engine, or `None` if it is
+/// unchanged. `sorted` yields the rows' histories in key order.
 pub(super) fn overcount_after<'a>(
     engine: &dyn Engine,
     (partition, rows): (PartitionId, &Content),
     sorted: impl Iterator<Item = &'a History>,
 ) -> Result<Option<u64>> {
     let before = stored(engine)?;
-    // The partition has begun to count anew, and none of its keys is in the engine.
+    // The partition's count has restarted from zero, and none of its old keys remain in the engine.
     if rows.hides(&space_range(partition, Space::Data).0, Sequence::LATEST) {
         return Ok((before > 0).then_some(0));
     }

@@ -1,45 +1,48 @@
-//! A key with its value, as the index and the dirty rows share it.
+//! A key and its value, in the form that the index and the dirty rows share.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-/// Longer values are not cached: the table saves the lookup, not the copying.
+/// The maximum length of a cached value. Longer values gain little, because the cache saves only
+/// the lookup and not the copying.
 pub(super) const SMALL_VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// A shorter value is copied, or it would keep the other rows of its batch in memory, which share
-/// one allocation.
+/// The minimum length of a value that is shared with its batch. Shorter values are copied, because
+/// a batch's rows share one allocation, and a single value would keep all of them in memory.
 const SHARED_VALUE_BYTES_MIN: usize = 256 << 10;
 
-/// Large values count so many times towards a drain. They gain little from waiting, and are copied
-/// twice on their way to the disk.
+/// The factor by which a large value's size is multiplied when it counts towards a flush. Large
+/// values gain little from waiting, and are copied twice on their way to disk.
 const LARGE_VALUE_WEIGHT: usize = 12;
 
-/// About what a row takes in the table besides its key and its value.
+/// The approximate memory overhead of a row, in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 160;
 
-/// A key with its value, or with none if it is absent. Cheap to clone.
+/// A key and its value, or a key without a value if it is absent. A row is cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) enum Row {
-    /// Key and value are one allocation, so a reader that has compared the key has the value in the
-    /// processor's cache.
+    /// A key and value in a single allocation, so that the value is already in the CPU cache once a
+    /// reader has compared the key.
     Small { bytes: Arc<[u8]>, key_len: u32, exists: bool },
-    /// The key, and a value that may share the memory of its batch.
+    /// A key and a value that may share memory with its batch.
     Large(Arc<(Bytes, Bytes)>),
 }
 
 impl Row {
-    /// A row of `key`. `scratch` is any buffer.
+    /// Creates a row for `key`. `scratch` is a temporary buffer whose content does not matter.
     pub(super) fn new(key: &[u8], value: Option<&Bytes>, scratch: &mut Vec<u8>) -> Row {
         if let Some(value) = value.filter(|value| value.len() > SMALL_VALUE_BYTES_MAX) {
             let is_shared = value.len() >= SHARED_VALUE_BYTES_MIN;
             let value = if is_shared { value.clone() } else { Bytes::copy_from_slice(value) };
             return Row::Large(Arc::new((Bytes::copy_from_slice(key), value)));
         }
+
         let key_len = u32::try_from(key.len()).expect("no request is as long as 4 GiB");
         let Some(value) = value else {
             return Row::Small { bytes: key.into(), key_len, exists: false };
         };
+
         scratch.clear();
         scratch.reserve(key.len() + value.len());
         scratch.extend_from_slice(key);
@@ -76,18 +79,19 @@ impl Row {
         }
     }
 
-    /// Reads a byte of each of its first cache lines.
+    /// Reads one byte from each of the row's first few cache lines, to load them into the CPU
+    /// cache.
     pub(super) fn touch(&self) -> u8 {
         let Row::Small { bytes, .. } = self else { return 0 };
         bytes.iter().step_by(64).take(6).fold(0, |sum, byte| sum ^ byte)
     }
 
-    /// What it counts towards a drain.
+    /// Returns the number of bytes that the row counts towards a flush.
     pub(super) fn weight_bytes(&self) -> usize {
         self.size_bytes() * if self.is_small() { 1 } else { LARGE_VALUE_WEIGHT }
     }
 
-    /// About the memory that it takes in the table.
+    /// Returns the approximate memory that the row uses in the row cache.
     pub(super) fn size_bytes(&self) -> usize {
         ROW_OVERHEAD_BYTES
             + match self {
@@ -97,8 +101,8 @@ impl Row {
     }
 }
 
-/// The number of edits that a table had got at some moment. A reader as of that moment sees those
-/// and no later ones.
+/// The number of edits that a table had received at a given moment. A reader at that sequence
+/// number sees those edits and no later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Sequence(pub(super) u64);
 
@@ -106,7 +110,7 @@ impl Sequence {
     pub(super) const LATEST: Sequence = Sequence(u64::MAX);
 }
 
-/// A row, and from when on the key has its value.
+/// A row and the sequence number since which its key has had this value.
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub(super) row: Row,

@@ -1,4 +1,5 @@
-//! What readers, writers and the flusher of a table share: lookups, and the drains.
+//! The row cache state that readers, writers and the flusher thread share, along with the lookup
+//! and flush logic.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{
@@ -20,29 +21,33 @@ use super::key_filter::KeyFilter;
 use super::last_uses::LastUses;
 use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence};
 
-/// How often the flusher looks for deletions that slow down reads.
+/// How often the flusher checks for deletions that slow down reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it divides the memory between the cache of records and that of the engine.
+/// How often the flusher rebalances memory between the record cache and the engine's cache.
 const LOAN_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause between two steps of building the filter, in which other threads can begin a drain.
+/// The pause between two steps of building the filter, which gives other threads a chance to start
+/// a flush.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(derive_more::Debug)]
 pub(super) struct Shared<E> {
     pub(super) engine: E,
     pub(super) index: Index,
-    /// Locked for writing during a whole batch.
+    /// The dirty rows. A writer holds the write lock for the duration of a batch.
     dirty: RwLock<Generations>,
-    /// The last edit of the last complete batch. Changed under the lock of `dirty`.
+    /// The sequence number of the last edit in the last complete batch. It only changes while
+    /// `dirty` is locked.
     pub(super) published: AtomicU64,
-    /// Held to drain rows, so that they reach the engine in order. Locked before `drains`.
+    /// The lock that is held during a flush, so that rows reach the engine in order. It must be
+    /// acquired before `drains`.
     draining: Mutex<()>,
-    /// How many drains have ended. Locked before `dirty`.
+    /// The number of finished flushes. This lock must be acquired before `dirty`.
     drains: Mutex<u64>,
     drained: Condvar,
-    /// The tasks that wait for the end of a drain. Locked before `dirty`.
+    /// The tasks that are waiting for a flush to finish. This lock must be acquired before `dirty`.
     waiting: Mutex<Vec<Waker>>,
-    /// Why the engine did not take a batch. It gets no more then, and the table keeps what it has.
+    /// The reason why the engine failed to write a batch. Once it is set, no more batches are sent
+    /// to the engine, and the row cache keeps its rows.
     failure: OnceLock<String>,
     pub(super) closed: AtomicBool,
     #[debug(skip)]
@@ -92,6 +97,7 @@ impl<E: Engine> Shared<E> {
                 uses.forget(self.index.hash(edit.key()));
             }
         }
+
         let last = dirty.write(&self.index, batch, self.published());
         self.published.store(last.0, Ordering::Release);
     }
@@ -110,7 +116,7 @@ impl<E: Engine> Shared<E> {
         self.draining.lock().expect(POISONED)
     }
 
-    /// How many drains have ended.
+    /// Returns the number of finished flushes.
     pub(super) fn drains(&self) -> u64 {
         *self.drains.lock().expect(POISONED)
     }
@@ -132,59 +138,69 @@ impl<E: Engine> Shared<E> {
         self.failure.get().map_or(Ok(()), failed)
     }
 
-    /// The row of `key` if the index has it, it is not a part of a batch that is being written, and
-    /// no range tombstone can hide it.
+    /// Returns the row for `key` if it is in the index, is not part of a batch that is still being
+    /// written, and cannot be hidden by a range tombstone.
     pub(super) fn find(&self, hash: KeyHash, key: &[u8]) -> Option<Row> {
-        // In this order: a batch may write a key twice, and be published between the two reads.
+        // Read the published sequence number first, because a batch may write a key twice and be
+        // published between the two reads.
         let published = self.published();
         let version = self.index.read(hash, key)?.version;
         (version.since <= published && !self.index.may_be_hidden(&version)).then_some(version.row)
     }
 
-    /// Notes the lookup of a record, if the table [tracks uses](super::Table::with_last_uses).
+    /// Records the lookup of a record, if the table [tracks uses](super::Table::with_last_uses).
     pub(super) fn note_use(&self, hash: KeyHash, key: &[u8]) {
         if let Some(uses) = self.last_uses.get().filter(|_| is_user_record(key)) {
             uses.note(hash, self.published());
         }
     }
 
-    /// Reads a key that [`Shared::find`] has not found.
+    /// Reads a key that [`Shared::find`] did not find.
     pub(super) fn load(&self, hash: KeyHash, key: &[u8]) -> Result<Option<Bytes>> {
         let dirty = self.dirty();
         let as_of = self.published();
         let epoch = self.index.epoch();
-        // A tombstone stays until the rows that it hides have left the index.
+
+        // A range tombstone is kept until the rows that it hides have left the index.
         if let Some(Slot { version, .. }) = self.index.read(hash, key) {
             let hides = |rows: &Arc<DirtyRows>| rows.read().hides_version(&version, as_of);
             let is_hidden = dirty.newest_first().any(hides);
             return Ok(if is_hidden { None } else { version.row.into_value() });
         }
+
         if is_user_record(key) && self.lacks(hash) {
             return Ok(None);
         }
+
+        // An index row is derived from its record, if the record is in memory.
         let record = indexes::record_key_of(key);
-        if let Some(record) = record.and_then(|it| self.find(self.index.hash(&it), &it)) {
+        if let Some(record) =
+            record.and_then(|record_key| self.find(self.index.hash(&record_key), &record_key))
+        {
             return Ok(indexes::value_at(key, record.value()));
         }
-        // The key may have been written again after its range, and have left the index with a drain
-        // that is not over yet.
+
+        // The key may have been rewritten after its range was deleted, and then removed from the
+        // index by a flush that has not finished yet.
         if dirty.newest_first().any(|rows| rows.read().hides(key, as_of)) {
             let found = dirty.newest_first().find_map(|rows| rows.read().search(key, as_of));
             return Ok(found.flatten());
         }
+
         drop(dirty);
         let value = self.engine.get(key)?;
         self.index.fill(hash, key, value.as_ref(), (as_of, epoch), Reuse::Unknown);
         Ok(value)
     }
 
-    /// Whether the engine has no record with this `hash`. That is sure only under the lock of
-    /// `dirty`.
+    /// Returns whether the engine has no record with this `hash`. The result is only reliable while
+    /// `dirty` is locked.
     pub(super) fn lacks(&self, hash: KeyHash) -> bool {
         self.key_filter.get().is_some_and(|filter| filter.lacks(hash))
     }
 
-    /// Does a step of building the filter, if that is due. Returns whether there is another.
+    /// Runs one step of building the filter, if the filter needs building. Returns whether more
+    /// steps remain.
     pub(super) fn build_filter(&self) -> bool {
         self.key_filter.get().is_some_and(|filter| {
             let _no_drain = self.begin_drain();
@@ -193,8 +209,8 @@ impl<E: Engine> Shared<E> {
         })
     }
 
-    /// Caches the records at `keys`. A dirty row stays in the index until the epoch ends, and so
-    /// keeps an older one out.
+    /// Loads the records for `keys` into the cache. A stale value cannot be cached, because a dirty
+    /// row stays in the index until the epoch ends.
     pub(super) fn preload(&self, keys: &[(KeyHash, &[u8])]) -> Result<()> {
         let dirty = self.dirty();
         let as_of = self.published();
@@ -215,8 +231,8 @@ impl<E: Engine> Shared<E> {
         Ok(())
     }
 
-    /// Those of `keys` that the cache would keep, by their lengths in the hash index. The others
-    /// could take gigabytes together.
+    /// Returns the `keys` whose values are small enough to be cached, judging by their lengths in
+    /// the hash index. The other values could add up to gigabytes.
     fn without_long_values<'k>(
         &self,
         keys: &[(KeyHash, &'k [u8])],
@@ -228,12 +244,15 @@ impl<E: Engine> Shared<E> {
         let is_short = |entry: &Bytes| {
             indexes::record_bytes(entry).is_some_and(|bytes| bytes <= SMALL_VALUE_BYTES_MAX)
         };
-        let short = keys.iter().zip(entries).filter(|(_, it)| it.as_ref().is_none_or(is_short));
+        let short = keys
+            .iter()
+            .zip(entries)
+            .filter(|(_, entry_row)| entry_row.as_ref().is_none_or(is_short));
         Ok(short.map(|(key, _)| *key).collect())
     }
 
-    /// Drains sealed rows, and active ones whose deletions slow down reads, until the table is
-    /// closed.
+    /// Runs the flusher thread until the table is closed. It flushes the sealed rows, and also the
+    /// active rows if their deletions slow down reads.
     pub(super) fn run(&self) {
         let mut next_loan = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
@@ -242,13 +261,15 @@ impl<E: Engine> Shared<E> {
                 next_loan = Instant::now() + LOAN_INTERVAL;
             }
 
-            // A writer that seals rows ends the wait, also one that has not begun yet.
+            // A writer that seals rows wakes this thread, even if it does so before the thread
+            // parks.
             thread::park_timeout(if self.build_filter() { STEP_INTERVAL } else { CHECK_INTERVAL });
             let slows_down_reads = self.dirty().active.read().slows_down_reads();
-            // A failure is returned to the next writer.
+            // If this fails, the next writer receives the error.
             let _ = if slows_down_reads { self.drain(None) } else { self.drain_sealed() };
         }
-        // What the engine does not take is still in the log.
+
+        // Ignore a failure, because any rows that the engine does not accept are still in the log.
         let _ = self.drain(None);
     }
 
@@ -256,18 +277,20 @@ impl<E: Engine> Shared<E> {
     fn drain_sealed(&self) -> Result<()> {
         let _in_order = self.begin_drain();
         self.check()?;
-        // This reference frees the rows, after the lock is released.
+
+        // Holding this reference means that the rows are freed only after the lock is released.
         let Some(sealed) = self.dirty().sealed.clone() else { return Ok(()) };
+
         self.index.make_room(sealed.read().size_bytes());
         let written = self.write_rows(&sealed.read());
         let spare = Vec::with_capacity(sealed.read().histories().len());
         if written.is_ok() {
-            // They stay sealed meanwhile, so that a range tombstone still finds them.
+            // The rows stay sealed during this step, so that a range tombstone can still find them.
             self.index.mark_clean(sealed.read().newest());
         }
 
-        // Under this lock, or a thread that waits for the next sealed rows could take this drain
-        // for theirs.
+        // Clear the sealed rows while holding this lock. Otherwise a thread that is waiting for the
+        // next sealed rows could mistake this flush for the one it is waiting for.
         let mut drains = self.drains.lock().expect(POISONED);
         match &written {
             Ok(()) => {
@@ -276,6 +299,7 @@ impl<E: Engine> Shared<E> {
             }
             Err(error) => _ = self.failure.set(format!("{error}: {}", error.source)),
         }
+
         *drains += 1;
         self.drained.notify_all();
         self.waiting.lock().expect(POISONED).drain(..).for_each(Waker::wake);
@@ -292,18 +316,19 @@ impl<E: Engine> Shared<E> {
         self.engine.write_rows(&rows)
     }
 
-    /// Returns once the engine has everything that was written before the call. The `flusher` does
-    /// the work if there is one, because an allocator keeps the buffers of a drain for each thread
-    /// that has done one.
+    /// Blocks until everything that was written before the call has reached the engine. If there is
+    /// a `flusher` thread, it does the work, because the allocator retains a flush's buffers for
+    /// every thread that has ever run one.
     pub(super) fn drain(&self, flusher: Option<&Thread>) -> Result<()> {
         self.finish_drain(flusher)?;
-        // If a writer has sealed them meanwhile, those are the same rows.
+        // If a writer has sealed the active rows in the meantime, it sealed the same rows that this
+        // call needs flushed.
         self.seal(&mut self.dirty_mut());
         self.finish_drain(flusher)
     }
 
-    /// Returns once the rows that are sealed now are drained, by the `flusher` or else by this
-    /// thread.
+    /// Blocks until the currently sealed rows have been flushed, either by the `flusher` or, if
+    /// there is none, by this thread.
     pub(super) fn finish_drain(&self, flusher: Option<&Thread>) -> Result<()> {
         let Some(flusher) = flusher else { return self.drain_sealed() };
         flusher.unpark();

@@ -1,4 +1,4 @@
-//! Reads of the table as of one moment.
+//! Point-in-time reads of the row cache.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use super::index::{Epoch, Index, Reuse, Slot};
 use super::last_uses::LastUses;
 use super::row::{Sequence, Version};
 
-/// The dirty rows on top of a snapshot of the engine.
+/// A view of the dirty rows layered on top of an engine snapshot.
 pub(super) struct Snapshot<'a> {
     pub(super) index: &'a Index,
     pub(super) last_uses: Option<&'a LastUses>,
@@ -24,12 +24,12 @@ pub(super) struct Snapshot<'a> {
     pub(super) state: Option<&'a PartitionState>,
     pub(super) engine: &'a dyn Reader,
     pub(super) as_of: Sequence,
-    /// From before the snapshot of the engine was taken.
+    /// The index's epoch from before the engine snapshot was taken.
     pub(super) epoch: Epoch,
 }
 
 impl Snapshot<'_> {
-    /// Calls `read` with a reader that does without the index.
+    /// Calls `read` with a reader that bypasses the index.
     fn merged<T>(&self, read: impl FnOnce(&dyn Reader) -> T) -> T {
         let Snapshot { active, sealed, engine, as_of, .. } = *self;
         let older = sealed.map(|rows| Overlay { changes: RowsAsOf { rows, as_of }, below: engine });
@@ -59,26 +59,31 @@ impl Reader for Snapshot<'_> {
         if is_index_row(key) {
             return self.merged(|rows| rows.get(key));
         }
+
         let hash = self.index.hash(key);
         if let Some(uses) = self.last_uses.filter(|_| is_user_record(key)) {
             uses.note(hash, self.as_of);
         }
+
         let position = match self.index.read(hash, key) {
             Some(Slot { version, .. }) if version.since <= self.as_of => {
                 return Ok(if self.hides(&version) { None } else { version.row.into_value() });
             }
             slot => slot.and_then(|slot| slot.position),
         };
-        // A busy key is usually written again while the same rows are active. That spares sorting
-        // them.
+
+        // A hot key is usually rewritten within the same generation of active rows. Looking up its
+        // earlier version by position avoids sorting those rows.
         let earlier = |at| self.active.read().row_at(at, key, self.as_of).cloned();
         if let Some(row) = position.and_then(earlier) {
             return Ok(row.into_value());
         }
-        // A row that was dirty at the moment of the snapshot stays so until the epoch ends.
+
+        // A row that was dirty when the snapshot was taken stays dirty until the epoch ends.
         if position.is_some() || self.index.epoch() != self.epoch || self.is_in_deleted_range(key) {
             return self.merged(|rows| rows.get(key));
         }
+
         let value = self.engine.get(key)?;
         self.index.fill(hash, key, value.as_ref(), (self.as_of, self.epoch), Reuse::Unknown);
         Ok(value)
@@ -93,7 +98,7 @@ impl Reader for Snapshot<'_> {
     }
 }
 
-/// The edits of some dirty rows up to one moment.
+/// The edits in a generation of dirty rows, up to a given sequence number.
 struct RowsAsOf<'a> {
     rows: &'a DirtyRows,
     as_of: Sequence,

@@ -1,4 +1,4 @@
-//! The table against an engine without one, and under concurrent readers.
+//! Tests that compare the row cache with a plain engine, and tests with concurrent readers.
 
 mod indexes;
 mod waits;
@@ -16,7 +16,8 @@ use super::index::{Index, SHARDS};
 use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX, Sequence};
 use super::*;
 
-/// Options with a cache for about two records in each shard, so that they are evicted all the time.
+/// Returns options with a cache that holds about two records per shard, so that records are
+/// constantly evicted.
 fn sealing_at(dirty_bytes: usize) -> TableOptions {
     TableOptions { dirty_bytes, cache_bytes: SHARDS * 2 * (ROW_OVERHEAD_BYTES + 20) }
 }
@@ -43,7 +44,7 @@ fn content(reader: &dyn Reader) -> Pairs {
 }
 
 fn any_key() -> impl Strategy<Value = Bytes> {
-    // Those with a `D` in the third place are records, which are cached.
+    // Keys whose third byte is `D` are records, which are cached.
     prop_oneof!["[ab]{1,5}", "a[ab]D[ab]{0,2}"].prop_map(Bytes::from)
 }
 
@@ -55,14 +56,15 @@ fn any_edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// A step: a batch of writes, and how the engine is used after it.
+/// Generates a step, which consists of a batch of writes and a choice of what to do with the engine
+/// afterward.
 fn any_step() -> impl Strategy<Value = (Vec<Edit>, u8)> {
     (prop::collection::vec(any_edit(), 0..6), 0..8_u8)
 }
 
 proptest! {
-    /// Everything reads as without the table, and a crash leaves the state after one of the
-    /// batches.
+    /// Checks that all reads return the same results as without the row cache, and that a crash
+    /// leaves the state as it was after one of the batches.
     #[test]
     fn table_changes_nothing_but_the_time_at_which_the_engine_is_written(
         steps in prop::collection::vec(any_step(), 1..40),
@@ -80,9 +82,10 @@ proptest! {
         let mut states = vec![content(&plain)];
         let mut flushed = 0;
         let mut touched = Vec::new();
-        for (edits, then) in steps {
-            for each in [&plain as &dyn Engine, &engine] {
-                each.write(WriteBatch { edits: edits.clone() }).expect("write");
+
+        for (edits, action) in steps {
+            for target in [&plain as &dyn Engine, &engine] {
+                target.write(WriteBatch { edits: edits.clone() }).expect("write");
             }
             states.push(content(&plain));
             touched.extend(edits.iter().map(|edit| edit.key().to_vec()));
@@ -91,7 +94,8 @@ proptest! {
                 prop_assert!(engine.peek(key).is_none_or(|value| value == expected));
                 prop_assert_eq!(engine.get(key).unwrap(), expected);
             }
-            match then {
+
+            match action {
                 0 => prop_assert_eq!(&content(&engine), &states[states.len() - 1]),
                 1 => {
                     let mut seen = Pairs::new();
@@ -106,7 +110,9 @@ proptest! {
                 _ => {}
             }
         }
-        // The engine below is what a crash may leave, whatever the table still has.
+
+        // Only the underlying engine survives a crash, regardless of what the row cache still
+        // holds.
         let _stopped = engine.shared.begin_drain();
         below.crash(lost.index(below.unflushed_batches() + 1));
         let left = content(&below);
@@ -125,10 +131,12 @@ proptest! {
         let write = |edit: &Edit| engine.write(WriteBatch { edits: vec![edit.clone()] });
         before.iter().try_for_each(write).unwrap();
         plain.write(WriteBatch { edits: before }).unwrap();
+
         engine.with_snapshot(&mut |view| {
             for edit in &after {
                 write(edit)?;
-                // Other readers fill the cache with what is newer than the snapshot.
+                // Simulate other readers filling the cache with values that are newer than the
+                // snapshot.
                 engine.get(edit.key())?;
                 assert_eq!(view.get(edit.key())?, plain.get(edit.key())?);
             }
@@ -152,6 +160,7 @@ fn readers_see_whole_batches_in_order_while_rows_are_drained() {
         .expect("a thread");
     let number =
         |value: &[u8]| -> u32 { String::from_utf8_lossy(value).parse().expect("a number") };
+
     thread::scope(|scope| {
         scope.spawn(|| {
             for batch in 1..=BATCHES {
@@ -165,9 +174,9 @@ fn readers_see_whole_batches_in_order_while_rows_are_drained() {
             scope.spawn(|| {
                 let mut last = 0;
                 while last < BATCHES {
-                    let now = engine.get(key).expect("get").map_or(0, |value| number(&value));
-                    assert!(now >= last, "{now} after {last}");
-                    last = now;
+                    let current = engine.get(key).expect("get").map_or(0, |value| number(&value));
+                    assert!(current >= last, "{current} after {last}");
+                    last = current;
                 }
             });
         }
@@ -228,12 +237,14 @@ fn cache_has_the_current_record_after_a_read_or_write() {
     assert_eq!(engine.peek(&key("a")), None, "it was not read yet");
     assert_eq!(get(&engine, "a"), None);
     assert_eq!(engine.peek(&key("a")), Some(None), "it is known to be absent");
+
     write(&engine, vec![put("a", "1"), put("b", "1")]);
     assert_eq!(engine.peek(&key("a")), Some(text("1")));
     write(&engine, vec![put("a", "2"), Edit::Delete { key: key("b") }]);
     assert_eq!((get(&engine, "a"), get(&engine, "b")), (text("2"), None));
     write(&engine, vec![put("c", "3"), Edit::DeleteRange { from: key(""), to: key("b") }]);
     assert_eq!((get(&engine, "a"), get(&engine, "c")), (None, text("3")));
+
     let long = "long".repeat(SMALL_VALUE_BYTES_MAX);
     write(&engine, vec![put("c", &long)]);
     assert_eq!(engine.peek(&key("c")), None);
@@ -259,9 +270,10 @@ fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
             .filter(|key| engine.shared.index.has(engine.shared.index.hash(key), key))
             .count()
     };
+
     assert_eq!(add(100, true), 100, "there is room");
     add(20_000, false);
-    // The sealed rows have made room for themselves, which is half of the cache at most.
+    // The sealed rows freed up space for themselves, which is at most half of the cache.
     assert!(add(5_000, true) < 3_300);
     assert!(add(5_000, false) > 3_300);
 }
@@ -345,6 +357,7 @@ fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
         let found = get(&engine, name).map(|value| String::from_utf8_lossy(&value).into_owned());
         found.map_or(0, |digits| digits.parse().expect("a number"))
     };
+
     thread::scope(|scope| {
         scope.spawn(|| {
             for at in 1..=WRITES {
@@ -370,9 +383,9 @@ fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
                 let mut last = 0;
                 while last < WRITES {
                     for name in names {
-                        let now = number(name);
-                        assert!(now >= last, "{name} is {now} after {last} was seen");
-                        last = now;
+                        let current = number(name);
+                        assert!(current >= last, "{name} is {current} after {last} was seen");
+                        last = current;
                     }
                 }
             });
@@ -405,12 +418,14 @@ fn record_that_is_loaded_while_it_changes_is_not_cached() {
         let old = Bytes::from("old");
         let as_of = engine.shared.published();
         let epoch = index.epoch();
+
         write(&engine, vec![edit]);
         if is_drained {
             engine.flush().unwrap();
-            // As an eviction would, but that begins no epoch.
+            // Drop the row as a normal eviction would, without starting a new epoch.
             index.evict_all();
         }
+
         index.fill(
             index.hash(&key("a")),
             &key("a"),

@@ -1,4 +1,4 @@
-//! Tests of the data directory: its lock, its owner and its errors.
+//! Tests of the data directory's locking, ownership and errors.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use flin_storage::ids::{ClusterId, NodeId};
 
 const CLUSTER: ClusterId = ClusterId(0xABCD);
 
-/// The environment variable with the directory that a child process has to open.
+/// The environment variable that tells a child process which directory to open.
 const CHILD_DIR: &str = "FLIN_TEST_CHILD_DIR";
 
 #[test]
@@ -40,6 +40,7 @@ fn second_process_is_refused_until_the_first_one_ends() {
         let output = command.env(CHILD_DIR, dir.path()).output().expect("run this binary again");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     let refused = child();
     assert!(refused.contains("in use by another process"), "{refused}");
     drop(data);
@@ -278,6 +279,7 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
     };
     assert_eq!(names(), ["lock", "log", "lost+found", "state"]);
     assert_eq!(fs::read_dir(data.log_dir()).expect("list").count(), 0);
+
     data.write_identity(CLUSTER, NodeId(8), FeatureLevel::FIRST).expect("a new node");
     drop(data);
     let data = DataDir::open(dir.path()).expect("open");
@@ -287,7 +289,8 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
 
 #[test]
 fn interrupted_emptying_is_completed() {
-    // After each removal the directory must still count as retired, also without its identity.
+    // The directory must still count as retired after each removal, even once its identity file is
+    // gone.
     for left in [&["identity", "log/1.log"][..], &["log/1.log"], &["cluster.json"], &[]] {
         let dir = tempfile::tempdir().expect("a directory");
         fs::create_dir(dir.path().join("log")).expect("create");

@@ -1,4 +1,4 @@
-//! The contract of all engines, and what each of them loses in a crash.
+//! Tests of the contract that all engines must fulfil, and of what each engine loses in a crash.
 
 use std::ops::ControlFlow;
 
@@ -106,16 +106,19 @@ fn install_replaces_exactly_its_range(engine: &dyn Engine) {
     write(engine, &[put("a", "old"), put("b1", "old"), put("b2", "old"), put("c", "old")]);
     engine.flush().expect("flush");
     write(engine, &[put("b3", "old")]);
+
     let mut stage = engine.stage("group-7").expect("stage");
     stage.put(b"b2", b"new").expect("put");
     stage.put(b"b4", b"new").expect("put");
     assert!(stage.put(b"b4", b"again").is_err(), "keys ascend");
     stage.finish().expect("finish");
     assert_eq!(content(engine), ["a=old", "b1=old", "b2=old", "b3=old", "c=old"]);
+
     engine.install("group-7", &[(b"b".into(), b"c".into())]).expect("install");
     assert_eq!(content(engine), ["a=old", "b2=new", "b4=new", "c=old"]);
     assert_eq!(persisted(engine, "b4").as_deref(), Some(&b"new"[..]));
     assert_eq!(persisted(engine, "b3"), None);
+
     write(engine, &[put("b1", "later")]);
     assert_eq!(get(engine, "b1").as_deref(), Some(&b"later"[..]));
     assert!(engine.install("group-7", &[(b"b".into(), b"c".into())]).is_err(), "it was used up");
@@ -196,7 +199,8 @@ mod rocks {
 
     use super::*;
 
-    /// The environment variable with the directory that a child process writes to until it aborts.
+    /// The environment variable that tells a child process which directory to write to until it
+    /// aborts.
     const CHILD_DIR: &str = "FLIN_TEST_CHILD_DIR";
 
     const BATCHES: usize = 500;
@@ -251,6 +255,7 @@ mod rocks {
         write(&engine, &[put("a", "1")]);
         engine.flush().expect("flush");
         drop(engine);
+
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         let mut found = Ok(None);
         let mut read = |memory: &dyn Reader| {
@@ -276,6 +281,7 @@ mod rocks {
         }
         engine.flush().expect("flush");
         engine.reclaim(b"", b"~");
+
         for number in (0..KEYS).step_by(KEYS / 10) {
             engine.get(&key(number)).expect("get").expect("it was written");
             let mut read = |memory: &dyn Reader| memory.get(&key(number)).map(drop);
@@ -283,7 +289,7 @@ mod rocks {
         }
     }
 
-    /// 64 KiB that cannot be compressed.
+    /// Returns 64 KiB of incompressible data.
     fn large_value(number: usize) -> Bytes {
         let mut noise = number as u64;
         let mut byte = || {
@@ -336,16 +342,19 @@ mod rocks {
         }
         engine.reclaim(b"", b"~");
         let full = engine.size_bytes();
+
         let deleted = (0..VALUES).step_by(3).map(|number| Edit::Delete { key: key(number) });
         write(&engine, &deleted.collect::<Vec<_>>());
         let blob_files = || {
             let files = std::fs::read_dir(dir.path().join("db")).expect("list").flatten();
-            let files =
-                files.filter(|file| file.path().extension().is_some_and(|end| end == "blob"));
+            let files = files.filter(|file| {
+                file.path().extension().is_some_and(|extension| extension == "blob")
+            });
             files
                 .filter_map(|file| Some((file.path(), file.metadata().ok()?.len())))
                 .collect::<Vec<_>>()
         };
+
         for _ in 0..40 {
             let before = blob_files();
             let free = full + FREE_BYTES - engine.size_bytes();
@@ -373,7 +382,8 @@ mod rocks {
         engine.flush().expect("flush");
         let full = engine.size_bytes();
         assert!(full > (VALUES as u64) << 16, "{full}");
-        // One of ten is kept, in every file.
+
+        // Keep one in ten values, spread over all files.
         let deleted = (0..VALUES).filter(|number| number % 10 != 0);
         write(
             &engine,
@@ -381,6 +391,7 @@ mod rocks {
         );
         engine.flush().expect("flush");
         engine.reclaim(b"", b"~");
+
         let left = engine.size_bytes();
         assert!(left < full / 5, "{left} of {full}");
         for number in (0..VALUES).step_by(10) {

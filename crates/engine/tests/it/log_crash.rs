@@ -1,5 +1,5 @@
-//! Crash tests of the log: after each crash it has the result of a prefix of the writes, and
-//! everything that was synced.
+//! Crash tests for the log. After every crash, the log must contain the result of a prefix of the
+//! writes, including everything that was synced.
 
 use flin_engine::log::SharedLog;
 use flin_fakes::{Crash, MemoryDisk};
@@ -8,11 +8,11 @@ use proptest::prelude::*;
 
 use crate::model::{Model, Random, all_entries, append, create, entry, open};
 
-/// A log, its disk, and what it may contain after a crash.
+/// A log, its disk, and the states that the log may be in after a crash.
 struct CrashTest {
     disk: MemoryDisk,
     log: SharedLog<MemoryDisk>,
-    /// The content after each write since the last sync; the first one is durable.
+    /// The log's content after each write since the last sync. The first state is durable.
     history: Vec<Model>,
     random: Random,
 }
@@ -28,7 +28,7 @@ impl CrashTest {
         self.history.last().expect("never empty")
     }
 
-    /// Does one action. If the power fails during it, the machine crashes.
+    /// Performs one action. If the power fails during the action, simulates a crash.
     fn act(&mut self, action: u8) {
         let result = match action {
             0..10 => self.write(),
@@ -62,7 +62,7 @@ impl CrashTest {
     fn write(&mut self) -> Result<(), LogError> {
         let mut model = self.now().clone();
         let edits = self.random.edits(&mut model);
-        // A write that fails may have reached the disk or not.
+        // A failed write may or may not have reached the disk.
         self.history.push(model);
         self.log.write(&edits)
     }
@@ -79,15 +79,17 @@ impl CrashTest {
         };
         let was_off = self.disk.is_powered_off();
         self.disk.crash(how);
+
         if self.random.below(3) == 0 {
-            // Opening is interrupted as well, perhaps several times.
+            // Interrupt the recovery too, possibly several times.
             let operations = self.random.below(12);
             self.disk.power_off_after(operations);
         }
+
         match open(&self.disk) {
             Ok(log) => {
                 self.log = log;
-                // The power can still fail after opening.
+                // The power can still fail after the log has been opened.
                 let found = match Model::of(&self.log) {
                     Err(_) if self.disk.is_powered_off() => return self.crash(),
                     found => found.expect("read everything"),
@@ -167,7 +169,7 @@ fn repeated_restarts_do_not_add_segments() {
 
 #[test]
 fn truncated_records_do_not_come_back_behind_new_ones() {
-    // What follows the torn end must never be read again, even though new records have the same
+    // Data after the torn tail must never be read again, even though the new records have the same
     // lengths and offsets.
     for seed in 0..200 {
         let disk = MemoryDisk::new();
@@ -178,12 +180,14 @@ fn truncated_records_do_not_come_back_behind_new_ones() {
             log.write(&[append(1, vec![entry(index, 6, vec![b'x'; 600])])]).expect("write");
         }
         disk.crash(Crash::Torn { seed });
+
         let log = open(&disk).expect("open");
         let kept = log.last_index(flin_storage::ids::GroupId(1)).0;
         let next = kept + 1;
         log.write(&[append(1, vec![entry(next, 7, vec![b'y'; 600])])]).expect("write");
         log.sync().expect("sync");
         disk.crash(Crash::Torn { seed: !seed });
+
         let log = open(&disk).expect("open");
         let entries = all_entries(&log, 1).expect("read");
         let last = entries.last().expect("there is one");

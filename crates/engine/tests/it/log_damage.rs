@@ -1,4 +1,4 @@
-//! Tests of the log with disk errors, corruption and full disks.
+//! Tests of how the log handles disk errors, corruption and full disks.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,8 @@ fn path_of(sequence: u64) -> PathBuf {
     log_dir().join(format!("{sequence:016}.log"))
 }
 
-/// A log of three synced entries in its first segment, and where the records of each end.
+/// Creates a log with three synced entries in its first segment. Returns the disk and the offset at
+/// which each write's record ends.
 fn three_entries() -> (MemoryDisk, Vec<usize>) {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
@@ -21,6 +22,7 @@ fn three_entries() -> (MemoryDisk, Vec<usize>) {
         let bytes = disk.contents(&path_of(1)).expect("the first segment");
         bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
     };
+
     log.write(&[create(1)]).expect("write");
     log.sync().expect("sync");
     let mut ends = vec![used(&disk)];
@@ -29,6 +31,7 @@ fn three_entries() -> (MemoryDisk, Vec<usize>) {
         log.sync().expect("sync");
         ends.push(used(&disk));
     }
+
     disk.crash(Crash::LoseUnsynced);
     (disk, ends)
 }
@@ -41,14 +44,15 @@ fn damage_to_synced_records_is_corrupt_and_to_later_ones_is_truncated() {
         let (disk, _) = three_entries();
         disk.damage(&path_of(1), |bytes| bytes[byte] ^= 0x41);
         let opened = open(&disk);
-        // The third entry's record says that everything before it was synced; nothing says so of
-        // it.
+        // The third entry's record proves that everything before it was synced, but nothing proves
+        // that about the third record itself.
         if byte < ends[2] {
             match opened {
                 Err(LogError::Corrupt { place, .. }) => assert!(place.contains(".log:"), "{place}"),
-                // The format is part of the header; another one is not damage.
+                // These header bytes store the format, and a newer format is not reported as
+                // corruption.
                 Err(LogError::Disk { .. }) if (8..12).contains(&byte) => {}
-                // Padding between records means nothing.
+                // The content of the padding between records is irrelevant.
                 Ok(log) if is_padding(&pristine, byte) => {
                     assert_eq!(all_entries(&log, 1).expect("read").len(), 3);
                 }
@@ -63,7 +67,7 @@ fn damage_to_synced_records_is_corrupt_and_to_later_ones_is_truncated() {
     }
 }
 
-/// Whether the byte is padding between records, which no checksum covers.
+/// Returns whether the byte is padding between records, which no checksum covers.
 fn is_padding(disk: &MemoryDisk, byte: usize) -> bool {
     let bytes = disk.contents(&path_of(1)).expect("the first segment");
     let mut at = 64;
@@ -86,7 +90,7 @@ fn damage_to_a_full_segment_is_corrupt() {
     for index in 6..30 {
         log.write(&[append(1, vec![entry(index, 6, vec![1; 500])])]).expect("write");
     }
-    // Not synced: only beginning the next segment was.
+    // There is no explicit sync. The segments were only synced when the next segment was started.
     disk.crash(Crash::LoseUnsynced);
     disk.damage(&path_of(2), |bytes| bytes[3_000] ^= 1);
     let error = open(&disk).expect_err("the second segment is damaged");
@@ -175,10 +179,12 @@ fn records_read_after_a_failed_sync_are_durable_after_opening() {
     log.write(&[create(1), append(1, vec![entry(6, 6, b"six".to_vec())])]).expect("write");
     disk.fail_next_sync();
     assert!(log.sync().is_err());
-    // The process restarts, and the page cache shows what the disk does not have.
+
+    // After the process restarts, the page cache still contains data that never reached the disk.
     disk.crash(Crash::Kill);
     let log = open(&disk).expect("open");
     assert_eq!(all_entries(&log, 1).expect("read").len(), 1);
+
     disk.crash(Crash::LoseUnsynced);
     let log = open(&disk).expect("open");
     assert_eq!(all_entries(&log, 1).expect("read").len(), 1, "it was seen, so it must stay");
@@ -189,6 +195,7 @@ fn write_refused_by_a_full_disk_succeeds_once_there_is_space() {
     let disk = MemoryDisk::new();
     let log = open(&disk).expect("open");
     log.write(&[create(1)]).expect("write");
+
     disk.set_full(true);
     let mut last = 5;
     let refused = loop {
@@ -198,6 +205,7 @@ fn write_refused_by_a_full_disk_succeeds_once_there_is_space() {
             Err(error) => break (edit, error),
         }
     };
+
     assert!(last > 5, "there was room in the first segment");
     let LogError::Disk { source, .. } = &refused.1 else { panic!("{:?}", refused.1) };
     assert_eq!(source.kind(), std::io::ErrorKind::StorageFull);
@@ -231,13 +239,15 @@ fn free_files_of_a_lost_log_are_not_read_by_a_new_one() {
     log.write(&[compact(1, 13)]).expect("write");
     log.reclaim().expect("reclaim");
     drop(log);
+
     let names = disk.list(&log_dir()).expect("list");
     assert!(names.iter().any(|name| name.starts_with("spare-")), "{names:?}");
     for segment in names.iter().filter(|name| !name.starts_with("spare-")) {
         disk.remove(&log_dir().join(segment)).expect("remove");
     }
-    // The first segment of the new log must not bring back what the first one of the old log held,
-    // neither at once nor when the log is opened again.
+
+    // The new log's first segment must not bring back the content of the old log's first segment,
+    // either immediately or when the log is reopened.
     for _ in 0..3 {
         let log = open(&disk).expect("open");
         assert_eq!(log.groups(), []);

@@ -1,4 +1,4 @@
-//! Tests of which segments of the log are in the page cache.
+//! Tests of which log segments stay in the page cache.
 
 use std::ops::Range;
 use std::thread;
@@ -11,7 +11,7 @@ use flin_storage::log::{Entry, Log};
 
 use crate::model::{all_entries, append, create, entry, log_dir, open, small_options};
 
-/// A log with background threads, whose one group begins with the entry 6.
+/// Creates a log with background threads and a single group whose first entry has index 6.
 fn new_log(disk: &MemoryDisk) -> SharedLog<MemoryDisk> {
     let options = LogOptions { prefill: true, ..small_options() };
     let log = SharedLog::open(disk.clone(), &log_dir(), options).expect("open");
@@ -19,7 +19,7 @@ fn new_log(disk: &MemoryDisk) -> SharedLog<MemoryDisk> {
     log
 }
 
-/// Each entry fills a segment: the entry 6 the first one.
+/// Appends entries that each fill a segment. Entry 6 fills the first segment.
 fn fill_segments(log: &SharedLog<MemoryDisk>, indexes: Range<u64>) {
     for index in indexes {
         log.write(&[append(1, vec![entry(index, 6, vec![index as u8; 3_000])])]).expect("write");
@@ -40,14 +40,14 @@ fn wait_until(is_done: impl Fn() -> bool) {
 }
 
 fn evicted_segments(disk: &MemoryDisk) -> Vec<u64> {
-    let is_evicted = |it: &u64| disk.is_evicted(&log_dir().join(format!("{it:016}.log")));
+    let is_evicted = |id: &u64| disk.is_evicted(&log_dir().join(format!("{id:016}.log")));
     (1..100).filter(is_evicted).collect()
 }
 
 #[test]
 fn old_entries_are_returned_once_the_background_thread_has_read_them() {
     let log = new_log(&MemoryDisk::new());
-    // More segments than the thread's queue has room for.
+    // Write more segments than the thread's queue can hold.
     fill_segments(&log, 6..140);
     assert_eq!(prefetched(&log, 139).len(), 1, "the active segment is in the page cache");
     assert_eq!(prefetched(&log, 6), []);

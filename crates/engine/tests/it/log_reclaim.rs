@@ -1,5 +1,5 @@
-//! Tests of reclaiming: the log keeps within its budget, whatever single groups need, and loses
-//! nothing.
+//! Tests of reclaiming. The log must stay within its budget, whatever individual groups need, and
+//! must not lose any data.
 
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_fakes::{Crash, MemoryDisk};
@@ -28,10 +28,12 @@ fn cold_group_does_not_keep_old_segments() {
     let log = open(&disk).expect("open");
     write_cold_and_hot_group(&log, 400).expect("write");
     assert!(log.size_bytes() > 40 * 4_096, "nothing was reclaimed yet");
+
     log.reclaim().expect("reclaim");
     assert!(log.size_bytes() <= small_options().budget_bytes, "{} bytes", log.size_bytes());
     let cold = [entry(6, 6, b"cold".to_vec())];
     assert_eq!(all_entries(&log, 1).expect("read"), cold);
+
     let before = Model::of(&log).expect("read");
     disk.crash(Crash::LoseUnsynced);
     let log = open(&disk).expect("open");
@@ -66,6 +68,7 @@ fn dropped_quarter_of_the_log_is_written_again_without_new_files() {
         let index = log.last_index(GroupId(1)).0 + 1;
         log.write(&[append(1, vec![entry(index, 6, vec![0; 3_000])])]).expect("write");
     };
+
     (0..33).for_each(|_| fill_segment(&log));
     let (_, old) = log.older_than(budget_bytes / 4 * 3)[0];
     log.write(&[compact(1, old.0)]).expect("write");
@@ -99,14 +102,17 @@ fn reclaim_interrupted_anywhere_loses_nothing() {
         write_cold_and_hot_group(&log, 100).expect("write");
         log.sync().expect("sync");
         let before = Model::of(&log).expect("read");
+
         disk.power_off_after(operations);
         let result = log.reclaim();
         let finished = !disk.is_powered_off();
+
         for how in [Crash::Torn { seed }, Crash::LoseUnsynced] {
             disk.crash(how);
             let log = open(&disk).unwrap_or_else(|e| panic!("after {operations} steps: {e}"));
             assert_eq!(Model::of(&log).expect("read"), before, "after {operations} steps");
         }
+
         if finished {
             result.expect("nothing interrupted it");
             assert!(operations > 10, "the test reached only {operations} steps");
@@ -125,13 +131,15 @@ fn interrupted_recycling_does_not_bring_back_the_old_name() {
             log.write(&[compact(1, 6), compact(2, 35)]).expect("write");
             log.sync().expect("sync");
             let before = Model::of(&log).expect("read");
+
             disk.power_off_after(reclaiming);
-            // Changes of names may not be durable yet when the process is killed.
+            // The renames may not be durable yet when the process is killed.
             let _ = log.reclaim();
             disk.crash(Crash::Kill);
             disk.power_off_after(opening);
             let _ = open(&disk);
             disk.crash(Crash::LoseUnsynced);
+
             let log = open(&disk).unwrap_or_else(|e| panic!("{reclaiming}, {opening}: {e}"));
             assert_eq!(Model::of(&log).expect("read"), before, "{reclaiming}, {opening}");
         }
@@ -159,6 +167,7 @@ fn dropped_segment_can_still_be_read_by_its_readers() {
                 }
             }
         });
+
         for round in 8..1_500 {
             let entries = vec![entry(6 + round, 6, vec![round as u8; 500])];
             log.write(&[append(2, entries), compact(2, round)]).expect("write");

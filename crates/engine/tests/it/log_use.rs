@@ -1,4 +1,4 @@
-//! Tests of reads and writes of the log, in memory and on a real disk.
+//! Tests of log reads and writes, both in memory and on a real disk.
 
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
@@ -135,7 +135,7 @@ fn first_write_to_a_page_covers_all_of_it() {
     let path = log_dir().join("0000000000000001.log");
     let options = LogOptions { segment_bytes: 16 << 10, prefill: false, ..LogOptions::default() };
     let log = SharedLog::open(disk.clone(), &log_dir(), options).expect("open");
-    // As a recycled file has.
+    // Fill the file with old data, as in a recycled file.
     disk.damage(&path, |bytes| bytes[4_096..].fill(0xff));
     log.write(&[create(1), append(1, vec![entry(6, 6, vec![1; 5_000])])]).expect("write");
     let bytes = disk.contents(&path).expect("the first segment");
@@ -154,6 +154,7 @@ fn log_on_a_real_disk_recycles_segments_and_can_be_opened_again() {
     };
     let log = SharedLog::open(RealDisk, &path, options.clone()).expect("open");
     log.write(&[create(1), create(2)]).expect("write");
+
     for index in 6..1_500 {
         let edits = [1, 2].map(|group| {
             let byte = index as u8 ^ group as u8;
@@ -166,8 +167,10 @@ fn log_on_a_real_disk_recycles_segments_and_can_be_opened_again() {
             log.reclaim().expect("reclaim");
         }
     }
+
     log.sync().expect("sync");
     assert!(log.size_bytes() <= options.budget_bytes, "{} bytes", log.size_bytes());
+
     let before = Model::of(&log).expect("read");
     drop(log);
     let log = SharedLog::open(RealDisk, &path, options).expect("open again");

@@ -1,4 +1,4 @@
-//! Integration tests of the crate, in one binary.
+//! The crate's integration tests, compiled into a single binary.
 
 mod data_dir;
 mod engine_contract;

@@ -1,4 +1,5 @@
-//! A model of the log in plain maps to compare it with, and a generator of random valid edits.
+//! A map-based model of the log to compare the real log against, and a generator of random valid
+//! edits.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,8 @@ use flin_fakes::MemoryDisk;
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
 
-/// Small segments and hardly any cache, so that almost everything is read from the disk.
+/// Returns options with small segments and a tiny cache, so that almost everything is read from
+/// disk.
 pub fn small_options() -> LogOptions {
     LogOptions { segment_bytes: 4_096, budget_bytes: 6 * 4_096, cache_bytes: 600, prefill: false }
 }
@@ -80,7 +82,7 @@ impl Group {
 }
 
 impl Model {
-    /// The content of `log`, with every entry read from it.
+    /// Builds a model from the content of `log` by reading every entry.
     pub fn of(log: &dyn Log) -> Result<Model, LogError> {
         let mut model = Model::default();
         for (id, record) in log.groups() {
@@ -147,7 +149,7 @@ impl Model {
     }
 }
 
-/// A generator of random edits (SplitMix64), with a seed from proptest.
+/// A SplitMix64-based generator of random edits, seeded by proptest.
 #[derive(Clone, Debug)]
 pub struct Random(pub u64);
 
@@ -163,7 +165,7 @@ impl Random {
         self.next() % bound
     }
 
-    /// Returns valid edits for one write, and applies them to `model`.
+    /// Generates valid edits for one write and applies them to `model`.
     pub fn edits(&mut self, model: &mut Model) -> Vec<LogEdit> {
         let mut edits = Vec::new();
         for _ in 0..=self.below(3) {
@@ -194,7 +196,7 @@ impl Random {
         let within = |random: &mut Self| LogIndex(base.0 + random.below(last.0 - base.0 + 1));
         match self.below(20) {
             0..12 => {
-                // Mostly at the end, sometimes in place of the last entries.
+                // Usually append at the end, but sometimes overwrite the last entries.
                 let before = if self.below(4) == 0 { within(self) } else { last };
                 let mut term = present.term(before).0.max(1);
                 let entries = (1..=1 + self.below(4)).map(|n| {

@@ -1,12 +1,12 @@
-//! Compares Flin with plain RocksDB: the same work on the same machine, in turns, with four threads
-//! and 1 KiB values.
+//! Compares Flin with plain RocksDB by running the same workload on each in turn, on the same host,
+//! with four threads and 1 KiB values.
 //!
 //! ```text
 //! cargo run --release -p flin --example throughput -- [relaxed|fsync|random|large|short] [rounds]
 //! ```
-//! Both have the same memory and the same durability: with `fsync` writes are on the disk on
-//! return, and otherwise they are left to the operating system. Each round begins with an empty
-//! directory. The program prints the medians of all rounds.
+//! Both stores get the same amount of memory and the same durability. With `fsync`, a write is on
+//! disk when it returns. Otherwise, writing to disk is left to the operating system. Each round
+//! starts with an empty directory. The benchmark prints the medians across all rounds.
 
 mod store;
 mod workloads;
@@ -37,7 +37,7 @@ fn main() -> Result<()> {
 
     let mut figures = [Figures::new(), Figures::new()];
     for round in 0..rounds {
-        // They also take turns in being first.
+        // Alternate which store runs first.
         for subject in [round % 2, (round + 1) % 2] {
             let directory = tempfile::tempdir_in(".")?;
             work(&mut Round {
@@ -47,6 +47,7 @@ fn main() -> Result<()> {
             })?;
         }
     }
+
     println!("| {name}, keys/s | Flin | RocksDB alone | Flin to RocksDB |");
     println!("|---|---:|---:|---:|");
     for (name, flin) in &figures[0] {

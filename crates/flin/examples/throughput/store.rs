@@ -1,4 +1,4 @@
-//! What is measured of both stores.
+//! The common interface through which both stores are benchmarked.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use flin_baseline::RocksBaseline;
 
 pub type Key = [u8; 16];
 
-/// The measured operations.
+/// The operations that are measured.
 pub trait Store: Sync {
     fn get(&self, key: &Key) -> Result<bool>;
     fn get_all(&self, keys: &[Key]) -> Result<bool>;
@@ -61,7 +61,7 @@ impl Store for RocksBaseline {
         Ok(self.write([(&key[..], Some(value))])?)
     }
 
-    /// RocksDB has no expiry for single keys.
+    /// Ignores the time to live, because RocksDB has no per-key expiry.
     fn set_with_ttl(&self, key: &Key, value: &[u8], _: Duration) -> Result<()> {
         self.set(key, value)
     }

@@ -1,4 +1,4 @@
-//! The work that both stores get.
+//! The workloads that run against both stores.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,26 +17,26 @@ use crate::store::{Key, Store};
 const THREADS: u64 = 4;
 const VALUE_BYTES: usize = 1 << 10;
 const BATCH: u64 = 100;
-/// Keys of each thread that are read again and again.
+/// The number of keys that each thread reads repeatedly.
 const HOT_KEYS: u64 = 1_000;
-/// The reads of each thread among random keys.
+/// The number of reads that each thread performs in the random-key workloads.
 const RANDOM_GETS: u64 = 50_000;
-/// Longer than any run.
+/// A time to live that is longer than any run.
 const TTL: Duration = Duration::from_secs(3_600);
 
-/// The figure of each round, by its name.
+/// The results of all rounds, by measurement name.
 pub type Figures = BTreeMap<&'static str, Vec<f64>>;
 
-/// One round of one store.
+/// One benchmark round for one store.
 pub struct Round<'a> {
-    /// Whether the store is Flin or plain RocksDB.
+    /// Whether the store is Flin, as opposed to plain RocksDB.
     pub is_flin: bool,
     pub directory: &'a Path,
     pub figures: &'a mut Figures,
 }
 
 impl Round<'_> {
-    /// Opens the store. With `sync`, its writes are on the disk when they return.
+    /// Opens the store. If `sync` is set, writes are on disk when they return.
     pub fn open(&self, sync: bool) -> Result<Box<dyn Store>> {
         let path = self.directory.join("data");
         if !self.is_flin {
@@ -47,7 +47,8 @@ impl Round<'_> {
         Ok(Box::new(Options::new().durability(durability).open(path)?))
     }
 
-    /// Opens the store, sets one of 100 small keys and closes it, `runs` times for each durability.
+    /// Opens the store, sets one of 100 small keys, and closes the store again. This is repeated
+    /// `runs` times for each durability level.
     pub fn short_runs(&mut self, runs: u64) -> Result<()> {
         for (name, sync) in
             [("O1 open, set and close, fsync", true), ("O2 open, set and close, relaxed", false)]
@@ -61,7 +62,8 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Ascending keys, `count` for each thread, which all have the same value.
+    /// Runs the workloads with ascending keys. Each thread uses `count` keys, which all have the
+    /// same value.
     pub fn ascending(&mut self, store: &dyn Store, count: u64) -> Result<()> {
         let value = &random_value(&mut SmallRng::seed_from_u64(1));
         let hot = |random: &mut SmallRng| random.random_range(0..HOT_KEYS.min(count));
@@ -94,14 +96,15 @@ impl Round<'_> {
         })
     }
 
-    /// Random keys, `count` for each thread, with values that cannot be compressed. Each thread
-    /// then does so many `overwrites`.
+    /// Runs the workloads with random keys and incompressible values. Each thread writes `count`
+    /// keys and then performs `overwrites` overwrites.
     pub fn random(&mut self, store: &dyn Store, count: u64, overwrites: u64) -> Result<()> {
         let any = |thread, random: &mut SmallRng| random_key(thread, random.random_range(0..count));
 
         self.time("R1 set", count, 1, |thread, number, random| {
             store.set(&random_key(thread, number), &random_value(random))
         })?;
+
         let directory = self.directory;
         let peak_bytes = AtomicU64::new(0);
         self.time("R2 overwrite", overwrites, 1, |thread, number, random| {
@@ -119,8 +122,8 @@ impl Round<'_> {
         })
     }
 
-    /// Notes the keys per second while each thread works on `count` keys, `at_once` in each call of
-    /// `work`.
+    /// Records the throughput in keys per second while each thread processes `count` keys,
+    /// `at_once` keys per call to `work`.
     fn time(
         &mut self,
         name: &'static str,
@@ -128,7 +131,8 @@ impl Round<'_> {
         at_once: u64,
         work: impl Fn(u64, u64, &mut SmallRng) -> Result<()> + Sync,
     ) -> Result<()> {
-        // Another seed for each workload, or a read would follow the order of the last writes.
+        // Use a different seed for each workload. Otherwise reads would follow the order of the
+        // preceding writes.
         let seed: u64 = name.bytes().map(u64::from).sum();
         let worker = &|thread| {
             let mut random = SmallRng::seed_from_u64(seed * THREADS + thread);
@@ -166,12 +170,13 @@ fn random_value(random: &mut SmallRng) -> [u8; VALUE_BYTES] {
     value
 }
 
-/// The size of all files below `directory`. A store may remove some meanwhile.
+/// Returns the total size of all files under `directory`. The store may delete files during the
+/// traversal.
 fn file_bytes(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let size = |entry: fs::DirEntry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => file_bytes(&entry.path()),
-        metadata => metadata.map_or(0, |it| it.len()),
+        metadata => metadata.map_or(0, |file| file.len()),
     };
     entries.map(size).sum()
 }

@@ -1,4 +1,5 @@
-//! The result of counting the live data. It is stored, so that opening a database needs no scan.
+//! The census, which is the result of counting the live data. It is persisted so that opening a
+//! database does not require a scan.
 
 use bytes::Bytes;
 use flin_data::keys::{Record, RecordHeader, ValuePointer};
@@ -6,34 +7,37 @@ use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
 use crate::error::Result;
 
-/// The row of the census. Version 0.4.0 reads and writes only its first number.
+/// The key of the row that stores the census. Version 0.4.0 reads and writes only the first number
+/// in that row.
 const KEY: &[u8] = b"\0\0V";
 
-/// What an element of a queue or stream takes in addition to its data: its key prefix and indexes.
+/// The overhead of a queue or stream element on top of its data: its key prefix and index rows.
 const ELEMENT_BYTES: u64 = 32;
 /// Scanning a record takes about as long as reading this number of bytes.
 const RECORD_COST_BYTES: u64 = 128;
 
-/// The live data of a database at one moment.
+/// A summary of a database's live data at one point in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Census {
-    /// The size that the value files are compared with.
+    /// The size of the live data, against which the size of the value files is compared.
     pub live_bytes: u64,
-    /// The live data that RocksDB holds, before compression.
+    /// The uncompressed size of the live data in RocksDB.
     pub engine_bytes: u64,
-    /// The bytes that the scan has read.
+    /// The number of bytes that the scan read.
     pub scanned_bytes: u64,
     pub keys: u64,
-    /// The segment that the log was writing. It advances each time the database is opened.
+    /// The log's active segment at the time of the census. The active segment advances each time
+    /// the database is opened.
     pub segment: u64,
-    /// The size of RocksDB after the last compaction, if that freed nothing. Otherwise zero.
+    /// The size of RocksDB after the last compaction if that compaction freed nothing, or zero
+    /// otherwise.
     pub futile_disk_bytes: u64,
-    /// The `engine_bytes` at the time of that compaction.
+    /// The value of `engine_bytes` at the time of the last compaction.
     pub futile_engine_bytes: u64,
 }
 
 impl Census {
-    /// Reads the stored census. Missing numbers are zero.
+    /// Reads the stored census. Missing fields default to zero.
     pub fn load(engine: &dyn Reader) -> Result<Census> {
         let row = engine.get(KEY)?.unwrap_or_default();
         let mut numbers = row.as_chunks().0.iter().copied().map(u64::from_be_bytes);
@@ -49,7 +53,7 @@ impl Census {
         })
     }
 
-    /// Stores the census. It is durable after the next flush.
+    /// Stores the census. It becomes durable with the next flush.
     pub fn store(self, engine: &dyn Engine) -> Result<()> {
         let numbers = [
             self.live_bytes,
@@ -66,22 +70,23 @@ impl Census {
         Ok(engine.write(WriteBatch { edits })?)
     }
 
-    /// Counts a stored `record`.
+    /// Adds a stored `record` to the census.
     pub fn add(&mut self, key: &[u8], record: &[u8]) {
         let row_bytes = (key.len() + record.len()) as u64;
         self.keys += 1;
         self.scanned_bytes += row_bytes;
         self.engine_bytes += row_bytes + element_bytes(record);
 
-        // Records without a pointer make a count slower, so they must also make it rarer.
+        // Records without a pointer make a census slower, so they count too, which makes censuses
+        // less frequent.
         self.live_bytes += match ValuePointer::of(record) {
             Some(pointer) => key.len() as u64 + u64::from(pointer.length),
             None => row_bytes / 2,
         };
     }
 
-    /// Estimates the live data now that there are `keys` keys. It assumes that the deleted keys had
-    /// the average size.
+    /// Estimates the live data after the number of keys has dropped to `keys`, assuming that the
+    /// deleted keys were of average size.
     pub fn scaled_down_to(self, keys: u64) -> Census {
         if keys >= self.keys {
             return self;
@@ -103,7 +108,7 @@ impl Census {
     }
 }
 
-/// The size of the rows that belong to a collection.
+/// Returns the size of the element rows that belong to `record`, or 0 if it has no elements.
 fn element_bytes(record: &[u8]) -> u64 {
     if !RecordHeader::parse(record).is_some_and(|(header, _)| header.has_elements()) {
         return 0;

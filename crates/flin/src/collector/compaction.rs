@@ -1,4 +1,5 @@
-//! Compacts RocksDB to free space. RocksDB compacts only when new data fills its levels.
+//! Compacts RocksDB to free space. On its own, RocksDB compacts only when new data fills its
+//! levels.
 
 use std::time::{Duration, Instant};
 
@@ -13,17 +14,18 @@ use crate::database::space::COMPACTION_BYTES_MAX;
 use crate::error::Result;
 use crate::value_log::ValueDisk;
 
-/// The size of RocksDB that is never worth a compaction.
+/// The RocksDB size below which a compaction is never worthwhile.
 pub(super) const ENGINE_MARGIN_BYTES: u64 = 1 << 20;
 
-/// A compaction that has freed nothing is repeated once the size of RocksDB or its live data have
-/// changed by this fraction.
+/// A compaction that freed nothing is retried once the size of RocksDB or of its live data has
+/// changed by more than `1 / CHANGE_DIVISOR`.
 const CHANGE_DIVISOR: u64 = 32;
-/// It is also repeated after this time, because a snapshot may have kept the garbage alive.
+/// The minimum time after which a compaction that freed nothing is retried anyway, because a
+/// snapshot may have kept the garbage alive.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(30);
 const RETRY_PAUSE_PER_COMPACTION: u32 = 20;
 
-/// Decides when to compact.
+/// The scheduler that decides when to compact RocksDB.
 pub(super) struct Compactor {
     retry_at: Instant,
 }
@@ -33,8 +35,8 @@ impl Compactor {
         Compactor { retry_at: Instant::now() + RETRY_PAUSE_MIN }
     }
 
-    /// Compacts if RocksDB is mostly dead or the disk is full, and notes the outcome in `census`.
-    /// Returns whether that has freed space.
+    /// Compacts RocksDB if it is mostly garbage or the disk is full, and records the outcome in
+    /// `census`. Returns whether the compaction freed any space.
     pub fn run<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
@@ -46,7 +48,8 @@ impl Compactor {
 
         database.checkpoint()?;
 
-        // The new tables must fit next to the old ones. Blobs are copied as far as the rest allows.
+        // The new SST files must fit alongside the old ones. Blobs are copied only as far as the
+        // remaining space allows.
         let range = partition_range(PARTITION);
         let table_bytes = database.engine.disk_bytes(&range).rows;
         let output_bytes = table_bytes.min(census.engine_bytes).min(COMPACTION_BYTES_MAX);
@@ -70,7 +73,7 @@ impl Compactor {
 
     fn is_due<D: ValueDisk>(&self, database: &Database<D>, census: &Census) -> bool {
         let disk_bytes = database.engine_bytes();
-        let is_near = |then: u64, now: u64| then.abs_diff(now) <= then / CHANGE_DIVISOR;
+        let is_near = |before: u64, now: u64| before.abs_diff(now) <= before / CHANGE_DIVISOR;
         let is_futile = is_near(census.futile_disk_bytes, disk_bytes)
             && is_near(census.futile_engine_bytes, census.engine_bytes)
             && Instant::now() < self.retry_at;

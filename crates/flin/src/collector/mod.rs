@@ -1,12 +1,14 @@
-//! The collector, which frees the disk space of overwritten and deleted data.
+//! The garbage collector, which frees the disk space used by overwritten and deleted data.
 //!
 //! Writers do not track garbage. Instead, a *collection* counts the live data in a snapshot
-//! ([`census`]), empties the value files that have the least of it ([`values`]), and compacts
-//! RocksDB if its files are mostly dead ([`compaction`]). This module decides when to collect:
+//! ([`census`]), empties the value files that contain the least live data ([`values`]), and
+//! compacts RocksDB if its files are mostly garbage ([`compaction`]). This module decides when to
+//! collect:
 //!
-//! - in the background, some time after writes, and sooner if the disk is short of space;
+//! - in the background, some time after writes, or sooner if the disk is low on space;
 //! - when a writer is waiting for space;
-//! - when the database is opened or closed, because a process may be too short-lived for the above.
+//! - when the database is opened or closed, because a process may be too short-lived for a
+//!   background collection.
 
 mod census;
 mod compaction;
@@ -29,38 +31,39 @@ use crate::database::space::{AT_REST, CLOSING, DUE, allows_reuse};
 use crate::error::{Error, Result};
 use crate::value_log::ValueDisk;
 
-/// The time between collections while the database is written. Deletions make no file grow, so only
-/// a count notices them. The interval is a tenth of this if the disk is short of space.
+/// The time between collections while the database is receiving writes. Deletions do not make any
+/// file grow, so only a periodic census detects them. If the disk is low on space, the interval is
+/// 10% of this value.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The interval is at least this many times as long as a count takes.
+/// The minimum interval between collections, as a multiple of the time that a census takes.
 const INTERVAL_PER_COUNT: u32 = 50;
-/// After a collection that has freed nothing, the collector rests this many times as long as the
-/// collection took, even if writers are waiting.
+/// The pause after a collection that freed nothing, as a multiple of that collection's duration.
+/// The collector pauses even if writers are waiting.
 const REST_PER_COLLECTION: u32 = 4;
 
 /// How long emptied files are kept for the log to reuse.
 const REUSE_TIME: Duration = Duration::from_secs(3);
 
-/// What short-lived processes may spend on counts, in bytes read for each new log segment. A
-/// process that writes starts two segments, so this is about two milliseconds for each process.
+/// The census budget for short-lived processes, in bytes read per new log segment. A process that
+/// writes starts two segments, so the budget amounts to about two milliseconds per process.
 const COUNT_BUDGET_BYTES: u64 = 128 << 10;
 
-/// When a collection runs.
+/// The occasion on which a collection runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occasion {
     Background,
-    /// The program is waiting, so the collection tolerates more garbage, and does not pause.
+    /// The application is waiting, so the collection tolerates more garbage and does not pause.
     OpeningOrClosing,
 }
 
-/// Decides when to collect.
+/// The scheduler that decides when to collect garbage.
 pub(crate) struct Collector {
     ended: Instant,
     interval: Duration,
-    /// The least time between the last collection and the next.
+    /// The minimum time between the last collection and the next one.
     rest: Duration,
-    /// The last write before the last collection, and whether the disk was short of space. `None`
-    /// if the collection has failed.
+    /// The index of the last write before the last collection, and whether the disk was low on
+    /// space at the time. `None` if that collection failed or may have left more to free.
     seen: Option<(LogIndex, bool)>,
     has_failed: bool,
     compactor: Compactor,
@@ -78,7 +81,7 @@ impl Collector {
         }
     }
 
-    /// Collects in the background if that is due. It stops early once the database `is_closing`.
+    /// Runs a background collection if one is due. Stops early once `is_closing` returns true.
     pub fn run<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
@@ -90,8 +93,8 @@ impl Collector {
         self.remove_released(database, is_closing).and(collected)
     }
 
-    /// Collects while the database is opened or closed, if that is worth the wait. Returns whether
-    /// it has collected.
+    /// Runs a collection while the database is being opened or closed, if that is worth the wait.
+    /// Returns whether a collection ran.
     pub fn catch_up<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
         if !is_worth_waiting_for(database)? {
             return Ok(false);
@@ -152,14 +155,14 @@ impl Collector {
             && (lacks_room || file_bytes > 0 || database.engine_bytes() > ENGINE_MARGIN_BYTES)
     }
 
-    /// Runs one collection. Returns whether it has freed space.
+    /// Runs one collection. Returns whether it freed any space.
     pub fn collect<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
         occasion: Occasion,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<bool> {
-        // Truncating the log is the cheapest way to make room, and it is often enough.
+        // Truncating the log is the cheapest way to free space, and it is often enough.
         if database.lacks_room() {
             database.checkpoint()?;
             database.space.wake_writers();
@@ -169,8 +172,8 @@ impl Collector {
             values::collect(database, occasion, is_cancelled)?;
         self.interval = INTERVAL.max(count_time * INTERVAL_PER_COUNT);
 
-        // Garbage that cannot be freed, as in a damaged file, must not keep the collector busy or
-        // slow down the writers.
+        // Treat garbage that cannot be freed, for example in a corrupted file, as live data.
+        // Otherwise it would keep the collector busy and throttle the writers.
         if released == 0 {
             let file_bytes = database.values.files().bytes;
             census.live_bytes = census.live_bytes.max(file_bytes * 100 / AT_REST.percent);
@@ -187,7 +190,8 @@ impl Collector {
         Ok(released > 0 || has_compacted)
     }
 
-    /// Removes the emptied files that the log has not reused in time. A due collection goes first.
+    /// Removes the emptied files that the log has not reused in time. If a collection is due, the
+    /// collection takes priority.
     fn remove_released<D: ValueDisk>(
         &self,
         Database { values, space, .. }: &Database<D>,
@@ -211,8 +215,9 @@ impl Collector {
     }
 }
 
-/// Whether opening or closing should wait for a collection. The number of keys reveals mass
-/// deletions. Other garbage, such as a trimmed stream, is found by a count when that is affordable.
+/// Returns whether opening or closing the database should wait for a collection. A drop in the
+/// number of keys reveals mass deletions. Other garbage, such as a trimmed stream, is only found by
+/// a census, which runs when it is cheap enough.
 fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
     let file_bytes = database.values.files().bytes;
     let engine_bytes = database.engine_bytes();
@@ -220,6 +225,7 @@ fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
         file_bytes > CLOSING.bytes(census.live_bytes)
             || is_mostly_dead(engine_bytes, census.engine_bytes, ENGINE_MARGIN_BYTES)
     };
+
     let is_small = !has_garbage(Census::default());
     if is_small {
         return Ok(false);
@@ -232,8 +238,8 @@ fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
     Ok(is_affordable || has_garbage(census) || database.lacks_room())
 }
 
-/// Pauses after a file was removed, because a file system that discards freed blocks delays the
-/// syncs of the log meanwhile. Closing the database ends the pause.
+/// Pauses after a file has been removed, because a file system that discards freed blocks delays
+/// log syncs while it does so. Closing the database ends the pause.
 fn pause_after_removal(begun: Instant) {
     thread::park_timeout(begun.elapsed() * 4);
 }

@@ -1,8 +1,9 @@
 //! Collects the garbage in the [value log](crate::value_log).
 //!
-//! A first scan of a snapshot counts the live bytes of each file, and the emptiest files are
-//! chosen. A second scan finds their values, and sets each again unless its key has changed. After
-//! a flush the files are released. The log writes its next segments into them, or they are removed.
+//! The first scan of a snapshot counts the live bytes in each file, and the emptiest files are
+//! chosen. A second scan finds the values in those files and rewrites each value, unless its key
+//! has changed in the meantime. After a flush, the files are released: either the log reuses them
+//! for its next segments, or they are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -22,15 +23,15 @@ use crate::database::space::{AT_REST, CLOSING, COLLECTED_PERCENT, DUE, allows_re
 use crate::error::{Error, Result};
 use crate::value_log::{Files, ValueDisk, block_of};
 
-/// One collection moves this much, or a sixteenth of the live data if that is more. Until it
-/// ends they are on the disk twice.
+/// One collection moves at most this many bytes, or 1/16 of the live data if that is more. The
+/// moved values are on disk twice until the collection ends.
 const MOVED_BYTES: u64 = 256 << 20;
-/// The memory for keys that are sorted by the places of their values.
+/// The memory limit for the keys that are buffered and sorted by the location of their values.
 const SORTED_BYTES_MAX: usize = 2 << 20;
-/// The size of the entries that set values again.
+/// The target size of the log entries that rewrite values.
 const REWRITTEN_BYTES: u32 = 256 << 10;
 
-/// What a collection of values has found and done.
+/// The outcome of collecting the value files.
 pub(super) struct Collected {
     pub census: Census,
     pub count_time: Duration,
@@ -38,18 +39,19 @@ pub(super) struct Collected {
     pub released: usize,
 }
 
-/// What a collection aims for.
+/// The goal and limits of a collection.
 #[derive(Clone, Copy)]
 struct Goal {
-    /// The garbage to free.
+    /// The amount of garbage to free.
     excess_bytes: u64,
-    /// The most live data to move.
+    /// The maximum amount of live data to move.
     movable_bytes: u64,
-    /// Whether files with little garbage are worth moving too.
+    /// Whether the disk is low on space, in which case even files with little garbage are worth
+    /// emptying.
     lacks_room: bool,
 }
 
-/// How much of a file is needed.
+/// The amount of live data in a value file.
 #[derive(Clone, Copy, Default)]
 struct FileUsage {
     segment: u64,
@@ -59,8 +61,9 @@ struct FileUsage {
 }
 
 impl FileUsage {
-    /// Whether a new file with the same values would be hardly any fuller. Headers count as
-    /// garbage, and the end of a file stays unused if the next entry does not fit.
+    /// Returns whether a new file with the same values would hardly be any fuller. Some waste is
+    /// unavoidable, because headers count as garbage and the end of a file stays unused if the next
+    /// entry does not fit.
     fn is_full(&self, lacks_room: bool) -> bool {
         let slack = match lacks_room {
             true => self.bytes / 16 + self.longest_value_bytes + u64::from(REWRITTEN_BYTES),
@@ -70,7 +73,7 @@ impl FileUsage {
     }
 }
 
-/// A collection on its snapshot.
+/// A running collection and the snapshot that it reads.
 struct Collection<'a, D: ValueDisk> {
     database: &'a Database<D>,
     stored: &'a dyn Reader,
@@ -78,7 +81,7 @@ struct Collection<'a, D: ValueDisk> {
     is_cancelled: &'a dyn Fn() -> bool,
 }
 
-/// Counts the live data, and frees value files if they have too much garbage.
+/// Counts the live data, and frees value files if they contain too much garbage.
 pub(super) fn collect<D: ValueDisk>(
     database: &Database<D>,
     occasion: Occasion,
@@ -107,7 +110,7 @@ pub(super) fn collect<D: ValueDisk>(
         Ok((Collected { census, count_time, released: emptied.len() }, moved_bytes, emptied))
     })?;
 
-    // No file is released while a crash could bring back a pointer to it.
+    // A file must not be released while a crash could still bring back a pointer to it.
     if moved_bytes > 0 {
         database.checkpoint()?;
     } else if !emptied.is_empty() {
@@ -119,7 +122,7 @@ pub(super) fn collect<D: ValueDisk>(
     Ok(collected)
 }
 
-/// Gives the `emptied` files back to the log, or removes them.
+/// Hands the `emptied` files back to the log for reuse, or removes them.
 fn release<D: ValueDisk>(
     database: &Database<D>,
     emptied: &BTreeSet<u64>,
@@ -144,7 +147,8 @@ fn release<D: ValueDisk>(
     Ok(())
 }
 
-/// Chooses the files without values, and the emptiest of the others until the `goal` is reached.
+/// Chooses all files without live values, and then the emptiest remaining files until `goal` is
+/// reached.
 fn choose(mut usages: Vec<FileUsage>, goal: Goal) -> Vec<FileUsage> {
     usages.retain(|usage| usage.live_bytes == 0 || !usage.is_full(goal.lacks_room));
     usages.sort_by_key(|usage| (usage.live_bytes << 20).div_ceil(usage.bytes.max(1)));
@@ -164,7 +168,8 @@ fn choose(mut usages: Vec<FileUsage>, goal: Goal) -> Vec<FileUsage> {
 }
 
 impl<D: ValueDisk> Collection<'_, D> {
-    /// Counts the live data of the database and of each file, while the log writes `segment`.
+    /// Counts the live data in the database and in each file. `segment` is the log's active
+    /// segment.
     fn count(&self, segment: u64) -> Result<(Census, Vec<FileUsage>)> {
         let unused = self.files.by_segment.iter().map(|(&segment, file)| {
             (segment, FileUsage { segment, bytes: file.size_bytes(), ..FileUsage::default() })
@@ -202,7 +207,8 @@ impl<D: ValueDisk> Collection<'_, D> {
         Goal { excess_bytes, movable_bytes, lacks_room }
     }
 
-    /// Moves the values out of the `chosen` files, and returns the segments that have none left.
+    /// Moves the values out of the `chosen` files, and returns the segments that have no live
+    /// values left.
     fn empty(&self, chosen: &[FileUsage]) -> Result<BTreeSet<u64>> {
         let mut segments: BTreeSet<_> = chosen.iter().map(|usage| usage.segment).collect();
         let mut found = Vec::new();
@@ -216,6 +222,7 @@ impl<D: ValueDisk> Collection<'_, D> {
                     found.push((pointer, Bytes::copy_from_slice(key)));
                     bytes += key.len() + size_of::<(ValuePointer, Bytes)>();
                 }
+
                 if bytes < SORTED_BYTES_MAX {
                     return Ok(());
                 }
@@ -226,13 +233,14 @@ impl<D: ValueDisk> Collection<'_, D> {
         self.move_values(found, &mut segments).map(|()| segments)
     }
 
-    /// Moves values block by block. If one cannot be read, its file is taken out of `segments`.
+    /// Moves values one block at a time. If a value cannot be read, its file is removed from
+    /// `segments`.
     fn move_values(
         &self,
         mut found: Vec<(ValuePointer, Bytes)>,
         segments: &mut BTreeSet<u64>,
     ) -> Result<()> {
-        // Their records are found faster in the order of the keys.
+        // Preload the records before sorting by pointer, because lookups are faster in key order.
         self.database.engine.preload(&mut found.iter().map(|(_, key)| &key[..]))?;
         found.sort_unstable();
 
@@ -255,6 +263,7 @@ impl<D: ValueDisk> Collection<'_, D> {
                     Err(_) => {}
                 }
             }
+
             if values.iter().map(|(_, pointer, _)| pointer.length).sum::<u32>() >= REWRITTEN_BYTES {
                 self.rewrite(&mem::take(&mut values))?;
             }
@@ -268,7 +277,7 @@ impl<D: ValueDisk> Collection<'_, D> {
         self.database.rewrite(values)
     }
 
-    /// Visits all records as they are stored.
+    /// Visits all records in their stored form, without resolving pointers.
     fn scan(&self, mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let (from, to) = space_range(PARTITION, Space::Data);
         let mut result = Ok(());
@@ -291,7 +300,8 @@ impl<D: ValueDisk> Collection<'_, D> {
 mod tests {
     use super::*;
 
-    /// The live bytes of the chosen ones among files of 100 bytes, each with one value.
+    /// Runs `choose` on files of 100 bytes with one value each, and returns the live bytes of the
+    /// chosen files.
     fn chosen(excess_bytes: u64, movable_bytes: u64) -> Vec<u64> {
         let usages = [90, 55, 40, 0, 10, 0].map(|live_bytes| FileUsage {
             segment: 1,

@@ -1,4 +1,4 @@
-//! A machine whose disk and engine are in memory.
+//! A simulated host with an in-memory disk and engine.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,12 +23,13 @@ const LOG_DIR: &str = "/log";
 
 pub type Database = database::Database<MemoryDisk>;
 
-/// A machine with one database on it.
+/// A simulated host that runs one database.
 #[derive(Default)]
 pub struct Machine {
     pub disk: MemoryDisk,
     pub engine: MemoryEngine,
-    /// The size at which the engine gets the dirty rows; with 0 it gets each write at once.
+    /// The size at which dirty rows are flushed to the engine. With 0, every write is flushed
+    /// immediately.
     pub dirty_bytes_max: usize,
     pub cache_bytes: usize,
     pub clock_ms: Arc<AtomicU64>,
@@ -37,7 +38,7 @@ pub struct Machine {
 impl Machine {
     pub fn open(&self, durability: Durability) -> Result<Database> {
         let clock_ms = self.clock_ms.clone();
-        // Without a cache, writes of keys that were drained are blind.
+        // Without a cache, writes to keys that have been flushed are blind writes.
         let options =
             TableOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: self.cache_bytes };
         let dependencies = Dependencies {
@@ -50,7 +51,8 @@ impl Machine {
         Database::open(dependencies, durability)
     }
 
-    /// The engine flushes independently of the log, so any number of its last batches is lost.
+    /// Simulates a power failure. The engine flushes independently of the log, so it can lose any
+    /// number of its most recent batches.
     pub fn lose_power(&self, seed: u64) {
         self.engine.crash(self.engine.unflushed_batches() * (seed % 4) as usize / 3);
         self.disk.crash(Crash::Torn { seed });
@@ -60,20 +62,23 @@ impl Machine {
         self.disk.list(Path::new(LOG_DIR)).unwrap().len()
     }
 
-    /// The files of the log that have `bytes`, each with their offset.
+    /// Returns the log files that contain `bytes`, each with the offset of the match.
     pub fn find(&self, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
         let dir = Path::new(LOG_DIR);
         let search = |name| {
             let path = dir.join(name);
-            let offset =
-                self.disk.contents(&path)?.windows(bytes.len()).position(|it| it == bytes)?;
+            let offset = self
+                .disk
+                .contents(&path)?
+                .windows(bytes.len())
+                .position(|window| window == bytes)?;
             Some((path, offset))
         };
         self.disk.list(dir).unwrap().into_iter().filter_map(search).collect()
     }
 }
 
-/// A log with short segments, so that a test fills several.
+/// Opens a log with small segments, so that a test fills several of them.
 pub fn open_log<D: ValueDisk>(disk: D, dir: &Path) -> Result<ValueLog<D>> {
     let options = LogOptions {
         segment_bytes: SEGMENT_BYTES,

@@ -1,5 +1,5 @@
-//! Tests of power failures, full disks and failed syncs, with a disk and an engine in memory that
-//! lose what was not flushed.
+//! Tests for power failures, full disks and failed syncs. They use an in-memory disk and engine
+//! that lose any data that has not been flushed.
 
 mod machine;
 mod processes;
@@ -37,25 +37,25 @@ fn set(key: &str, value: impl AsRef<[u8]>) -> Batch {
     Batch::of(key.as_bytes(), Some(value.as_ref()), None)
 }
 
-/// Every other value stays in the log.
+/// Returns the write with the given index. Every second value is long enough to stay in the log.
 fn number(index: u64) -> Batch {
     set(&index.to_string(), vec![7; [100, 300][index as usize % 2]])
 }
 
-/// The number of writes that are there, all without a gap from the first one.
+/// Returns the number of writes that survived, and checks that they form a prefix without gaps.
 fn numbers(database: &Database) -> u64 {
-    let there = (0..).take_while(|index| get(database, index.to_string()) != Reply::Nil).count();
+    let present = (0..).take_while(|index| get(database, index.to_string()) != Reply::Nil).count();
     let Reply::Int(keys) = database.count().unwrap() else { panic!("a count") };
-    assert_eq!(there as i64, keys, "nothing is there without what was written before it");
-    there as u64
+    assert_eq!(present as i64, keys, "nothing is there without what was written before it");
+    present as u64
 }
 
 #[derive(Clone, Debug)]
 struct Run {
-    /// Changes of the disk until the power fails.
+    /// The number of disk operations before the power fails.
     operations: u64,
     dirty_bytes_max: usize,
-    /// After how many writes the log is truncated, and after how many it is synced.
+    /// The number of writes between log truncations, and the number of writes between syncs.
     truncate_every: u64,
     sync_every: u64,
     seed: u64,
@@ -73,7 +73,8 @@ fn runs() -> impl Strategy<Value = Vec<Run>> {
     prop::collection::vec(run, 1..5)
 }
 
-/// Writes numbers in order until the power fails, several times, and checks each time what is left.
+/// Writes numbers in order until the power fails, and checks which writes survived. Repeats this
+/// for each run.
 fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
     let mut machine = Machine::default();
     let mut there = 0;
@@ -82,6 +83,7 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
         let mut durable = there;
         let mut next = there;
         machine.disk.power_off_after(run.operations);
+
         // The power may fail before the database is open.
         if let Ok(database) = machine.open(durability) {
             assert_eq!(numbers(&database), there);
@@ -98,10 +100,11 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
                 }
             }
         }
+
         assert!(machine.disk.is_powered_off());
         machine.lose_power(run.seed);
         there = numbers(&machine.open(durability).unwrap());
-        // The last write returned no result, and may be there all the same.
+        // The last write was not acknowledged, but it may still have survived.
         assert!((durable..=next + 1).contains(&there), "{there} of {durable} to {next}");
     }
 }
@@ -123,10 +126,12 @@ fn full_disk_refuses_writes_until_there_is_room() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     machine.disk.set_full(true);
+
     let written = (0..1_000).take_while(|index| database.put(number(*index)).is_ok()).count();
     let refused = database.put(number(written as u64));
     assert!(matches!(refused, Err(Error::TryLater(_))), "{refused:?}");
     assert_eq!(numbers(&database), written as u64);
+
     machine.disk.set_full(false);
     database.put(number(written as u64)).unwrap();
     assert_eq!(numbers(&machine.open(Fsync).unwrap()), written as u64 + 1);
@@ -137,12 +142,14 @@ fn failed_sync_stops_all_writes_and_loses_nothing() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     database.put(number(0)).unwrap();
+
     machine.disk.fail_next_sync();
     for _ in 0..2 {
         let stopped = database.put(number(1));
         assert!(matches!(stopped, Err(Error::Stopped(_))), "{stopped:?}");
     }
     assert_eq!(numbers(&database), 1, "reads go on");
+
     drop(database);
     machine.lose_power(0);
     assert_eq!(numbers(&machine.open(Fsync).unwrap()), 1);
@@ -166,11 +173,13 @@ fn lost_state_is_rebuilt_from_a_complete_log_and_refused_without_one() {
     let database = machine.open(Fsync).unwrap();
     (0..50).for_each(|index| drop(database.put(number(index)).unwrap()));
     drop(database);
+
     machine.engine = MemoryEngine::new();
     let database = machine.open(Fsync).unwrap();
     assert_eq!(numbers(&database), 50);
     database.checkpoint().unwrap();
     drop(database);
+
     machine.engine = MemoryEngine::new();
     assert!(matches!(machine.open(Fsync), Err(Error::Unusable(_))));
 }
@@ -180,9 +189,11 @@ fn expired_key_is_absent_at_once_and_leaves_nothing_behind() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     let now = |ms| machine.clock_ms.store(ms, Ordering::Relaxed);
+
     now(1_000);
     let ttl = Some(Duration::from_millis(50));
     database.put(Batch::of(b"session", Some(b"ada"), ttl)).unwrap();
+
     now(1_049);
     assert_eq!(get(&database, "session"), Reply::Bytes("ada".into()));
     now(1_050);

@@ -1,5 +1,5 @@
-//! Power failures with real files and RocksDB. The log is written by system calls, because a
-//! recording cannot see a mapping.
+//! Power failure tests with real files and RocksDB. The log is written through system calls,
+//! because the recording cannot see writes to a memory mapping.
 
 use std::path::Path;
 
@@ -16,7 +16,8 @@ use crate::database::{Database, Dependencies};
 use crate::error::Result;
 use crate::options::Durability;
 
-/// Each drain is large for this engine, which flushes it at once.
+/// Opens a database whose write buffer is so small that RocksDB immediately flushes every batch it
+/// receives from the row cache.
 fn open(dir: &Path) -> Result<Database> {
     let directory = EmbeddedDir::open(dir)?;
     let values = open_log(RealDisk, &directory.log_dir())?;
@@ -52,7 +53,7 @@ fn check(points: CrashPoints) {
         dir.path(),
     );
     test.check(points, |dir| {
-        open(dir).map(|it| last_step(&it)).map_err(|error| format!("{error:?}"))
+        open(dir).map(|database| last_step(&database)).map_err(|error| format!("{error:?}"))
     });
 }
 

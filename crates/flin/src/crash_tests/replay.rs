@@ -1,5 +1,5 @@
-//! Batches must have the effect that the state machine gives their entries, because a replay uses
-//! that.
+//! Checks that applying a batch directly has the same effect as running its log entry through the
+//! state machine, because recovery replays entries through the state machine.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
@@ -35,6 +35,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let other_database = flin_data::database::Database::SYSTEM.key(&"a".into());
     let key =
         move || select(vec![Bytes::from("a"), "b".into(), "c".into(), other_database.clone()]);
+
     let batch = prop::collection::vec((key(), select(vec![0, 1, 300]), 0..5_u64), 0..4).prop_map(
         |writes| {
             let mut batch = Batch::new();
@@ -48,6 +49,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             batch
         },
     );
+
     let operation = (key(), 0..8_u8).prop_map(|(key, choice)| match choice {
         0 => Write::Expire { key, at: ExpireTime::In(3), condition: ExpireCondition::Always },
         1 => Write::Persist { key },
@@ -67,6 +69,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             }
         }
     });
+
     let step = prop_oneof![
         batch.prop_map(Step::Batch),
         operation.prop_map(Step::Operation),
@@ -75,7 +78,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..30)
 }
 
-/// All rows but the counts, and what those say.
+/// Returns all rows except the counters, together with the key count derived from those counters.
 fn rows(database: &Database) -> (Vec<[Vec<u8>; 2]>, Reply) {
     let mut rows = Vec::new();
     let add = &mut |key: &[u8], value: &[u8]| {
@@ -98,6 +101,7 @@ proptest! {
                 Step::Wait(ms) => drop(machine.clock_ms.fetch_add(ms, Ordering::Relaxed)),
             }
         }
+
         let before = rows(&database);
         machine.disk.crash(Crash::Kill);
         machine.engine = MemoryEngine::new();
@@ -120,6 +124,7 @@ fn conditions_see_the_earlier_writes_of_their_group() {
             while !swap() {}
         }
     };
+
     thread::scope(|scope| (0..6).for_each(|_| drop(scope.spawn(count))));
     assert_eq!(get(&database, "n"), Reply::Bytes("2400".into()));
 }

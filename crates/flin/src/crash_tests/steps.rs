@@ -1,4 +1,4 @@
-//! Numbered writes of long values, and a check of what they have left.
+//! Numbered writes of long values, and a check of the state that they leave behind.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,13 @@ pub fn value(step: usize) -> Bytes {
     format!("{step:05},").repeat(50).into()
 }
 
-/// One key in five is never written again, so that no file empties by itself.
+/// Returns the key that `step` writes. One key in five is never overwritten, so that no file
+/// becomes empty on its own.
 fn key(step: usize) -> Bytes {
     format!("key {}", if step.is_multiple_of(5) { step } else { step % 3 }).into()
 }
 
-/// The batch of a step, from 1 on.
+/// Returns the batch for `step`. Steps are numbered from 1.
 pub fn batch(step: usize) -> Batch {
     Batch::new().set("step", value(step)).set(key(step), value(step)).clone()
 }
@@ -29,7 +30,7 @@ pub fn collect<D: ValueDisk>(database: &Database<D>) -> Result<()> {
     Collector::new().collect(database, Occasion::Background, &|| false).map(drop)
 }
 
-/// Checks that the database is as after some step, and returns that.
+/// Checks that the database matches the state after some step, and returns that step.
 pub fn last_step<D: ValueDisk>(database: &Database<D>) -> usize {
     let all = Read::ScanRange { from: Bytes::new(), to: None, limit: 1_000 };
     let Reply::Pairs(page) = database.read(&all).unwrap() else { panic!("a page") };

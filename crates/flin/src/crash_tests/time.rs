@@ -1,4 +1,4 @@
-//! Tests of a system clock that was ahead, and is set back.
+//! Tests for a system clock that runs ahead and is then set back.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

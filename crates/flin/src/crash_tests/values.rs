@@ -1,4 +1,4 @@
-//! Tests of values that stay in the log, and of their collector.
+//! Tests for values that stay in the log, and for their garbage collection.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -30,7 +30,7 @@ fn pointer(machine: &Machine, key: &str) -> Option<ValuePointer> {
     ValuePointer::of(&machine.engine.get(&record_key(key.as_bytes())).unwrap().unwrap())
 }
 
-/// Fills some segments with values that are overwritten.
+/// Fills a few segments with overwritten values.
 fn make_garbage(database: &Database) {
     (0..30).for_each(|_| drop(database.put(set("garbage", value(0))).unwrap()));
 }
@@ -43,6 +43,7 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
             let mut durable = 0;
             let mut begun = 0;
             machine.disk.power_off_after(operations);
+
             let mut work = || -> Result<u64> {
                 let database = machine.open(durability)?;
                 for step in 1..=45 {
@@ -63,6 +64,7 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
             let database = machine.open(durability).unwrap();
             let last = last_step(&database);
             assert!((durable..=begun).contains(&last), "{last} of {durable} to {begun}");
+
             collect(&database).unwrap();
             assert_eq!(last_step(&database), last);
             let keys = last.min(3) + last.min(1) + last / 5;
@@ -117,6 +119,7 @@ fn collection_undoes_no_write_after_its_snapshot() {
         database.put(set(key, value(1))).unwrap();
     }
     make_garbage(&database);
+
     let has_written = Cell::new(false);
     let write_meanwhile = || {
         if !has_written.replace(true) {
@@ -126,6 +129,7 @@ fn collection_undoes_no_write_after_its_snapshot() {
         false
     };
     Collector::new().collect(&database, Occasion::Background, &write_meanwhile).unwrap();
+
     assert_eq!(
         [get(&database, "set"), get(&database, "deleted")],
         [Reply::Bytes(value(2)), Reply::Nil]
@@ -143,11 +147,12 @@ fn collection_that_moves_nothing_makes_the_writes_durable_that_have_emptied_its_
         for key in ["garbage", "key"] {
             database.put(set(key, "short")).unwrap();
         }
+
         let last_index = database.last_index();
         collect(&database).unwrap();
         assert!(database.values.files().released > 0 && database.last_index() == last_index);
 
-        // These may overwrite the released files.
+        // These writes may overwrite the released files.
         make_garbage(&database);
         machine.lose_power(seed);
         assert_eq!(get(&machine.open(Relaxed).unwrap(), "key"), Reply::Bytes("short".into()));
@@ -193,6 +198,7 @@ fn readers_see_whole_batches_beside_a_writer_and_the_collector() {
         .open(Relaxed)
         .unwrap();
     database.put(batch(1)).unwrap();
+
     thread::scope(|scope| {
         let writer =
             scope.spawn(|| (2..=1_500).for_each(|step| drop(database.put(batch(step)).unwrap())));
@@ -207,6 +213,7 @@ fn readers_see_whole_batches_beside_a_writer_and_the_collector() {
             assert!(get(database, "step").parse::<Bytes>().unwrap() >= value(last));
         }
     });
+
     collect(&database).unwrap();
     assert_eq!(last_step(&database), 1_500);
     assert!(database.values.files().bytes < 3 * 300 * value(0).len() as u64);
@@ -236,6 +243,7 @@ fn flipped_byte_costs_one_value_until_it_is_set_again() {
 
     let database = machine.open(Relaxed).unwrap();
     collect(&database).unwrap();
+
     let results = [
         database.get(&record_key(b"bad")).map(|_| Reply::Ok),
         database.read(&Read::ScanRange { from: Bytes::new(), to: None, limit: 9 }),
@@ -245,6 +253,7 @@ fn flipped_byte_costs_one_value_until_it_is_set_again() {
         let Err(Error::Unusable(why)) = result else { panic!("{result:?}") };
         assert!(why.to_string().contains("`bad`") && why.to_string().contains("checksum"), "{why}");
     }
+
     database.put(set("bad", value(3))).unwrap();
     collect(&database).unwrap();
     Collector::new().run(&database, &|| true).unwrap();

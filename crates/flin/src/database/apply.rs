@@ -1,4 +1,4 @@
-//! Applies entries of the log: new ones, and those that the engine has lost in a crash.
+//! Applies log entries: new entries, and entries that the engine lost in a crash.
 
 use std::sync::atomic::Ordering;
 
@@ -20,47 +20,51 @@ use crate::hash_rows::WithHashRows;
 use crate::options::Durability;
 use crate::value_log::ValueDisk;
 
-/// The bytes of entries that are read at once when the database is opened.
+/// The number of bytes of log entries to read at a time during recovery.
 const PAGE_BYTES: u64 = 1 << 20;
 
-/// A shorter value stays in its record. A pointer would save little, and cost a second read.
+/// The minimum size of a value that stays in the log. Shorter values are stored in their records,
+/// because a pointer would save little and cost a second read.
 const LOGGED_VALUE_BYTES_MIN: usize = 256;
-/// So do these while writers wait for their syncs anyway, and [all
-/// fit](super::Dependencies::cached_keys_max) into the cache. They are read from there without a
-/// copy.
+/// Values below this size are also stored in their records if writers wait for a sync anyway and
+/// [all keys fit](super::Dependencies::cached_keys_max) in the cache. They can then be read from
+/// the cache without a copy.
 const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// An entry that is in the log.
+/// An entry that has been appended to the log.
 pub(super) enum LoggedWrite {
     Batch(LoggedBatch),
     Command(Command),
 }
 
 pub(super) struct LoggedBatch {
-    /// At most one for each key.
+    /// The writes, at most one per key.
     pub writes: Vec<KeyWrite>,
-    /// The entry, whose first byte has the position `start`.
+    /// The encoded entry. In the value ranges of `writes`, its first byte is at position `start`.
     pub data: Bytes,
     pub start: usize,
     pub stamp: Timestamp,
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Applies the entries that the engine does not have. Their values go to the engine.
+    /// Replays the entries that the engine is missing. Their values are stored in the engine, not
+    /// as pointers.
     pub(super) fn recover(&self, writer: &mut Writer) -> Result<()> {
         let log = &self.values.log;
         let PartitionState { applied, applied_term: term, .. } = writer.state.clone();
         let first = log.first_index(GROUP);
         let last = log.last_index(GROUP);
+
         if applied.next() < first {
             return Err(Error::unusable(format!(
                 "the state ends at write {applied}, and the log begins at {first}: some of the \
                  data was removed or is damaged; restore the directory"
             )));
         }
+
         if applied > last {
-            // Up to 0.3.0 a power failure could lose the end of a relaxed log after the engine was
-            // flushed.
+            // In versions up to 0.3.0, a power failure with relaxed durability could lose the end
+            // of the log after the engine had been flushed.
             let reset = log.write(&[LogEdit::Reset { group: GROUP, index: applied, term }]);
             reset.and_then(|()| log.sync()).map_err(Error::of_opening)?;
         }
@@ -78,14 +82,18 @@ impl<D: ValueDisk> Database<D> {
                 self.apply_command(&mut writer.state, command).map_err(Error::of_opened_engine)?;
             }
         }
+
         self.clock.advance_to(writer.state.last_time);
         Ok(())
     }
 
-    /// Keeps older versions from opening the directory, and removes their hash index. It precedes
-    /// the first new record.
+    /// Prevents older versions from opening the directory, and removes the hash index that they
+    /// maintained. Must run before the first new record is written.
     pub(super) fn upgrade(&self, writer: &mut Writer, rows: FeatureLevel) -> Result<()> {
-        self.directory.iter().try_for_each(|it| it.raise_format(rows)).map_err(Error::try_later)?;
+        self.directory
+            .iter()
+            .try_for_each(|directory| directory.raise_format(rows))
+            .map_err(Error::try_later)?;
         for range in [Space::Hash, Space::DatabaseHash].map(|space| space_range(PARTITION, space)) {
             if self.engine.has_any(&range.0, &range.1)? {
                 self.engine.write(WriteBatch { edits: vec![Edit::delete_range(range)] })?;
@@ -108,6 +116,7 @@ impl<D: ValueDisk> Database<D> {
         let mut rows = WriteBatch::default();
         let content = Content::Command(command);
         let entry = Committed { index: state.applied.next(), term: INITIAL_TERM, content };
+
         let mut run = Apply::begin(&reader, PARTITION, state.clone());
         let reply = run.entry(PARTITION, FeatureLevel::FIRST, entry)?.pop();
         run.finish(&mut rows, |_, after| *state = after)?;
@@ -123,6 +132,7 @@ impl<D: ValueDisk> Database<D> {
         let is_cached = self.durability == Durability::Fsync && state.keys < self.cached_keys_max;
         let logged_bytes_min =
             if is_cached { CACHED_VALUE_BYTES_MAX } else { LOGGED_VALUE_BYTES_MIN };
+
         let mut place = None;
         let mut record = |NewValue { range, expiry, checksum }| {
             let expires = resolve_expiry(expiry, None, now).expect("a batch has valid times");
@@ -141,17 +151,21 @@ impl<D: ValueDisk> Database<D> {
             })
         };
 
-        // For the lookups below. The table prefetches too, but only when it gets the rows.
+        // Prefetch for the lookups below. The row cache prefetches too, but only once it receives
+        // the rows.
         if writes.len() > 1 {
             self.engine.prefetch(&mut writes.iter().map(|write| &write.key[..]));
         }
+
         let mut rows = WriteBatch { edits: Vec::with_capacity(writes.len()) };
         let mut reply = Reply::Nil;
         for KeyWrite { key, value } in writes {
             let record = value.and_then(&mut record);
             reply = replace_record(&self.engine, (PARTITION, state), key, record, &mut rows)?;
         }
-        let is_blind = |it: &Edit| matches!(it, Edit::Record { replaced: IndexEntry::UNKNOWN, .. });
+
+        let is_blind =
+            |edit: &Edit| matches!(edit, Edit::Record { replaced: IndexEntry::UNKNOWN, .. });
         if rows.edits.iter().any(is_blind) {
             self.may_overcount.store(true, Ordering::SeqCst);
         }

@@ -1,8 +1,9 @@
-//! A single partition without raft: the log, the state machine and the engine of a node's group.
+//! A single partition without Raft. It uses the same log, state machine and engine as a Raft group
+//! on a node.
 //!
-//! A write gets a timestamp, is appended to the log together with all others that are waiting,
-//! synced and applied. The engine has no write-ahead log: what it loses in a crash is applied again
-//! from the log. Reads go to the engine and wait for no write.
+//! Each write is timestamped, appended to the log together with all other waiting writes, synced
+//! and applied. The engine has no write-ahead log of its own, so anything that it loses in a crash
+//! is replayed from the log. Reads go directly to the engine and never wait for writes.
 
 mod apply;
 mod read;
@@ -34,7 +35,7 @@ use crate::options::Durability;
 use crate::value_log::{ValueDisk, ValueLog};
 use crate::write_lock::WriteLock;
 
-/// The log is that of a cluster's first group.
+/// The Raft group that the log entries belong to. It has the same id as a cluster's first group.
 const GROUP: GroupId = GroupId(1);
 
 /// The only replica of the group.
@@ -45,18 +46,19 @@ pub(crate) struct Dependencies<D: ValueDisk> {
     pub table: Table<D::Engine>,
     pub values: ValueLog<D>,
     pub clock: Clock,
-    /// About how many keys with short values the cache holds.
+    /// The approximate number of keys with short values that fit in the cache.
     pub cached_keys_max: u64,
-    /// `None` if engine and log are in memory.
+    /// The data directory, or `None` if the engine and the log are in memory.
     pub directory: Option<EmbeddedDir>,
 }
 
-/// An open database, shared by threads.
+/// An open database, shared between threads.
 pub(crate) struct Database<D: ValueDisk = RealDisk> {
     group_commit: GroupCommit<Request>,
-    /// Or the error after which no write is accepted.
+    /// The writer's state, or the error that stopped the database from accepting writes.
     writer: WriteLock<Result<Writer>>,
-    /// Held during a checkpoint. When one returns, no other may still be renaming segments.
+    /// Held during a checkpoint, so that no other checkpoint is still renaming segments when one
+    /// returns.
     checkpointing: Mutex<()>,
     durability: Durability,
     cached_keys_max: u64,
@@ -66,21 +68,21 @@ pub(crate) struct Database<D: ValueDisk = RealDisk> {
     pub space: Space,
     pub engine: Table<D::Engine>,
     pub values: ValueLog<D>,
-    /// Dropped last, so it is locked until engine and log are closed.
+    /// Dropped last, so that the directory stays locked until the engine and the log are closed.
     directory: Option<EmbeddedDir>,
 }
 
-/// What one thread at a time may change.
+/// The state that only one thread at a time may modify.
 struct Writer {
     /// The state after the last applied write.
     state: PartitionState,
-    /// Whether the directory is known to have the format of this version.
+    /// Whether the directory is known to be in this version's format.
     is_upgraded: bool,
-    /// The bytes that were logged since the free space was last measured.
+    /// The number of bytes logged since the free space was last measured.
     unmeasured_bytes: usize,
 }
 
-/// Whether there is a database in `log`.
+/// Returns whether `log` contains a database.
 pub(crate) fn exists(log: &dyn Log) -> bool {
     log.groups().iter().any(|(group, _)| *group == GROUP)
 }
@@ -93,19 +95,20 @@ pub(crate) fn create(log: &dyn Log) -> std::result::Result<(), LogError> {
     log.sync()
 }
 
-/// The record of the partition, which a new database does not have yet.
+/// Loads the partition's state, or returns the initial state if the database is new.
 fn load_state(reader: &dyn Reader) -> Result<PartitionState> {
     Ok(PartitionState::load(reader, PARTITION)?.unwrap_or_else(PartitionState::initial))
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Opens a database, and applies what its engine lost in a crash.
+    /// Opens a database and replays any writes that its engine lost in a crash.
     pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
-        // After an error these are dropped in reverse order, so the directory stays locked longest.
+        // On error, these are dropped in reverse order, so the directory is unlocked last.
         let Dependencies { directory, values, table, clock, cached_keys_max } = dependencies;
+
         let log = values.log.clone();
-        // With the mark, damage at the end of the log cannot pass for a write that a crash has
-        // torn.
+        // The end marker ensures that corruption at the end of the log is not mistaken for a write
+        // torn by a crash.
         let table = table.without_hash_index().before_each_drain(move || {
             log.sync().map_err(|error| EngineError::new("sync the log", error))?;
             log.mark_end();
@@ -128,18 +131,19 @@ impl<D: ValueDisk> Database<D> {
             values,
             directory,
         };
+
         database.with_writer(|writer| database.recover(writer))?;
         database.measure_room();
         Ok(database)
     }
 
-    /// Lets `work` be the only writer. After it has returned [`Error::Stopped`], log and engine may
-    /// differ, so no more writes are accepted until the database is opened again.
+    /// Runs `work` as the only writer. If it returns [`Error::Stopped`], the log and the engine may
+    /// have diverged, so all further writes are rejected until the database is reopened.
     fn with_writer<T>(&self, work: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
         self.with_writer_of(0, work)
     }
 
-    /// The same for a write of so many `bytes`.
+    /// Works like `with_writer`, for a write of size `bytes`.
     fn with_writer_of<T>(
         &self,
         bytes: usize,
@@ -154,8 +158,8 @@ impl<D: ValueDisk> Database<D> {
         result
     }
 
-    /// Converts a result of the log. If it has failed and still works, the disk is full: it could
-    /// not create a segment, and has written nothing.
+    /// Converts the result of a log operation. If the operation failed but the log is still usable,
+    /// the disk is full: the log could not create a segment and wrote nothing.
     fn check_log(&self, result: std::result::Result<(), LogError>) -> Result<()> {
         result.map_err(|error| match self.values.log.write(&[]) {
             Ok(()) => Error::try_later(error),
@@ -163,45 +167,46 @@ impl<D: ValueDisk> Database<D> {
         })
     }
 
-    /// Notes that the database is about to get `rows` of this format.
+    /// Records that the database is about to receive rows in the format `rows`.
     pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
         self.with_writer(|writer| self.upgrade(writer, rows))
     }
 
-    /// The newest format that its rows may have in a backup.
+    /// Returns the newest format that the database's rows can have in a backup.
     pub fn format_of_rows(&self) -> Result<FeatureLevel> {
         let directory = self.directory.as_ref();
         Ok(directory.map_or(Ok(FeatureLevel::NEWEST_OF_DATA), EmbeddedDir::format_of_rows)?)
     }
 
-    /// The index of the last write.
+    /// Returns the index of the last write.
     pub fn last_index(&self) -> LogIndex {
         self.values.log.last_index(GROUP)
     }
 
-    /// The segment of the log that is being written. All entries of the older ones are applied.
+    /// Returns the log segment that is being written. All entries in older segments have been
+    /// applied.
     pub fn active_segment(&self) -> Result<u64> {
         self.with_writer(|_| Ok(self.values.log.active_segment()))
     }
 
-    /// The number of keys, which counts some twice after blind writes.
+    /// Returns the approximate number of keys. After blind writes, some keys may be counted twice.
     pub fn approximate_keys(&self) -> Result<u64> {
         self.with_writer(|writer| Ok(writer.state.keys))
     }
 
-    /// Whether this process has written or replayed an entry. If not, it leaves the files as they
-    /// are.
+    /// Returns whether this process has written or replayed an entry. A process that has done
+    /// neither leaves the files untouched.
     pub fn is_written(&self) -> Result<bool> {
         self.with_writer(|writer| Ok(writer.is_upgraded))
     }
 
-    /// Returns the error that has stopped the database, if there is one.
+    /// Returns the error that stopped the database, if any.
     pub fn check_running(&self) -> Result<()> {
         self.with_writer(|_| Ok(()))
     }
 
-    /// Returns an error if the directory is gone. The open files would accept writes, and lose
-    /// them.
+    /// Returns an error if the directory has been deleted. Without this check, the open files would
+    /// keep accepting writes that are then lost.
     pub fn check_directory(&self) -> Result<()> {
         match self.directory.as_ref().filter(|directory| directory.is_deleted()) {
             Some(directory) => Err(Error::stopped(format!(
@@ -218,7 +223,8 @@ impl<D: ValueDisk> Database<D> {
         self.check_log(self.values.log.sync())
     }
 
-    /// Returns `error` for every write from now on, unless an earlier error has stopped them.
+    /// Makes all future writes fail with `error`, unless an earlier error has already stopped the
+    /// database.
     pub fn stop(&self, error: Error) {
         if let Ok(mut writer) = self.writer.lock(0)
             && writer.is_ok()
@@ -227,12 +233,13 @@ impl<D: ValueDisk> Database<D> {
         }
     }
 
-    /// Flushes the engine, and truncates the log to what is not flushed.
+    /// Flushes the engine and removes the flushed entries from the log.
     pub fn checkpoint(&self) -> Result<()> {
         self.checkpoint_with(Table::flush)
     }
 
-    /// The same up to the last drain, which is quicker. A lasting snapshot has nothing later.
+    /// Works like `checkpoint`, but only covers the rows that have already been flushed from the
+    /// row cache, which is faster. A lasting snapshot never contains newer rows.
     pub fn checkpoint_drained(&self) -> Result<()> {
         self.checkpoint_with(Table::flush_drained)
     }
@@ -242,17 +249,20 @@ impl<D: ValueDisk> Database<D> {
         let log = &self.values.log;
         self.admit_flush()?;
         flush(&self.engine)?;
+
         let flushed =
             PartitionState::load_persisted(&self.engine, PARTITION)?.map(|state| state.applied);
         if let Some(index) = flushed.filter(|index| *index >= log.first_index(GROUP)) {
             self.check_log(log.write(&[LogEdit::Compact { group: GROUP, index }]))?;
         }
-        // Writers wait for what a reclaim has left to sync. And without a limit it moves no entry
-        // that is being applied.
+
+        // Sync first, because writers are blocked while the reclaim syncs whatever is left. Reclaim
+        // without a size limit, so that it never moves an entry that is being applied.
         self.check_log(log.sync().and_then(|()| log.reclaim_within(u64::MAX)))
     }
 
-    /// Leaves an empty log, so that opening reads no value, and a damaged one costs no other key.
+    /// Empties the log, so that the next open reads no values and a corrupted value cannot affect
+    /// other keys.
     pub fn empty_log(&self) -> Result<()> {
         let log = &self.values.log;
         self.checkpoint()?;

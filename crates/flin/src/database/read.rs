@@ -16,22 +16,25 @@ use crate::error::{Error, Result};
 use crate::value_log::{Resolver, ValueDisk};
 
 impl<D: ValueDisk> Database<D> {
-    /// The value of the string whose record has the engine key `key`.
+    /// Returns the value of the string whose record is stored at the engine key `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         check_key(user_key_of_data(key))?;
         let view = Resolver { stored: &self.engine, files: &self.values.files() };
         match view.plain_string(key, || self.clock.now()) {
             Ok(Some(value)) => Ok(value),
-            // The key has several rows, or its value may be in a file that has just been added.
+            // Fall back to a snapshot: either the key has several rows, or its value may be in a
+            // file that was just added.
             _ => self
                 .with_view(Engine::with_snapshot, |view| self.get_in(view, key, self.clock.now())),
         }
     }
 
-    /// The same for several keys at one moment. A key that holds no string counts as missing.
+    /// Returns the values of several keys from one snapshot. A key that does not hold a string
+    /// counts as missing.
     pub fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         keys.iter().try_for_each(|key| check_key(user_key_of_data(key)))?;
         self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
+
         self.with_view(Engine::with_snapshot, |view| {
             let now = self.clock.now();
             let mut values = Vec::with_capacity(keys.len());
@@ -41,6 +44,7 @@ impl<D: ValueDisk> Database<D> {
                     Err(Error::Refused(Refusal::WrongType)) => None,
                     result => result?,
                 };
+
                 bytes += value.as_ref().map_or(0, Bytes::len);
                 if bytes > REPLY_BYTES_MAX {
                     return Err(Refusal::ReplyTooLarge.into());
@@ -59,7 +63,7 @@ impl<D: ValueDisk> Database<D> {
         read_at(snapshot, PartitionState::initial(), now, &get)?.parse().map_err(Error::stopped)
     }
 
-    /// Reads whether a key exists, or when it expires. This does not touch its value.
+    /// Reads whether a key exists or when it expires, without touching its value.
     pub fn read_header(&self, read: &Read) -> Result<Reply> {
         read_at(&self.engine, PartitionState::initial(), self.clock.now(), read)
     }
@@ -71,20 +75,22 @@ impl<D: ValueDisk> Database<D> {
         })
     }
 
-    /// The number of keys. After blind writes only a drain makes it exact.
+    /// Returns the exact number of keys. After blind writes, this requires flushing the row cache.
     pub fn count(&self) -> Result<Reply> {
-        // In this order, because a writer sets the flag before its write is visible.
+        // Read the count before the flag, because a writer sets the flag before its write becomes
+        // visible.
         let counted = self.read(&Read::Count)?;
         if !self.may_overcount.load(Ordering::SeqCst) {
             return Ok(counted);
         }
+
         self.engine.recount(PARTITION)?;
         self.with_lasting_snapshot(|view| {
             read_at(view, counted_state(view)?, self.clock.now(), &Read::Count)
         })
     }
 
-    /// Calls `read` with a view that later writes do not change. It may take long.
+    /// Calls `read` with a view that is unaffected by later writes. `read` may run for a long time.
     pub fn with_lasting_snapshot<T>(
         &self,
         read: impl FnMut(&Resolver<'_>) -> Result<T>,
@@ -101,8 +107,8 @@ impl<D: ValueDisk> Database<D> {
             let released = self.values.files().released;
             let mut output = None;
             open(&self.engine, &mut |stored| {
-                // These are all files that the view points to, unless one was removed while it was
-                // opened.
+                // This set includes every file that the view points to, unless a file was released
+                // while the view was being opened. In that case, retry.
                 let files = self.values.files();
                 output =
                     (files.released == released).then(|| read(&Resolver { stored, files: &files }));
@@ -115,13 +121,13 @@ impl<D: ValueDisk> Database<D> {
     }
 }
 
-/// The record of the partition in a lasting snapshot, with the exact number of keys.
+/// Returns the partition's state in a lasting snapshot, with the exact number of keys.
 pub(super) fn counted_state(view: &Resolver<'_>) -> Result<PartitionState> {
     Ok(exact_state(view.stored, PARTITION)?.unwrap_or_else(PartitionState::initial))
 }
 
-/// Reads at the time `now`. Keys that have expired by then are missing, even if they were not
-/// removed yet.
+/// Executes a read at time `now`. Keys that have expired by then are treated as missing, even if
+/// they have not been removed yet.
 fn read_at(
     reader: &dyn Reader,
     mut state: PartitionState,

@@ -1,8 +1,9 @@
-//! The disk space of a database: when writes are rejected, and when they are slowed down.
+//! Disk space management, which decides when writes are rejected or throttled.
 //!
-//! A database keeps a *reserve* of free space, so that it can always flush, reopen and collect.
-//! While less is free, the disk is *short*: writes that add data wait briefly for the
-//! [collector](crate::collector), and are rejected if it cannot make room. Other writes continue.
+//! A database keeps a *reserve* of free space so that it can always flush, reopen and collect
+//! garbage. While the free space is below the reserve, the disk is *short* of space. Writes that
+//! add data then wait briefly for the [collector](crate::collector), and are rejected if it cannot
+//! free enough space. Other writes continue.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -20,60 +21,62 @@ use crate::batch::PARTITION;
 use crate::error::{Error, Result};
 use crate::value_log::{ValueDisk, ValueLog};
 
-/// The size of the value files at which a collection ends, in percent of the live data.
+/// The total size of the value files that a collection aims for, as a percentage of the live data.
 pub(crate) const COLLECTED_PERCENT: u64 = 160;
 /// The size above which a background collection moves values.
 pub(crate) const AT_REST: Threshold = Threshold { percent: 200, bytes_min: 0, margin_bytes: 0 };
 /// The size above which opening and closing wait for a collection.
 pub(crate) const CLOSING: Threshold =
     Threshold { percent: 270, bytes_min: 2 << 20, margin_bytes: 0 };
-/// The size at which a collection starts immediately. Without the minimum, the collections of a
-/// small database would follow each other too closely.
+/// The size at which a collection starts immediately. The minimum keeps a small database from being
+/// collected too often.
 pub(crate) const DUE: Threshold =
     Threshold { percent: 235, bytes_min: 400 << 20, margin_bytes: MARGIN_BYTES };
-/// The size at which writers slow down. Values that the collector has yet to move count too,
-/// because they will be on the disk twice.
+/// The size at which writers are throttled. Values that the collector has yet to move count too,
+/// because they will be on disk twice.
 const SLOWED: Threshold =
     Threshold { percent: 275, bytes_min: 490 << 20, margin_bytes: MARGIN_BYTES };
-/// Room for the segment that crosses a threshold, and for the files of RocksDB.
+/// Headroom for the segment that crosses a threshold and for RocksDB's files.
 const MARGIN_BYTES: u64 = 16 << 20;
 
 /// The reserve of an empty database. It covers the writes between two measurements.
 const RESERVE_BYTES_MIN: u64 = 4 << 20;
-/// The most that is reserved for moving values, whether they are in value files or in blob files.
+/// The maximum space reserved for moving values, whether they are in value files or in blob files.
 const MOVE_RESERVE_BYTES_MAX: u64 = 128 << 20;
-/// The most that is reserved for the output of a compaction.
+/// The maximum space reserved for the output of a compaction.
 const COMPACTION_RESERVE_BYTES_MAX: u64 = 512 << 20;
-/// The most input of a compaction. The output then fits into the reserve.
+/// The maximum input size of a compaction, chosen so that the output fits in the reserve.
 pub(crate) const COMPACTION_BYTES_MAX: u64 = 384 << 20;
-/// The most free space that a flush is expected to need.
+/// The maximum free space that a flush is expected to need.
 const FLUSH_BYTES_MAX: u64 = 16 << 20;
-/// Free space that exceeds any reserve.
+/// An amount of free space that exceeds any reserve.
 const AMPLE_BYTES: u64 = 1 << 30;
 
-/// The free space is measured each time this much was logged, and before a longer write.
+/// The free space is measured whenever this many bytes have been logged, and before any single
+/// write of at least this size.
 pub(crate) const MEASURE_INTERVAL_BYTES: usize = 1 << 20;
-/// A new log segment takes at most this fraction of the free space.
+/// A new log segment uses at most the free space divided by this number.
 const SEGMENT_DIVISOR: u64 = 8;
 
-/// How long a write waits for the collector to make room.
+/// How long a write waits for the collector to free space.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How long writes are rejected without waiting, after a collection that could free nothing.
+/// How long writes are rejected without waiting after a collection fails to free any space.
 const EXHAUSTED_TIME: Duration = Duration::from_secs(30);
 
-/// A slowed writer pauses one millisecond for this many bytes, unless the collector catches up.
+/// A throttled writer pauses for one millisecond per this many bytes, unless the collector catches
+/// up.
 const BYTES_PER_MS: usize = 2 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The permission for a write.
+/// A permit that must be held for the duration of a write.
 pub(crate) type Admission<'a> = Option<MutexGuard<'a, ()>>;
 
-/// A size of the value files, relative to the live data.
+/// A threshold for the total size of the value files, relative to the live data.
 #[derive(Clone, Copy)]
 pub(crate) struct Threshold {
     pub percent: u64,
     bytes_min: u64,
-    /// The live data that is not counted.
+    /// The amount of live data that is ignored when computing the threshold.
     margin_bytes: u64,
 }
 
@@ -83,31 +86,33 @@ impl Threshold {
     }
 }
 
-/// What writers and the collector know about the disk.
+/// The disk space state that the writers and the collector share.
 #[derive(Default)]
 pub(crate) struct Space {
-    /// The live data, as the collector has last counted it.
+    /// The size of the live data, as last counted by the collector.
     pub live_bytes: AtomicU64,
-    /// The values that the running collection has yet to move.
+    /// The size of the values that the running collection has yet to move.
     pub moving_bytes: AtomicU64,
-    /// Whether the disk was short when it was last measured.
+    /// Whether the disk was short of space when it was last measured.
     is_short: AtomicBool,
-    /// Whether deletions have grown the log so much that it must be truncated before the next one.
+    /// Whether deletions have grown the log so much that it must be truncated before the next
+    /// deletion.
     needs_truncation: AtomicBool,
-    /// Held during a long write if space is limited, so that two cannot count on the same room.
+    /// Held during a large write when space is limited, so that two such writes cannot count on the
+    /// same free space.
     long_write: Mutex<()>,
     demand: Mutex<Demand>,
     /// Signals that the collector has freed space or finished a collection.
     collected: Condvar,
 }
 
-/// What waiting writers need from the collector.
+/// The waiting writers' request to the collector for free space.
 #[derive(Default)]
 struct Demand {
-    /// The room that the longest waiting write needs, or `None` if no write is waiting.
+    /// The free space that the largest waiting write needs, or `None` if no write is waiting.
     bytes: Option<u64>,
-    /// The last write before a collection that could free nothing, and the time of that collection.
-    /// Until there is a later write, another collection is unlikely to help.
+    /// The index of the last write before a collection that freed nothing, and the time of that
+    /// collection. Another collection is unlikely to help until there is a newer write.
     exhausted: Option<(LogIndex, Instant)>,
 }
 
@@ -124,13 +129,14 @@ impl Space {
         lock(&self.demand).bytes.is_some()
     }
 
-    /// Makes the waiting and the slowed writers check the space again.
+    /// Wakes the waiting and throttled writers so that they check the free space again.
     pub fn wake_writers(&self) {
         drop(lock(&self.demand));
         self.collected.notify_all();
     }
 
-    /// Wakes the waiting writers, which ask for another collection if they still need one.
+    /// Records the end of a collection and wakes the waiting writers, which request another
+    /// collection if they still need space.
     pub fn end_collection(&self, exhausted_at: Option<LogIndex>) {
         let exhausted = exhausted_at.map(|index| (index, Instant::now()));
         *lock(&self.demand) = Demand { bytes: None, exhausted };
@@ -139,15 +145,15 @@ impl Space {
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Delays or rejects a write that adds `bytes`, if the collector needs time or room. The
-    /// caller keeps the result until the write is done.
+    /// Delays or rejects a write that adds `bytes` if the collector needs time or free space. The
+    /// caller must hold the returned permit until the write completes.
     pub fn admit(&self, bytes: usize) -> Result<Admission<'_>> {
         let space = &self.space;
         let is_long = bytes >= MEASURE_INTERVAL_BYTES;
         let admission =
             (is_long && self.measure_room() < AMPLE_BYTES).then(|| lock(&space.long_write));
         if is_long || space.is_short.load(Relaxed) {
-            // The write takes space in the log, and again when it is flushed.
+            // The write uses space in the log, and again when it is flushed.
             self.wait_for_room(2 * bytes as u64)?;
         }
 
@@ -160,8 +166,9 @@ impl<D: ValueDisk> Database<D> {
         Ok(admission)
     }
 
-    /// Prepares for a write that adds no data. Such writes are never rejected, but their entries
-    /// could fill the reserve before the collector truncates the log.
+    /// Admits a write that adds no data. Such writes are never rejected, but their log entries
+    /// could fill the reserve before the collector truncates the log, so this truncates the log
+    /// first if necessary.
     pub fn admit_deletion(&self) -> Result<Admission<'_>> {
         let needs_truncation = &self.space.needs_truncation;
         if needs_truncation.load(Relaxed) && needs_truncation.swap(false, Relaxed) {
@@ -173,7 +180,7 @@ impl<D: ValueDisk> Database<D> {
         Ok(None)
     }
 
-    /// Measures the disk after [`MEASURE_INTERVAL_BYTES`] were logged.
+    /// Measures the free space after [`MEASURE_INTERVAL_BYTES`] have been logged.
     pub fn note_log_growth(&self) {
         if self.measure_room() == 0 && self.values.log.size_bytes() > self.values.free_bytes() / 4 {
             self.space.needs_truncation.store(true, Relaxed);
@@ -182,37 +189,40 @@ impl<D: ValueDisk> Database<D> {
 
     /// Rejects a flush that is likely to fail, because a failed flush stops the database.
     pub fn admit_flush(&self) -> Result<()> {
-        // Both sizes overestimate: small rows take more memory, and long values stay in the log.
+        // Both sizes are overestimates: small rows take more space in memory than on disk, and long
+        // values stay in the log.
         let flushed_bytes =
             self.engine.unflushed_bytes().min(self.values.log.size_bytes()).min(FLUSH_BYTES_MAX);
         if self.values.free_bytes() < flushed_bytes { Err(disk_full()) } else { Ok(()) }
     }
 
-    /// Whether the disk is short, or has no room for a write that is waiting.
+    /// Returns whether the disk is short of space, or has too little space for a waiting write.
     pub fn lacks_room(&self) -> bool {
         let wanted_bytes = lock(&self.space.demand).bytes;
         self.measure_room() <= wanted_bytes.unwrap_or(0)
     }
 
-    /// Measures the disk. Returns the free space beyond the reserve, or zero if the disk is short.
+    /// Measures the disk. Returns the free space beyond the reserve, or zero if the disk is short
+    /// of space.
     pub fn measure_room(&self) -> u64 {
         let free_bytes = self.values.free_bytes();
         self.values.log.limit_segments(free_bytes / SEGMENT_DIVISOR);
 
-        // Asking RocksDB for its size is too slow to do needlessly.
+        // Querying RocksDB's size is slow, so skip it when there is plenty of free space.
         let reserve_bytes = if free_bytes < 2 * AMPLE_BYTES { self.reserve() } else { AMPLE_BYTES };
         let is_short = is_short(free_bytes, reserve_bytes, self.space.is_short.load(Relaxed));
         self.space.is_short.store(is_short, Relaxed);
         if is_short { 0 } else { free_bytes - reserve_bytes }
     }
 
-    /// The size of RocksDB's files and memtables.
+    /// Returns the size of RocksDB's files and memtables.
     pub fn engine_bytes(&self) -> u64 {
         let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
         rows + shared
     }
 
-    /// The reserve grows with the database, so that a small one can use a nearly full disk.
+    /// Returns the size of the reserve. It grows with the database, so that a small database can
+    /// still use a nearly full disk.
     fn reserve(&self) -> u64 {
         let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
         let stored_bytes = rows + shared + self.values.files().bytes;
@@ -223,8 +233,9 @@ impl<D: ValueDisk> Database<D> {
         RESERVE_BYTES_MIN + self.values.log.size_bytes() + collection_bytes
     }
 
-    /// Returns once there is room for `bytes`. A write that follows a deletion thus succeeds
-    /// without a retry, although the collector frees the space in the background.
+    /// Waits until there is enough free space for `bytes`. This lets a write that follows a
+    /// deletion succeed without a retry, even though the collector frees the space in the
+    /// background.
     fn wait_for_room(&self, bytes: u64) -> Result<()> {
         let deadline = Instant::now() + ROOM_WAIT_MAX;
         let last_index = self.last_index();
@@ -247,8 +258,8 @@ impl<D: ValueDisk> Database<D> {
     }
 }
 
-/// Whether emptied files may be kept for the log to reuse. They count towards the space limit for
-/// `live_bytes`, and RocksDB cannot use their room.
+/// Returns whether emptied files may be kept for the log to reuse. They count towards the space
+/// limit for `live_bytes`, and RocksDB cannot use the space that they occupy.
 pub(crate) fn allows_reuse<D: ValueDisk>(values: &ValueLog<D>, live_bytes: u64) -> bool {
     values.files().bytes + values.log.released_bytes() <= SLOWED.bytes(live_bytes)
         && values.free_bytes() >= AMPLE_BYTES

@@ -11,7 +11,7 @@ use crate::batch::PARTITION;
 use crate::error::Result;
 use crate::value_log::ValueDisk;
 
-/// The most expired keys that a single write removes.
+/// The maximum number of expired keys that a single write removes.
 const EXPIRED_PER_WRITE_MAX: u32 = 1_000;
 
 impl<D: ValueDisk> Database<D> {
@@ -27,8 +27,8 @@ impl<D: ValueDisk> Database<D> {
         self.with_writer(|writer| self.expire_some(writer))
     }
 
-    /// Sets the time of the database back to the system clock, if that is far behind. Otherwise
-    /// nothing would expire until the system clock has caught up.
+    /// Resets the database's time to the system clock if the system clock is far behind. Otherwise,
+    /// nothing would expire until the system clock caught up.
     pub fn follow_system_clock(&self) -> Result<()> {
         if self.clock.lead_ms() <= CLOCK_TOLERANCE_MS {
             return Ok(());

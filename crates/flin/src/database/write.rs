@@ -1,9 +1,9 @@
-//! The path of a write: to the log, and from there to the engine.
+//! The write path, which leads to the log and from there to the engine.
 //!
-//! Every method that sets or deletes keys makes a [`Batch`]. Its entry, its checksums and its
-//! lookups come before the writers' lock. A condition is checked under the lock, and only its
-//! effect is logged, so a replay never needs a value in the log. All other methods are operations
-//! of the state machine.
+//! Every method that sets or deletes keys builds a [`Batch`]. The batch's log entry, checksums and
+//! lookups are prepared before the write lock is taken. A condition is checked under the lock, and
+//! only its effect is logged, so a replay never has to read a value from the value log. All other
+//! methods run as state machine operations.
 
 use std::mem;
 
@@ -24,25 +24,25 @@ use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::value_log::ValueDisk;
 
-/// About what the log stores for an entry in addition to its data.
+/// The approximate number of bytes that the log stores per entry in addition to the entry's data.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
-/// What a thread waits for.
+/// A write request that a thread submits and waits for.
 pub(super) enum Request {
     Batch(Batch, Condition),
     Operation(Write),
 }
 
-/// What the only key of a batch has to be, or else nothing is written.
+/// A precondition on the only key in a batch. If it does not hold, nothing is written.
 pub(crate) enum Condition {
-    /// Anything, and the batch may have more keys. The reply is that of a `Set` or a `Delete` of
-    /// the last one.
+    /// No precondition, and the batch may contain several keys. The reply is the same as for a
+    /// `Set` or `Delete` of the last key.
     Always,
-    /// The reply is `Ok`, or else `Nil`.
+    /// The key must not exist. The reply is `Ok` on success and `Nil` otherwise.
     Absent,
-    /// The reply is its value, or else `Nil`.
+    /// The key must hold a string. The reply is the previous value on success and `Nil` otherwise.
     String,
-    /// The reply is `Ok`, or else its value.
+    /// The key must have this value. The reply is `Ok` on success and the current value otherwise.
     Equal(Option<Bytes>),
 }
 
@@ -54,15 +54,21 @@ impl Request {
         }
     }
 
-    /// Whether its outcome has to be decided after that of the `earlier` write is known.
+    /// Returns whether this request's outcome can only be decided after the `earlier` write has
+    /// been applied.
     fn depends_on(&self, earlier: &LoggedWrite) -> bool {
         match (self, earlier) {
             (Request::Operation(_), _) => false,
-            (_, LoggedWrite::Command(it)) if matches!(it.writes[0], Write::Restore { .. }) => true,
-            (Request::Batch(_, Condition::Always), _) => false,
-            (Request::Batch(batch, _), LoggedWrite::Batch(earlier)) => {
-                earlier.writes.binary_search_by_key(&&batch.writes[0].key, |it| &it.key).is_ok()
+            (_, LoggedWrite::Command(command))
+                if matches!(command.writes[0], Write::Restore { .. }) =>
+            {
+                true
             }
+            (Request::Batch(_, Condition::Always), _) => false,
+            (Request::Batch(batch, _), LoggedWrite::Batch(earlier)) => earlier
+                .writes
+                .binary_search_by_key(&&batch.writes[0].key, |write| &write.key)
+                .is_ok(),
             (Request::Batch(batch, _), LoggedWrite::Command(earlier)) => {
                 let is_own = |key: &Bytes| key == user_key_of_data(&batch.writes[0].key);
                 Write::written_keys(&earlier.writes).is_none_or(|keys| keys.iter().any(is_own))
@@ -72,7 +78,8 @@ impl Request {
 }
 
 impl<D: ValueDisk> Database<D> {
-    /// Sets and deletes keys. On return that is as durable as [`Durability`] says.
+    /// Sets and deletes keys. When it returns, the batch is as durable as the [`Durability`]
+    /// setting guarantees.
     pub fn write_batch(&self, mut batch: Batch, condition: Condition) -> Result<Reply> {
         batch.seal()?;
 
@@ -85,19 +92,21 @@ impl<D: ValueDisk> Database<D> {
             self.follow_system_clock()?;
         }
 
-        // Such a write needs no disk. A look into the index here would take its locks from the
-        // thread that writes.
+        // A blind write does not read from disk, so it needs no preload. Looking it up in the index
+        // here would contend for the index's locks with the thread that is writing.
         let is_blind = |write: &KeyWrite| {
             write.value.is_some()
                 && matches!(condition, Condition::Always)
                 && self.engine.has_plain_record_or_none(&write.key)
         };
-        self.engine
-            .preload(&mut batch.writes.iter().filter(|it| !is_blind(it)).map(|it| &it.key[..]))?;
+        self.engine.preload(
+            &mut batch.writes.iter().filter(|write| !is_blind(write)).map(|write| &write.key[..]),
+        )?;
         self.submit(Request::Batch(batch, condition))
     }
 
-    /// The same for an operation of the state machine. It must not need the value of a long string.
+    /// Works like `write_batch`, but executes a state machine operation. The operation must not
+    /// need the value of a long string.
     pub fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
         let _admission =
@@ -106,32 +115,37 @@ impl<D: ValueDisk> Database<D> {
         Ok(self.submit(Request::Operation(write))?.accepted()?)
     }
 
-    /// Sets each value again whose record, at that engine key, still has that pointer. None of the
-    /// records has it afterwards.
+    /// Rewrites each value whose record, at the given engine key, still contains the given pointer.
+    /// Afterwards, none of the records contains its old pointer.
     pub fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
         self.engine.preload(&mut values.iter().map(|(key, ..)| &key[..]))?;
+
         self.with_writer_of(values.iter().map(|(.., value)| value.len()).sum(), |writer| {
             let mut batch = Batch::new();
             for (key, pointer, value) in values {
-                let record =
-                    self.engine.get(key)?.filter(|it| ValuePointer::of(it) == Some(*pointer));
+                let record = self
+                    .engine
+                    .get(key)?
+                    .filter(|record| ValuePointer::of(record) == Some(*pointer));
                 if let Some((header, _)) = record.as_deref().and_then(RecordHeader::parse) {
                     let expiry =
                         header.expires.map_or(Expiry::None, |at| Expiry::At(at.0.cast_signed()));
                     batch.put(user_key_of_data(key), Some(value), expiry);
                 }
             }
+
             if !batch.is_empty() {
                 self.commit(writer, Request::Batch(batch, Condition::Always))?;
             }
             Ok(())
         })?;
+
         values.iter().for_each(|(key, ..)| self.engine.release(key));
         Ok(())
     }
 
-    /// Lets the state machine know if the database is empty although it has counted some keys
-    /// twice. A restore needs that.
+    /// Resets the state machine's key count if the database is empty but some keys were counted
+    /// twice. A restore requires the count to be zero.
     pub fn reset_count_if_empty(&self) -> Result<()> {
         self.with_writer(|writer| {
             if writer.state.keys > 0 && self.with_lasting_snapshot(counted_state)?.keys == 0 {
@@ -146,8 +160,8 @@ impl<D: ValueDisk> Database<D> {
             Durability::Fsync => self.group_commit.write(request.size_bytes(), request, |group| {
                 self.with_writer(|writer| self.commit_durably(writer, group))
             }),
-            // There is no sync to share, and a thread that waits for another one costs more than
-            // its write.
+            // There is no sync to share, and waiting for another thread would cost more than the
+            // write itself.
             Durability::Relaxed => {
                 self.with_writer_of(request.size_bytes(), |writer| self.commit(writer, request))
             }
@@ -160,7 +174,8 @@ impl<D: ValueDisk> Database<D> {
         Ok(reply.unwrap_or(applied))
     }
 
-    /// Logs requests, syncs the log once unless they depend on each other, and applies them.
+    /// Logs a group of requests, syncs the log, and applies them. The log is synced only once
+    /// unless the requests depend on each other.
     fn commit_durably(
         &self,
         writer: &mut Writer,
@@ -169,6 +184,7 @@ impl<D: ValueDisk> Database<D> {
         let mut replies = Vec::new();
         let mut unsynced = Vec::<(usize, LoggedWrite)>::new();
         let mut group = group.into_iter().peekable();
+
         while let Some(request) = group.next() {
             let reply = self.log(writer, request, unsynced.len()).map(|(logged, reply)| {
                 unsynced.extend(logged.map(|logged| (replies.len(), logged)));
@@ -179,8 +195,13 @@ impl<D: ValueDisk> Database<D> {
             }
             replies.push(reply);
 
+            // Sync and apply at the end of the group, or earlier if the next request needs to see
+            // the effect of an unapplied write.
             let next = group.peek();
-            if unsynced.iter().any(|(_, earlier)| next.is_none_or(|it| it.depends_on(earlier))) {
+            if unsynced
+                .iter()
+                .any(|(_, earlier)| next.is_none_or(|following| following.depends_on(earlier)))
+            {
                 self.sync()?;
                 for (at, logged) in mem::take(&mut unsynced) {
                     let applied = self.apply(writer, logged)?;
@@ -190,11 +211,16 @@ impl<D: ValueDisk> Database<D> {
                 }
             }
         }
-        Ok(replies.into_iter().map(|reply| reply.map(|it| it.expect("all are applied"))).collect())
+
+        Ok(replies
+            .into_iter()
+            .map(|reply| reply.map(|decided| decided.expect("all are applied")))
+            .collect())
     }
 
-    /// Appends the entry of `request`, if it has an effect, after so many `unapplied` ones. Also
-    /// returns the reply of its condition.
+    /// Appends the log entry for `request`, if the request has any effect. `unapplied` is the
+    /// number of entries that have been logged but not applied yet. Returns the logged write and
+    /// the reply from checking the request's condition.
     fn log(
         &self,
         writer: &mut Writer,
@@ -236,7 +262,7 @@ impl<D: ValueDisk> Database<D> {
         Ok((Some(logged), reply))
     }
 
-    /// Whether `condition` holds, and its reply.
+    /// Returns whether `condition` holds, and the reply that results from checking it.
     fn check(&self, batch: &Batch, condition: Condition) -> Result<(bool, Option<Reply>)> {
         let key = || &batch.writes[0].key;
         let (holds, found) = match &condition {
@@ -250,6 +276,7 @@ impl<D: ValueDisk> Database<D> {
                 self.get(key()).map(|found| (found == *expected, found))?
             }
         };
+
         let is_ok = holds && !matches!(condition, Condition::String);
         Ok((holds, Some(if is_ok { Reply::Ok } else { found.map_or(Reply::Nil, Reply::Bytes) })))
     }

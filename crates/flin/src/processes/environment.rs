@@ -1,4 +1,5 @@
-//! A database in a process that changes its working directory, or has few file descriptors.
+//! Tests for a database in a process that changes its working directory or has few file
+//! descriptors.
 
 use std::fs;
 

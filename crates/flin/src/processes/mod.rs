@@ -12,7 +12,7 @@ use std::path::Path;
 
 const MIB: u64 = 1 << 20;
 
-/// The disk space of a file or a directory tree, as `du` reports it.
+/// Returns the disk usage of a file or directory tree, as `du` reports it.
 fn used_bytes(path: &Path) -> u64 {
     let Ok(metadata) = fs::metadata(path) else { return 0 };
     let entries = fs::read_dir(path).into_iter().flatten().flatten();

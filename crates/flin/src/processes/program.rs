@@ -15,14 +15,14 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::clock::Clock;
 use crate::{Durability, EntryId, Error, Flin, Options};
 
-/// The environment variable that tells the test binary to be the child.
+/// The environment variable that tells the test binary to act as the child process.
 const CHILD_VARIABLE: &str = "FLIN_TEST_PROGRAM";
-/// Precedes each reply in the child's output, which also has lines of the test harness.
+/// The prefix of each reply in the child's output, which also contains lines from the test harness.
 const REPLY: &str = "reply: ";
-/// The time of the child's clock, until the command `clock` changes it.
+/// The time on the child's clock until the `clock` command changes it.
 pub const START_MS: u64 = 1_800_000_000_000;
 
-/// The child. It is killed when this is dropped.
+/// A handle to the child process. Dropping it kills the child.
 pub struct Program {
     child: Child,
     output: Lines<BufReader<ChildStdout>>,
@@ -41,7 +41,7 @@ impl Program {
         Program { child, output }
     }
 
-    /// Starts a child that has opened the database in `path`.
+    /// Starts a child process and has it open the database in `path`.
     pub fn open(path: &Path, durability: Durability) -> Program {
         let mut program = Program::start();
         program.run(&format!("open {} {durability:?}", path.display()));
@@ -54,7 +54,7 @@ impl Program {
         self.child.stdin.as_mut().unwrap().write_all(line.as_bytes()).unwrap();
     }
 
-    /// Returns the reply to a command, or the kind and the message of its error.
+    /// Runs a command and returns its reply, or the kind and message of its error.
     pub fn try_run(&mut self, command: &str) -> Result<String, String> {
         self.send(command);
 
@@ -64,7 +64,7 @@ impl Program {
         reply.strip_prefix("ok ").map(str::to_owned).ok_or(reply)
     }
 
-    /// Returns the reply to a command that must succeed.
+    /// Runs a command that must succeed, and returns its reply.
     #[track_caller]
     pub fn run(&mut self, command: &str) -> String {
         self.try_run(command).unwrap_or_else(|error| panic!("`{command}` failed: {error}"))
@@ -77,8 +77,8 @@ impl Drop for Program {
     }
 }
 
-/// The value that `name` stands for. A name is a seed and a length, as in `7x300`. The value starts
-/// with its seed, and does not compress.
+/// Returns the value that `name` represents. A name consists of a seed and a length, as in `7x300`.
+/// The value starts with its seed and is incompressible.
 pub fn value(name: &str) -> Vec<u8> {
     let (seed, length) = name.split_once('x').unwrap();
     let seed: u64 = seed.parse().unwrap();
@@ -89,14 +89,14 @@ pub fn value(name: &str) -> Vec<u8> {
     value
 }
 
-/// The inverse of [`value`].
+/// Returns the name of a value. This is the inverse of [`value`].
 fn name_of(found: &[u8]) -> String {
     let seed = u64::from_be_bytes(*found.first_chunk().unwrap());
     let name = format!("{seed}x{}", found.len());
     if found == value(&name) { name } else { format!("damaged-{name}") }
 }
 
-/// The state of the child.
+/// The state of the child process.
 struct Interpreter {
     db: Option<Flin>,
     now_ms: Arc<AtomicU64>,

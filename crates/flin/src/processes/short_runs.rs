@@ -1,4 +1,4 @@
-//! A database that is used by many short-lived processes, such as a command-line tool.
+//! Tests for a database that is used by many short-lived processes, as with a command-line tool.
 
 use std::path::Path;
 
@@ -6,7 +6,8 @@ use super::program::Program;
 use super::{MIB, used_bytes};
 use crate::Durability::{Fsync, Relaxed};
 
-/// Runs `commands` in a new process, which is killed unless it `closes` the database.
+/// Runs `commands` in a new process. The process closes the database if `closes` is set, and is
+/// otherwise killed with the database open.
 fn run(path: &Path, closes: bool, commands: impl IntoIterator<Item = String>) {
     let mut program = Program::open(path, Relaxed);
     for command in commands {

@@ -1,4 +1,4 @@
-//! A database on a real file system that becomes full.
+//! Tests for a database on a real file system that fills up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -43,7 +43,8 @@ impl SmallDisk {
         self.0.path()
     }
 
-    /// Fills the disk with another file until `free_bytes` are left, and returns that file.
+    /// Fills the disk with an unrelated file until only `free_bytes` are left, and returns the
+    /// file's path.
     fn fill_up_to(&self, free_bytes: u64) -> PathBuf {
         let path = self.path().join("other");
         let bytes = Volume::measure(self.path()).unwrap().free_bytes - free_bytes;
@@ -68,7 +69,7 @@ fn try_write(program: &mut Program, command: &str) -> bool {
     }
 }
 
-/// Repeats a write until the disk has room for it.
+/// Retries a write until the disk has enough free space for it.
 #[track_caller]
 fn write_eventually(program: &mut Program, command: &str) {
     let deadline = Instant::now() + Duration::from_secs(120);
@@ -116,7 +117,7 @@ fn deleting_many_small_keys_does_not_use_up_the_reserve() {
     let count = (0..).take_while(|thousand| set_thousand(*thousand).is_ok()).count() as u32 * 1_000;
     assert!(count > 200_000, "only {count} keys fit");
 
-    // Together, these entries are several times as large as the disk.
+    // Together, the log entries for these deletions are several times the size of the disk.
     for number in 0..count {
         assert!(db.delete(number.to_be_bytes()).unwrap());
     }
@@ -177,14 +178,14 @@ fn read_only_disk_is_named_as_the_cause() {
     assert!(error.starts_with("Unusable") && error.contains("must be writable"), "{error}");
 }
 
-/// Random work on a small disk, with what the database must contain.
+/// A random workload on a small disk, with a model of the expected database contents.
 struct Model {
     random: SmallRng,
     program: Program,
     disk: SmallDisk,
     disk_bytes: u64,
     now_ms: u64,
-    /// Makes each value and each lock unique.
+    /// A counter that makes each value and each lock unique.
     serial: u64,
     keys: BTreeMap<u64, String>,
     queue: VecDeque<String>,
@@ -193,7 +194,7 @@ struct Model {
     rejected_writes: u32,
 }
 
-/// Where a write adds its value.
+/// The data structure to which a write adds its value.
 #[derive(Clone, Copy, Debug)]
 enum Target {
     Key,
@@ -238,7 +239,7 @@ impl Model {
         }
     }
 
-    /// Writes values of one length, until the disk is full.
+    /// Writes values of the same length until the disk is full.
     fn write_many(&mut self) {
         let targets = [Target::Key, Target::Queue, Target::Stream];
         let target = *targets.choose(&mut self.random).unwrap();
@@ -273,7 +274,8 @@ impl Model {
         is_written
     }
 
-    /// Deletes a share of the keys, the messages and the entries. That must always succeed.
+    /// Deletes a percentage of the keys, messages and stream entries. Deletions must always
+    /// succeed.
     fn delete(&mut self, percent: usize) {
         println!("deleting {percent}%");
         self.keys.retain(|key, _| {
@@ -292,7 +294,8 @@ impl Model {
         self.program.run(&format!("trim {}", self.stream.len()));
     }
 
-    /// Deletes data until it takes a tenth of the disk. Then another tenth must fit.
+    /// Deletes data until it uses at most 10% of the disk, and then checks that another 10% can be
+    /// written.
     fn make_room(&mut self) {
         while self.live_bytes() > self.disk_bytes / 10 {
             self.delete(60);
@@ -341,7 +344,8 @@ impl Model {
         self.program.run(&format!("clock {now_ms}"));
     }
 
-    /// Closes the database, or kills the process at some moment of its work, and opens it again.
+    /// Closes the database or kills the process at a random point in its work, and then reopens the
+    /// database.
     fn restart(&mut self) {
         let durability = *[Fsync, Relaxed].choose(&mut self.random).unwrap();
         let open = format!("open {} {durability:?}", self.disk.path().display());

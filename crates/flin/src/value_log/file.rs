@@ -1,4 +1,4 @@
-//! What the value log needs of a disk. Tests replace it.
+//! The disk interface that the value log needs. Tests replace its implementation.
 
 use std::fs::File;
 use std::io;
@@ -13,17 +13,18 @@ use flin_storage::disk::Disk;
 use flin_storage::engine::Engine;
 
 pub(crate) trait ValueDisk: Disk {
-    /// What stores the rows on it.
+    /// The engine that stores the rows on this disk.
     type Engine: Engine;
 
-    /// Opens a file for reads, which also see later writes, and go on after its removal.
+    /// Opens a file for reading. Reads see later writes, and keep working after the file is
+    /// removed.
     fn map(&self, path: &Path) -> io::Result<Arc<dyn ValueFile>>;
 
-    /// What can still be written in `dir`.
+    /// Returns the number of bytes that can still be written in `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 }
 
-/// A file with values. The methods are those of a [`Mapping`].
+/// A file that contains values. Its methods mirror the methods of [`Mapping`].
 pub(crate) trait ValueFile: Send + Sync {
     fn size_bytes(&self) -> u64;
     fn read(&self, offset: u32, length: u32, out: &mut Vec<u8>) -> io::Result<()>;

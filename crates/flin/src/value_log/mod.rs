@@ -1,9 +1,9 @@
-//! The value log: long strings stay where the log has written them, and the engine gets pointers
-//! (ADR 66).
+//! The value log. Long strings stay where the log wrote them, and the engine stores pointers to
+//! them (docs/internals/embedded.md).
 //!
-//! RocksDB would write each value again in a flush, and again in each compaction. With pointers its
-//! rows are small, and a value is written once, unless the [collector](crate::collector) moves it.
-//! The idea is that of Lu et al., *WiscKey* (FAST 2016).
+//! RocksDB would rewrite each value in a flush and again in every compaction. With pointers, its
+//! rows are small, and each value is written only once unless the [collector](crate::collector)
+//! moves it. The idea comes from Lu et al., *WiscKey* (FAST 2016).
 //!
 //! ```text
 //!   batch -> log entry -> record with a pointer -> table -> RocksDB
@@ -12,18 +12,19 @@
 //!        segment, mapped ----------------------> resolver -> reads, scans, backups
 //! ```
 //!
-//! Take `set(k, v)`: the entry has `v` at some offset, and the record of `k` gets that offset. A
-//! later `expire(k)` copies the pointer like any value. After a crash the replay stores `v` in the
-//! record, which is always right.
+//! For example, the log entry for `set(k, v)` contains `v` at some offset, and the record for `k`
+//! stores that offset. A later `expire(k)` copies the pointer as it would any other value. After a
+//! crash, the replay stores `v` directly in the record, which is always correct.
 //!
 //! Invariants:
-//! - **No pointer is durable before its value.** Each drain of the table first syncs the log.
-//! - **A pointer stays with its key, and only the newest entries make new ones.** So a snapshot
-//!   shows all keys that can ever need an older segment.
-//! - **A file is released only after a flush without pointers to it.** A crash brings none back
-//!   then.
-//! - **No value is returned without a check of its checksum.** A snapshot holds its files, even if
-//!   they are removed.
+//! - **A pointer never becomes durable before its value.** Every flush of the row cache syncs the
+//!   log first.
+//! - **A pointer stays with its key, and only the newest entries create pointers.** A snapshot
+//!   therefore contains every key that can ever need an older segment.
+//! - **A file is released only after a flush that leaves no pointers to it.** A crash therefore
+//!   cannot bring such a pointer back.
+//! - **Every value is verified against its checksum before it is returned.** A snapshot keeps its
+//!   files readable, even if they are removed.
 //! - **A file is overwritten only if no reader holds it.**
 
 mod file;
@@ -41,7 +42,7 @@ use flin_storage::log::LogError;
 pub(crate) use self::file::{ValueDisk, ValueFile};
 pub(crate) use self::resolver::{Resolver, block_of};
 
-/// The log of a database, and its segments that have values.
+/// A database's log, together with the segments that contain values.
 pub(crate) struct ValueLog<D: ValueDisk> {
     pub log: Arc<SharedLog<D>>,
     disk: D,
@@ -49,13 +50,13 @@ pub(crate) struct ValueLog<D: ValueDisk> {
     files: ArcSwap<Files>,
 }
 
-/// The files with values at one moment.
+/// The set of value files at one point in time.
 #[derive(Clone, Default)]
 pub(crate) struct Files {
     pub by_segment: BTreeMap<u64, Arc<dyn ValueFile>>,
-    /// The size of all.
+    /// The total size of the files.
     pub bytes: u64,
-    /// How many were released since the database was opened.
+    /// The number of files released since the database was opened.
     pub released: u64,
 }
 
@@ -84,13 +85,15 @@ impl<D: ValueDisk> ValueLog<D> {
         self.files.load()
     }
 
-    /// The room on the disk. If that is unknown, writes find out.
+    /// Returns the free space on the disk. If it cannot be measured, it is assumed to be unlimited,
+    /// and writes find out when the disk is full.
     pub fn free_bytes(&self) -> u64 {
         self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX)
     }
 
-    /// Lets pointers lead into an entry, and returns its segment and its offset; `None` if the
-    /// segment is short, or the system refuses to map it. One thread calls it at a time.
+    /// Keeps the segment that contains an entry, so that pointers can refer to the entry. Returns
+    /// the segment and the entry's offset, or `None` if the segment is short or the operating
+    /// system cannot map it. Only one thread may call this at a time.
     pub fn keep(&self, group: GroupId, index: LogIndex) -> Option<(u64, u32)> {
         let (segment, offset) = self.log.position_of(group, index)?;
         if !self.files().by_segment.contains_key(&segment) {
@@ -101,8 +104,9 @@ impl<D: ValueDisk> ValueLog<D> {
         Some((segment, offset))
     }
 
-    /// Gives up a file that the log has dropped, and to which no record points, not even after a
-    /// crash. It is removed unless it `may_be_reused`. Returns whether it was removed.
+    /// Releases a file that the log has dropped and that no record points to, not even after a
+    /// crash. The file is removed unless `may_be_reused` is set and no reader holds it. Returns
+    /// whether the file was removed.
     pub fn release(&self, segment: u64, may_be_reused: bool) -> Result<bool, LogError> {
         let Some(mut file) = self.files().by_segment.get(&segment).cloned() else {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! Reads that follow pointers.
+//! Reads that resolve value pointers.
 
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
@@ -10,19 +10,22 @@ use flin_storage::ids::Timestamp;
 
 use super::Files;
 
-/// A longer value is requested from the disk at once, and not page by page.
+/// Values longer than this are prefetched from disk in one request instead of being faulted in page
+/// by page.
 const PAGED_BYTES_MAX: u32 = 8 << 10;
-/// A scan that meets two values in a block of this size requests the whole block.
+/// The read-ahead block size. A scan that finds two consecutive values in the same block prefetches
+/// the whole block.
 const READ_AHEAD_BYTES: u32 = 128 << 10;
 
-/// Shows stored rows as a node has them: all records have their values.
+/// A reader that presents the stored rows as they would appear on a node, with every pointer
+/// replaced by its value.
 pub(crate) struct Resolver<'a> {
     pub stored: &'a dyn Reader,
     pub files: &'a Files,
 }
 
 impl Files {
-    /// Appends the value of the record at `key` to `out`, and returns both.
+    /// Appends the value of the record at `key` to `out`, and returns the combined bytes.
     pub fn read(&self, key: &[u8], pointer: ValuePointer, mut out: Vec<u8>) -> Result<Bytes> {
         let ValuePointer { segment, offset, length, checksum } = pointer;
         let failed = |why: io::Error| {
@@ -37,9 +40,11 @@ impl Files {
         if u64::from(offset) + u64::from(length) > file.size_bytes() {
             return Err(damaged("its file is too short"));
         }
+
         if length > PAGED_BYTES_MAX {
             file.prefetch(offset, length);
         }
+
         let start = out.len();
         file.read(offset, length, &mut out).map_err(failed)?;
         if crc32fast::hash(&out[start..]) != checksum {
@@ -48,7 +53,7 @@ impl Files {
         Ok(out.into())
     }
 
-    /// Begins to read a block from the disk.
+    /// Starts reading a block from disk in the background.
     pub fn read_ahead(&self, (segment, block): (u64, u32)) {
         if let Some(file) = self.by_segment.get(&segment) {
             file.prefetch(block * READ_AHEAD_BYTES, READ_AHEAD_BYTES);
@@ -56,7 +61,7 @@ impl Files {
     }
 }
 
-/// The segment and the block in which a value begins.
+/// Returns the segment and the block in which a value starts.
 pub(crate) fn block_of(pointer: ValuePointer) -> (u64, u32) {
     (pointer.segment, pointer.offset / READ_AHEAD_BYTES)
 }
@@ -66,21 +71,24 @@ fn pointer_in(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
 }
 
 impl Resolver<'_> {
-    /// The value that the record at `key` has `now`. The outer `None`: the key has other rows too,
-    /// which takes a snapshot to read.
+    /// Returns the value of the record at `key` as of `now`. The outer `None` means that the key
+    /// has other rows too, so reading it requires a snapshot.
     pub fn plain_string(
         &self,
         key: &[u8],
         now: impl FnOnce() -> Timestamp,
     ) -> Result<Option<Option<Bytes>>> {
         let Some(mut row) = self.stored.get(key)? else { return Ok(Some(None)) };
-        let Some((header, start)) = RecordHeader::parse(&row).filter(|it| !it.0.has_elements())
+        let Some((header, start)) =
+            RecordHeader::parse(&row).filter(|parsed| !parsed.0.has_elements())
         else {
             return Ok(None);
         };
+
         if header.expires.is_some_and(|expires| expires <= now()) {
             return Ok(Some(None));
         }
+
         match ValuePointer::of(&row) {
             Some(pointer) => row = self.files.read(key, pointer, Vec::new())?,
             None => row.advance(start),
@@ -88,7 +96,7 @@ impl Resolver<'_> {
         Ok(Some(Some(row)))
     }
 
-    /// The `record` that has this `pointer`, with its value instead.
+    /// Returns a copy of `record` in which `pointer` is replaced by the value that it points to.
     fn resolve(&self, key: &[u8], record: &[u8], pointer: ValuePointer) -> Result<Bytes> {
         let (header, _) = RecordHeader::parse(record).expect("it has a pointer");
         let head =
@@ -104,12 +112,14 @@ impl Resolver<'_> {
         let mut result = Ok(());
         let mut last = None;
         let mut requested = None;
+
         scan(&mut |key, row| {
             let Some(pointer) = pointer_in(key, row) else { return visit(key, row) };
             let block = block_of(pointer);
             if last.replace(block) == Some(block) && requested.replace(block) != Some(block) {
                 self.files.read_ahead(block);
             }
+
             match self.resolve(key, row, pointer) {
                 Ok(record) => visit(key, &record),
                 Err(error) => {

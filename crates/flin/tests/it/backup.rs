@@ -1,4 +1,4 @@
-//! Backups of embedded databases, and those of clusters restored into one.
+//! Tests for backing up an embedded database and for restoring a cluster's backup into one.
 
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
     let open = |name| Flin::open(folder.path().join(name)).unwrap();
     let source = open("source");
     let backups = Backups::folder(folder.path().join("backups"));
+
     source.set("key", "before".repeat(1_000)).unwrap();
     let last_id = (0..20).map(|_| source.queue("jobs").push("job").unwrap()).max().unwrap();
     let leased = source.queue("jobs").take(Duration::from_secs(3_600)).unwrap().unwrap();
+
     let name = source.backup(&backups).unwrap();
     source.set("key", "after").unwrap();
     assert!(matches!(source.restore(&backups, None), Err(Error::Unusable(_))));
@@ -31,9 +33,12 @@ fn backup_of_a_cluster_is_restored() {
     let db = Flin::open(folder.path()).unwrap();
     db.restore(&Backups::folder(sample).encrypted("a passphrase for tests").unwrap(), None)
         .unwrap();
+
     assert_eq!(db.get("text").unwrap().unwrap(), "hello");
     assert_eq!(db.queue("jobs").lengths().unwrap().ready, 2);
-    // It has no rows of a later format, so a cluster at level 3 can still restore its backups.
+
+    // The database has no rows in a later format, so a cluster at feature level 3 can still restore
+    // its backups.
     let identity = std::fs::read_to_string(folder.path().join("identity")).unwrap();
     assert!(identity.contains("rows = 3\n"), "{identity}");
 }

@@ -1,5 +1,4 @@
-//! Tests of opening: one process at a time, directories that cannot be used, and directories that
-//! move.
+//! Tests for opening a database: exclusive access, unusable directories, and directories that move.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -20,6 +19,7 @@ fn database_can_be_open_only_once() {
     let refused = Flin::open(directory.path()).unwrap_err();
     assert!(matches!(&refused, Error::TryLater(_)), "{refused:?}");
     assert!(refused.to_string().contains("open already"), "{refused}");
+
     drop(db);
     handle.set("a", "1").unwrap();
     assert!(Flin::open(directory.path()).is_err(), "there is still a handle");
@@ -75,7 +75,7 @@ fn database_without_its_log_is_refused() {
     }
 }
 
-/// Long enough to need a new segment and a value file.
+/// A value size that is large enough to require a new segment and a value file.
 const LONG_VALUE_BYTES: usize = 400_000;
 
 fn write(db: &Flin, key: &str) {

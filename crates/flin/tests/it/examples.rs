@@ -1,4 +1,4 @@
-//! Runs the examples, which check their results themselves.
+//! Runs the examples, which check their own results.
 
 #[path = "../../examples/cache.rs"]
 mod cache;

@@ -1,4 +1,4 @@
-//! Runs the code of README.md and docs/build/embedded.md, which is here word for word.
+//! Runs the code in README.md and docs/build/embedded.md, which this file repeats verbatim.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn with_database(run: impl FnOnce(Flin, &Path) -> flin::Result<()>) {
     run(Flin::open(&path).unwrap(), &path).unwrap();
 }
 
-/// The text without indentation.
+/// Returns `text` with the indentation removed from each line.
 fn without_indentation(text: &str) -> String {
     text.lines().map(|line| line.trim().to_owned() + "\n").collect()
 }
@@ -132,12 +132,14 @@ fn queues_retry_and_keep_dead_letters() {
         let high = jobs.push_with("high", options.clone())?;
         assert_eq!(jobs.push_with("again", options)?, high);
         assert!(low < high);
+
         let first = jobs.take(Duration::from_secs(60))?.expect("there are two");
         assert_eq!(first.payload, "high");
         // The older names of `nack` and `ack`.
         assert!(jobs.give_back(&first, Duration::ZERO, "broken")?);
         assert!(!jobs.acknowledge(&first)?, "its lease has ended");
         assert_eq!(jobs.dead()?[0].reason.as_deref(), Some(&b"broken"[..]));
+
         drop((jobs, db));
         let jobs = Flin::open(path)?.queue("jobs");
         assert_eq!(jobs.redrive_some(10, "lost")?, 0);

@@ -1,4 +1,4 @@
-//! Integration tests of the library, in one binary.
+//! The library's integration tests, built as a single binary.
 
 #![allow(clippy::unwrap_used)]
 

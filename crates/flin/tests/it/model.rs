@@ -1,4 +1,4 @@
-//! Compares the database with a sorted map, while it is closed and opened again.
+//! Compares the database with a sorted map while it is repeatedly closed and reopened.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,11 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = || select(vec!["", "a", "a\0", "b", "b/1", "b/2", "c"]);
-    // These stay in the log.
+    // These values are long enough to stay in the log.
     let long = [("y", 4_096), ("z", 9_000)].map(|(text, count)| &*text.repeat(count).leak());
     let value = move || select(vec!["", "1", "41", "x", long[0], long[1]]);
     let maybe = move || prop::option::of(value());
+
     let step = prop_oneof![
         6 => (key(), value()).prop_map(|(key, value)| Step::Set(key, value)),
         2 => (key(), value()).prop_map(|(key, value)| Step::Insert(key, value)),
@@ -52,7 +53,7 @@ fn set(model: &mut Model, key: Key, value: Option<Key>) {
     }
 }
 
-/// Does one step with both, and compares the results.
+/// Applies one step to both the database and the model, and compares the results.
 fn step(db: &Flin, model: &mut Model, step: Step) {
     match step {
         Step::Set(key, value) => {
@@ -80,15 +81,15 @@ fn step(db: &Flin, model: &mut Model, step: Step) {
             }
         }
         Step::CompareAndSet(key, expected, new) => {
-            let there = model.get(key).cloned();
+            let current = model.get(key).cloned();
             match db.compare_and_set(key, expected, new).unwrap() {
                 Swap::Done => {
-                    assert_eq!(there.as_deref(), expected);
+                    assert_eq!(current.as_deref(), expected);
                     set(model, key, new);
                 }
                 Swap::Found(found) => {
-                    assert_ne!(there.as_deref(), expected);
-                    assert_eq!(found.as_deref(), there.as_ref().map(String::as_bytes));
+                    assert_ne!(current.as_deref(), expected);
+                    assert_eq!(found.as_deref(), current.as_ref().map(String::as_bytes));
                 }
             }
         }
@@ -129,6 +130,7 @@ proptest! {
         let directory = tempfile::tempdir().unwrap();
         let mut db = Some(Flin::open(directory.path()).unwrap());
         let mut model = Model::new();
+
         for next in steps {
             if let Step::Open = next {
                 drop(db.take());
@@ -138,6 +140,7 @@ proptest! {
             if !matches!(next, Step::Open) {
                 step(db, &mut model, next);
             }
+
             prop_assert_eq!(db.count().unwrap(), model.len() as u64);
             prop_assert_eq!(pairs(db.scan_prefix("")), model.clone().into_iter().collect::<Vec<_>>());
         }

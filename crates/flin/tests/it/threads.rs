@@ -1,4 +1,4 @@
-//! Tests with many threads on one database.
+//! Tests in which many threads share one database.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,6 +23,7 @@ fn concurrent_increments_are_all_counted() {
 fn compare_and_set_succeeds_for_one_thread_at_a_time() {
     let directory = tempfile::tempdir().unwrap();
     let db = Options::new().durability(Durability::Relaxed).open(directory.path()).unwrap();
+
     let add_one = || {
         let mut known = None;
         loop {
@@ -30,12 +31,13 @@ fn compare_and_set_succeeds_for_one_thread_at_a_time() {
             let next = (number + 1_i64).to_string();
             match db.compare_and_set("sum", known.as_deref(), Some(next)).unwrap() {
                 Swap::Done => return,
-                Swap::Found(there) => {
-                    known = there.map(|text| String::from_utf8(text.into()).unwrap());
+                Swap::Found(current) => {
+                    known = current.map(|text| String::from_utf8(text.into()).unwrap());
                 }
             }
         }
     };
+
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| (0..50).for_each(|_| add_one()));
@@ -48,6 +50,7 @@ fn compare_and_set_succeeds_for_one_thread_at_a_time() {
 fn readers_see_batches_atomically() {
     let directory = tempfile::tempdir().unwrap();
     let db = Options::new().durability(Durability::Relaxed).open(directory.path()).unwrap();
+
     thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for round in 0..2_000 {

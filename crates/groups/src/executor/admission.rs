@@ -1,4 +1,5 @@
-//! What a leader checks before it executes an operation: memory, disk space, and blocked clients.
+//! The checks that a leader performs before it executes an operation: memory, disk space and
+//! blocked clients.
 
 use std::slice;
 
@@ -12,29 +13,29 @@ use super::Executor;
 use crate::eviction_policy::CACHE_IS_FULL;
 use crate::routing::requests::RequestError;
 
-/// A removed row takes about 512 bytes until the engine has it, and the budget of large writes is a
-/// thirty-second of the memory. So a request that removes a row for so many bytes of that budget
-/// takes all memory.
+/// The number of bytes of the large-write budget per row that a request may remove. A removed row
+/// occupies about 512 bytes until the removal reaches the engine, and the budget is 1/32 of the
+/// node's memory. A request that removed rows at this ratio would therefore use all of the memory.
 const BUDGET_BYTES_PER_REMOVED_ROW: u64 = 512 / 32;
 
-/// The most bytes that one request writes, with room for their framing.
+/// The maximum number of bytes that one request may write, including an allowance for framing.
 const WRITE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (512 << 10);
 
-/// Admits the operations of the requests of one job.
+/// The admission checks for the operations in one request batch.
 pub(super) struct JobAdmission<'a> {
     executor: &'a Executor,
     group: GroupId,
     is_cache_full: bool,
-    /// What the running request has done so far.
+    /// The resources that the current request has used so far.
     request: RequestUsage,
-    /// The keys with blocked clients that earlier requests have pushed to. Those of transactions
-    /// do not count (ADR 38).
+    /// The keys with blocked clients that earlier requests have pushed to. Pushes inside
+    /// transactions are not included (docs/internals/execution.md).
     pushes: Vec<(PartitionId, Bytes)>,
 }
 
 #[derive(Default)]
 struct RequestUsage {
-    /// Its writes; those of a transaction count as one.
+    /// The number of writes. All writes in a transaction count as one.
     writes: u64,
     write_bytes: usize,
     removed_rows: u64,
@@ -42,10 +43,10 @@ struct RequestUsage {
     stop: Option<Stop>,
 }
 
-/// Why a request was stopped.
+/// The reason why a request was stopped.
 pub(super) enum Stop {
     Refused(RequestError),
-    /// It would overtake clients that are blocked at a key to which the job has pushed.
+    /// The request would overtake clients that are blocked on a key that the batch has pushed to.
     Yield,
 }
 
@@ -55,26 +56,27 @@ impl<'a> JobAdmission<'a> {
         JobAdmission { executor, group, is_cache_full, request, pushes }
     }
 
-    /// Ends a request that has run, and returns the number of its writes.
+    /// Finishes a request that ran successfully, and returns its number of writes.
     pub(super) fn accept(&mut self) -> u64 {
         let RequestUsage { writes, pushes, .. } = std::mem::take(&mut self.request);
         self.pushes.extend(pushes);
         writes
     }
 
-    /// Ends a request that was undone, and returns why if it was stopped here.
+    /// Finishes a request that was rolled back. Returns the reason if an admission check stopped
+    /// it.
     pub(super) fn discard(&mut self) -> Option<Stop> {
         std::mem::take(&mut self.request).stop
     }
 
-    /// The keys whose blocked clients the job has to wait for.
+    /// Returns the keys whose blocked clients must be served before the batch replies.
     pub(super) fn into_awaited(self) -> Vec<(PartitionId, Bytes)> {
         self.pushes
     }
 
-    /// Refuses the running request if it exceeds a limit with `write`.
+    /// Rejects the current request if `write` takes it over a limit.
     fn check(&self, write: &Write) -> Result<(), RequestError> {
-        // Its entry would fit into no message between nodes.
+        // The request's entry would not fit in a message between nodes.
         if self.request.write_bytes > WRITE_BYTES_MAX {
             return Err(too_large());
         }
@@ -94,7 +96,7 @@ impl Admission for JobAdmission<'_> {
             return Ok(());
         }
 
-        // Another push takes nothing away from the blocked clients.
+        // Allow further pushes, because they take nothing away from the blocked clients.
         let mut filled = Vec::new();
         if let Some(write) = write {
             write.each_filled(&mut |key, _| filled.push(key.clone()));
@@ -130,16 +132,17 @@ impl Admission for JobAdmission<'_> {
     }
 }
 
-/// Whether a full cache refuses `write`. It still takes a restore, and what nodes store for
-/// themselves, such as scripts and users.
+/// Returns whether a full cache must reject `write`. A full cache still accepts restores and the
+/// nodes' internal data, such as scripts and users.
 fn adds_to_cache(write: &Write) -> bool {
     let is_of_client = |key: &Bytes| Database::of(key) != Database::SYSTEM;
     write.grows()
         && match write {
             Write::Restore { .. } => false,
-            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => {
-                share.changes.iter().any(|it| it.record.is_some() && is_of_client(&it.key))
-            }
+            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => share
+                .changes
+                .iter()
+                .any(|change| change.record.is_some() && is_of_client(&change.key)),
             Write::Transaction { .. } => true,
             write => write.keys().iter().any(is_of_client),
         }
@@ -153,8 +156,8 @@ pub(super) fn too_large() -> RequestError {
 }
 
 impl Executor {
-    /// Refuses to remove so many `rows` if that would take all memory, on every replica and again
-    /// after each restart.
+    /// Rejects the removal of `rows` rows if it would exhaust the memory. That would happen on
+    /// every replica, and again after each restart.
     pub(super) fn check_removals(&self, rows: u64) -> Result<(), RequestError> {
         let executors = self.worker.executors.queues().len() as u64;
         let rows_max =
@@ -168,9 +171,9 @@ impl Executor {
         )))
     }
 
-    /// Refuses writes that add data while the cache is full, or the disk of a member of `group`
-    /// nearly so. A member that waits for a snapshot does not count: it gets no entries, and
-    /// refuses a snapshot that does not fit.
+    /// Rejects writes that add data if the cache is full or a member of `group` has a nearly full
+    /// disk. Members that are waiting for a snapshot are ignored, because they receive no entries
+    /// and reject any snapshot that does not fit.
     pub(super) fn check_space(
         &self,
         group: GroupId,

@@ -1,7 +1,7 @@
-//! Committed entries reach the engine, and their replies leave.
+//! Writes committed entries to the engine and sends their replies.
 //!
-//! A leader has the rows of its own entries already. A [follower](super::follower) computes them
-//! from the writes. Entries of all groups that wait are written in one batch.
+//! A leader already has the rows of its own entries, whereas a [follower](super::follower) computes
+//! them from the logged writes. The waiting entries of all groups are written in a single batch.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +30,8 @@ use crate::error::{Fatal, Result};
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
 
-/// How often an executor logs that a replica differs from its leader, since every later entry may
-/// differ too.
+/// The minimum interval between log messages about a replica that differs from its leader. The
+/// messages are rate-limited because every later entry may differ too.
 const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The committed entries of one group that are applied together.
@@ -41,14 +41,14 @@ pub(super) struct Commits {
     pub(super) waiters: Vec<(LogIndex, Vec<ChangeSender>)>,
 }
 
-/// Whether a log entry is a step of a hand-over.
+/// Returns whether a log entry is a handover step.
 pub(crate) fn is_step(group: GroupId, entry: &Entry) -> bool {
     group != GroupId::META && entry.kind == EntryKind::Command && Envelope::is_step(&entry.data)
 }
 
 impl Executor {
-    /// Applies committed entries of any number of groups, and sends their replies. A step of a
-    /// hand-over is written by itself.
+    /// Applies the committed entries of any number of groups and sends their replies. Each handover
+    /// step gets its own engine write.
     pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         while !commits.is_empty() {
             let groups: Vec<_> = commits.keys().copied().collect();
@@ -62,17 +62,20 @@ impl Executor {
         Ok(())
     }
 
-    /// Applies the entries before the first step of each group with one engine write, and defers
-    /// the others.
+    /// Applies each group's entries up to its first handover step in a single engine write, and
+    /// defers the remaining entries.
     fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         let mut effects = Effects::default();
         let mut has_published = false;
         let mut progress = Vec::with_capacity(commits.len());
+
         for (group, mut commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
             machine.defer_steps(group, &mut commits.entries);
             self.metrics.entries_applied.inc_by(commits.entries.len() as u64);
             machine.decide(&commits.entries, &mut effects);
+
+            // A leader already has the rows of its own entries. Other entries must be computed.
             let feeds = (&*self.worker.change_feeds, &*self.clock);
             let configurations = if commits.entries.is_empty() {
                 continue;
@@ -92,19 +95,24 @@ impl Executor {
                 has_published = true;
                 Vec::new()
             };
+
             let applied = machine.state.applied;
             progress.push((group, GroupProgress { applied, configurations, ownership: None }));
         }
+
         let Effects { mismatches, batch, changed, added, requests, changes } = effects;
         mismatches
             .into_iter()
             .for_each(|(partition, index)| self.report_mismatch(partition, index));
+
+        // Announce the new partition states to readers before the write, and publish them after it.
         let state = |(group, partition)| (partition, &self.groups[&group].partitions[&partition]);
         let changed: Vec<_> = changed.into_iter().map(state).collect();
         for (partition, state) in &changed {
             self.worker.partitions.of(*partition).announce(state);
         }
         self.write(batch)?;
+
         for (partition, state) in changed {
             self.worker.partitions.of(partition).publish(state);
             if let Some(feed) = self.worker.change_feeds.get(partition, &*self.clock) {
@@ -113,15 +121,18 @@ impl Executor {
         }
         self.publish_cluster();
 
-        // The worker looks at the progress in its next turn. Wake it only if work waits for that:
-        // the next configuration change, or entries that were executed after it saw this commit.
+        // The worker reads the progress in its next turn anyway. Wake it only if work depends on
+        // the progress: the next configuration change, or entries that were executed after the
+        // worker saw this commit.
         let wakes_worker = progress.iter().any(|(_, group)| !group.configurations.is_empty())
             || (has_published && self.progress.has_proposals());
         self.progress.record(progress);
         if wakes_worker {
             self.worker.tell(Input::Progress);
         }
-        // Wake blocked clients before replying, because a push returns only after they were served.
+
+        // Wake blocked clients before replying, because a push returns only after they have been
+        // served.
         self.worker.wait_queues.notify_added(added);
         let sink = self.worker.event_sink();
         requests.into_iter().for_each(|request| request.complete(sink));
@@ -129,7 +140,8 @@ impl Executor {
         Ok(())
     }
 
-    /// The node keeps running. The leader may be the wrong one, and then all its followers would
+    /// Reports that this replica computed a different result from its leader. The node keeps
+    /// running, because the leader may be the one at fault, in which case all its followers would
     /// stop.
     fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
         self.cluster_view.defects.note_difference();
@@ -154,16 +166,16 @@ impl Executor {
 }
 
 impl StateMachine {
-    /// Moves the first step of a hand-over among `entries`, and all that follows a step, to the
-    /// deferred ones.
+    /// Moves the first handover step in `entries`, and every entry that follows a step, to the
+    /// deferred entries.
     fn defer_steps(&mut self, group: GroupId, entries: &mut Vec<Entry>) {
         let first =
             entries.iter().position(|entry| !self.deferred.is_empty() || is_step(group, entry));
         self.deferred.extend(entries.drain(first.unwrap_or(entries.len())..));
     }
 
-    /// Decides the requests that wait for these indexes. If another leader has replaced a request's
-    /// entry, it has had no effect.
+    /// Resolves the requests that are waiting for these entries' indexes. A request whose entry was
+    /// replaced by another leader had no effect, and fails.
     pub(super) fn decide(&mut self, entries: &[Entry], effects: &mut Effects) {
         if self.leader.executed.is_empty() {
             return;
@@ -176,8 +188,8 @@ impl StateMachine {
         }
     }
 
-    /// Takes over the rows of entries that this executor has made. Returns how many keys have
-    /// expired in them.
+    /// Moves the rows of committed entries that this executor created into `effects`. Returns the
+    /// number of keys that expired in those entries.
     fn publish(
         &mut self,
         group: GroupId,
@@ -187,12 +199,13 @@ impl StateMachine {
     ) -> Result<u64> {
         let mut changed = Vec::new();
         let mut expired_keys = 0;
+
         for entry in entries {
-            let is_this = |own: &UncommittedEntry| {
+            let matches_entry = |own: &UncommittedEntry| {
                 (own.index, own.term, own.data_bytes, EntryKind::Command)
                     == (entry.index, entry.term, entry.data.len(), entry.kind)
             };
-            let Some(own) = self.leader.uncommitted.pop().filter(is_this) else {
+            let Some(own) = self.leader.uncommitted.pop().filter(matches_entry) else {
                 let what = "the leader has executed another one in its place".to_owned();
                 return Err(Fatal::Entry { group, index: entry.index, what });
             };
@@ -212,15 +225,19 @@ impl StateMachine {
                 self.partitions.insert(partition, state);
                 changed.push(partition);
             }
+
             effects.add_rows(own.batch);
             (self.state.applied, self.state.applied_term) = (own.index, own.term);
         }
+
+        // Save each changed partition's record once, however many entries changed it.
         changed.sort_unstable();
         changed.dedup();
         for partition in changed {
             self.partitions[&partition].save(partition, &mut effects.batch);
             effects.changed.push((group, partition));
         }
+
         self.state.save(group, &mut effects.batch);
         self.leader.uncommitted.release(self.state.applied);
         Ok(expired_keys)
@@ -238,6 +255,7 @@ fn apply_changes(
     let decode = |entry| decoder.decode(entry, |data| Change::decode(&data));
     let entries: Vec<_> = commits.entries.into_iter().map(decode).collect::<Result<_>>()?;
     let results = apply_cluster(state, cluster, &entries, batch);
+
     let mut waiters = commits.waiters.into_iter().peekable();
     for (entry, result) in entries.iter().zip(results) {
         let result = result.map_err(|rejected| RequestError::Refused(rejected.to_string()));

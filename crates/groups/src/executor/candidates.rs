@@ -1,9 +1,10 @@
-//! The keys of a Raft group that a full cache evicts next.
+//! Selects the keys that a full cache evicts next from a Raft group.
 //!
-//! As in Redis, they are the best of a sample, so no order of all keys has to be kept. A sample has
-//! the keys of one range of hashes, from all partitions of the group. The next one begins where the
-//! last has ended, like the hand of a clock. Keys that expire soonest come from the expiry indexes
-//! instead, and so do those with a time to live if there are few of them.
+//! As in Redis, the candidates are the best keys in a sample, so there is no need to keep all keys
+//! in order. A sample contains the keys in one hash range, from all of the group's partitions. Each
+//! sample starts where the previous one ended, like the hand of a clock. Policies that evict the
+//! keys that expire soonest use the expiry indexes instead. So do policies that evict only keys
+//! with a time to live, when there are few such keys.
 
 use std::ops::ControlFlow;
 use std::{iter, mem};
@@ -16,35 +17,38 @@ use flin_storage::ids::{PartitionId, Timestamp};
 use super::sample::{self, HASHES, LedPartition};
 use crate::eviction_policy::EvictionOrder;
 
-/// So many keys are looked at for each that is evicted.
+/// The number of keys sampled for each key that is evicted.
 const SAMPLED_PER_EVICTION: usize = 6;
-/// The keys of a sample: so many for each partition, which costs a seek, within these limits.
+/// The number of keys sampled per partition, each of which costs a seek. The total sample size is
+/// clamped to the two limits below.
 const SAMPLED_PER_PARTITION: usize = 32;
 const SAMPLED_MIN: usize = 1_024;
 const SAMPLED_MAX: usize = 8_192;
-/// The most memory of a sample, which only long keys reach.
+/// The maximum memory for a sample. Only long keys reach this limit.
 const SAMPLE_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Default)]
 pub(super) struct Candidates {
-    /// The best one is last.
+    /// The current candidates, with the best one last.
     best: Vec<Candidate>,
-    /// The hash at which the next sample begins.
+    /// The hash at which the next sample starts.
     hand: u64,
     /// How far the hand has moved since it last found a key.
     searched: u64,
-    /// Keys that expire earlier are among the best, or evicted. A scan would pass their tombstones.
+    /// The time from which the next scan of the expiry indexes starts. Keys that expire earlier are
+    /// already candidates or have been evicted, and a scan would have to skip their tombstones.
     expiries_from: Timestamp,
 }
 
 struct Candidate {
-    /// The least goes first: the expiry or the last use, and a random number.
+    /// The sort key, where the lowest is evicted first: the expiry time or last use, followed by a
+    /// random number.
     rank: (u64, u64),
     partition: PartitionId,
     key: Bytes,
 }
 
-/// Where and how candidates are looked for.
+/// The parameters of a search for candidates.
 pub(super) struct Search<'a> {
     pub(super) engine: &'a dyn Engine,
     pub(super) partitions: Vec<LedPartition<'a>>,
@@ -57,27 +61,29 @@ pub(super) struct Search<'a> {
 struct Sample {
     keys: Vec<Candidate>,
     bytes: usize,
-    /// A partition has more keys than the sample, which expire after this time but perhaps before
-    /// those of other partitions.
+    /// The expiry time up to which the sample is complete. Some partition has more keys that expire
+    /// after this time, but possibly before the keys sampled from other partitions.
     complete_until: Option<u64>,
 }
 
 impl Candidates {
-    /// The next key, with its [last use](Engine::last_use) if the order goes by that. One that was
-    /// used since it was sampled is passed over.
+    /// Returns the next key to evict, along with its [last use](Engine::last_use) if the policy
+    /// orders keys by use. Skips keys that have been used since they were sampled.
     pub(super) fn pop(&mut self, search: &Search<'_>) -> Option<(PartitionId, Bytes, Option<u64>)> {
         let goes_by_use = search.order == EvictionOrder::LeastRecentlyUsed;
         iter::from_fn(|| self.best.pop()).find_map(|Candidate { rank, partition, key }| {
             let last_use = goes_by_use.then(|| search.last_use(partition, &key));
-            last_use.is_none_or(|it| it <= rank.0).then_some((partition, key, last_use))
+            last_use.is_none_or(|used| used <= rank.0).then_some((partition, key, last_use))
         })
     }
 
-    /// Takes the keys of an entry that expire too soon for the next sample.
+    /// Adds the keys in an entry's `edits` as candidates if they expire too early for the next
+    /// sample to find them.
     pub(super) fn note(&mut self, edits: &[Edit]) {
         if self.expiries_from == Timestamp::default() {
             return;
         }
+
         for edit in edits {
             if let Edit::Record { key, value, .. } = edit
                 && let Some(expires) = indexes::expiry_of(&indexes::entry_of(value.as_deref()))
@@ -86,10 +92,11 @@ impl Candidates {
             {
                 let rank = (expires.0, 0);
                 let key = Bytes::copy_from_slice(key);
-                let at = self.best.partition_point(|candidate| candidate.rank > rank);
-                self.best.insert(at, Candidate { rank, partition, key });
+                let position = self.best.partition_point(|candidate| candidate.rank > rank);
+                self.best.insert(position, Candidate { rank, partition, key });
             }
         }
+
         let bytes: usize = self.best.iter().map(Candidate::bytes).sum();
         if self.best.len() > SAMPLED_MAX || bytes > SAMPLE_BYTES_MAX {
             self.forget(true);
@@ -100,8 +107,8 @@ impl Candidates {
         self.best.is_empty()
     }
 
-    /// Forgets what later keys may have made wrong: which expire soonest, and unless a search
-    /// `goes_on`, where it has found none.
+    /// Discards the knowledge that newer keys may have invalidated: which keys expire soonest and,
+    /// unless the search `goes_on`, which hash ranges had no candidates.
     pub(super) fn forget(&mut self, goes_on: bool) {
         if !goes_on {
             self.searched = 0;
@@ -115,10 +122,13 @@ impl Candidates {
     pub(super) fn refill(&mut self, search: &Search<'_>) -> Result<bool> {
         let count =
             (SAMPLED_PER_PARTITION * search.partitions.len()).clamp(SAMPLED_MIN, SAMPLED_MAX);
+
         let mut sample = match search.order {
             EvictionOrder::SoonestExpiry => Sample::default(),
             _ => self.sample_by_hash(search, count)?,
         };
+
+        // If few keys have a time to live, the expiry indexes find them more reliably.
         if !search.all_keys && sample.keys.len() < count / SAMPLED_PER_PARTITION {
             sample = search.sample_by_expiry(self.expiries_from, count)?;
             if sample.keys.is_empty() && mem::take(&mut self.expiries_from) != Timestamp::default()
@@ -127,12 +137,14 @@ impl Candidates {
             }
         }
 
+        // Keep the best keys of the sample, with the very best last.
         let Sample { mut keys, complete_until, .. } = sample;
         keys.sort_unstable_by_key(|candidate| candidate.rank);
         keys.truncate(keys.len().div_ceil(SAMPLED_PER_EVICTION));
         keys.retain(|candidate| complete_until.is_none_or(|last| candidate.rank.0 <= last));
         keys.reverse();
         self.best = keys;
+
         if let Some(worst) = self.best.first() {
             self.searched = 0;
             if search.order == EvictionOrder::SoonestExpiry {
@@ -142,10 +154,11 @@ impl Candidates {
         Ok(!self.best.is_empty() || (search.all_keys && self.searched < HASHES))
     }
 
-    /// The evictable ones among about `count` keys at the hand.
+    /// Samples about `count` keys, starting at the hand, and returns the evictable ones.
     fn sample_by_hash(&mut self, search: &Search<'_>, count: usize) -> Result<Sample> {
         let width = (HASHES / search.keys() * count as u64).min(HASHES);
-        // A short rest would be a small sample, whose best key may be in use.
+        // Always sample the full width. A short range at the end would give a small sample, whose
+        // best key might be in active use.
         let start = self.hand.min(HASHES - width);
         self.hand = (start + width) % HASHES;
         self.searched = self.searched.saturating_add(width);
@@ -164,7 +177,8 @@ impl Candidates {
 }
 
 impl Search<'_> {
-    /// About `count` keys: those of each partition that expire first, `from` that time on.
+    /// Samples about `count` keys: in each partition, the keys that expire first, starting at the
+    /// time `from`.
     fn sample_by_expiry(&self, from: Timestamp, count: usize) -> Result<Sample> {
         let mut sample = Sample::default();
         for &led in &self.partitions {
@@ -185,7 +199,7 @@ impl Search<'_> {
         Ok(sample)
     }
 
-    /// The number of all keys, but at least one.
+    /// Returns the total number of keys, or 1 if there are none.
     fn keys(&self) -> u64 {
         self.partitions.iter().map(|(_, state)| state.keys).sum::<u64>().max(1)
     }

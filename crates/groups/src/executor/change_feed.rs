@@ -1,8 +1,8 @@
-//! The keys that the last entries of a partition have written, for nodes whose clients cache values
-//! (ADR-0047).
+//! Tracks the keys that a partition's recent entries have written, for nodes whose clients cache
+//! values (docs/internals/execution.md).
 //!
-//! A feed exists only while a node asks for it. All of it may be lost at any time: the reply then
-//! says that any key may have changed.
+//! A feed exists only while some node is requesting it. Its contents may be lost at any time, in
+//! which case the reply says that any key may have changed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -16,19 +16,19 @@ use tokio::sync::watch;
 
 use crate::clock::Clock;
 
-/// The memory of all feeds together, and of one.
+/// The memory limits for all feeds combined and for a single feed.
 const ALL_BYTES_MAX: usize = 16 << 20;
 const FEED_BYTES_MAX: usize = 1 << 20;
-/// About the memory that a key takes besides its bytes.
+/// The approximate memory overhead per key.
 const KEY_OVERHEAD_BYTES: usize = 64;
-/// A feed ends this long after the last request.
+/// How long a feed is kept after its last request.
 const IDLE_MS: u64 = 10_000;
 
 /// The feeds of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeFeeds {
     feeds: Mutex<BTreeMap<PartitionId, Arc<ChangeFeed>>>,
-    /// Whether there is any feed, so that the executor need not take the lock otherwise.
+    /// Whether any feed exists. It lets the executor skip the lock when there are none.
     is_used: AtomicBool,
 }
 
@@ -36,11 +36,11 @@ pub(crate) struct ChangeFeeds {
 #[derive(Debug, Default)]
 pub(crate) struct ChangeFeed {
     window: Mutex<Window>,
-    /// The last entry that the engine has, as far as the feed has seen it.
+    /// The index of the last entry in the engine, as far as the feed knows.
     pub(crate) applied: watch::Sender<LogIndex>,
 }
 
-/// All keys of the entries with `after < index <= last`.
+/// All keys written by the entries with `after < index <= last`.
 #[derive(Debug, Default)]
 struct Window {
     after: LogIndex,
@@ -52,7 +52,7 @@ struct Window {
 }
 
 impl ChangeFeeds {
-    /// Begins the feed of `partition`, or keeps it for longer.
+    /// Starts the feed of `partition`, or extends its lifetime.
     pub(crate) fn request(&self, partition: PartitionId, now_ms: u64) -> Arc<ChangeFeed> {
         let mut feeds = lock(&self.feeds);
         let feed = feeds.entry(partition).or_default().clone();
@@ -64,12 +64,12 @@ impl ChangeFeeds {
         feed
     }
 
-    /// Whether any partition has a feed.
+    /// Returns whether any partition has a feed.
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Relaxed)
     }
 
-    /// The feed of `partition`, if a node still asks for it.
+    /// Returns the feed of `partition`, if some node is still requesting it.
     pub(crate) fn get(&self, partition: PartitionId, clock: &dyn Clock) -> Option<Arc<ChangeFeed>> {
         let mut feeds = self.is_used.load(Relaxed).then(|| lock(&self.feeds))?;
         let now_ms = clock.monotonic_ms();
@@ -83,8 +83,9 @@ impl ChangeFeeds {
 }
 
 impl ChangeFeed {
-    /// Adds the keys that an entry has changed: those that its writes name, those that transactions
-    /// have `installed`, and those that have expired. Without `written` any key may have changed.
+    /// Records the keys that an entry changed: the keys that its writes name, the keys that
+    /// transactions `installed`, and the keys that expired. If `written` is `None`, any key may
+    /// have changed.
     pub(crate) fn record(
         &self,
         index: LogIndex,
@@ -105,7 +106,8 @@ impl ChangeFeed {
         }
     }
 
-    /// The keys of the entries with `after < index <= last`; `None` unless all are known.
+    /// Returns the keys changed by the entries with `after < index <= last`, or `None` if the feed
+    /// does not have them all.
     pub(crate) fn keys(&self, after: LogIndex, last: LogIndex) -> Option<Vec<(LogIndex, Bytes)>> {
         if after == last {
             return Some(Vec::new());
@@ -119,7 +121,7 @@ impl ChangeFeed {
 
 impl Window {
     fn push(&mut self, index: LogIndex, key: &[u8]) {
-        // A slice would keep the whole entry in memory.
+        // Copy the key, because a slice would keep the whole entry in memory.
         self.keys.push_back((index, Bytes::copy_from_slice(key)));
         self.bytes += KEY_OVERHEAD_BYTES + key.len();
         while self.bytes > self.bytes_max
@@ -135,8 +137,8 @@ impl Window {
 mod tests {
     use super::*;
 
-    /// The number of keys after entry 4, in a feed that has seen entries with a key of so many
-    /// bytes, or with a flush.
+    /// Returns the number of keys after entry 4 in a feed that has recorded `entries`. Each entry
+    /// writes one key of the given length, or is a flush if the length is `None`.
     fn known_keys(entries: &[(u64, Option<usize>)], last: u64) -> Option<usize> {
         let feed = ChangeFeeds::default().request(PartitionId(1), 0);
         for (index, bytes) in entries {

@@ -1,4 +1,4 @@
-//! Decodes committed log entries into what the state machines apply.
+//! Decodes committed log entries into the form that the state machines apply.
 
 use std::error::Error;
 
@@ -13,25 +13,25 @@ use flin_storage::membership::Configuration;
 
 use crate::error::{Fatal, Result};
 
-/// Decodes the entries of a group in their order, and follows its configuration.
+/// A decoder that reads a group's entries in order and tracks the group's configuration.
 pub(super) struct EntryDecoder {
     group: GroupId,
     current: Configuration,
-    /// The index of each configuration change, with the configuration from there on.
+    /// The index of each configuration change, and the configuration that results from it.
     pub(super) configurations: Vec<(LogIndex, Configuration)>,
 }
 
 impl EntryDecoder {
-    /// Begins with the configuration before the first entry.
+    /// Creates a decoder that starts from the configuration in effect before the first entry.
     pub(super) fn new(group: GroupId, current: &Configuration) -> Self {
         EntryDecoder { group, current: current.clone(), configurations: Vec::new() }
     }
 
-    /// Decodes the next committed entry; `decode` decodes the commands of its group.
+    /// Decodes the next committed entry, using `decode` for the group's commands.
     ///
     /// # Errors
-    /// [`Fatal::Entry`] if this version cannot read it: skipping it would let this replica diverge
-    /// from the others.
+    /// Returns [`Fatal::Entry`] if this version cannot read the entry. Skipping it would make this
+    /// replica diverge from the others.
     pub(super) fn decode<C>(
         &mut self,
         Entry { index, term, kind, data }: Entry,
@@ -42,7 +42,7 @@ impl EntryDecoder {
         let content = match kind {
             EntryKind::Configuration => {
                 let change = configuration_change(&data).map_err(|error| unreadable(&error))?;
-                // A change that is not possible changes nothing, on all replicas alike.
+                // Every replica ignores an invalid change in the same way.
                 if let Ok(next) = self.current.after(&change) {
                     self.current = next;
                 }
@@ -51,7 +51,9 @@ impl EntryDecoder {
             }
             // A new leader's first entry.
             EntryKind::Command if data.is_empty() => Content::Nothing,
-            EntryKind::Command => Content::Command(decode(data).map_err(|it| unreadable(&it))?),
+            EntryKind::Command => {
+                Content::Command(decode(data).map_err(|error| unreadable(&error))?)
+            }
         };
         Ok(Committed { index, term, content })
     }
@@ -59,7 +61,7 @@ impl EntryDecoder {
 
 /// A command of a group that owns partitions.
 pub(super) enum Logged {
-    /// Below feature level 3.
+    /// A command without an envelope, as logged below feature level 3.
     Bare(Command),
     Envelope(Envelope),
 }

@@ -1,4 +1,4 @@
-//! What applying committed entries leads to.
+//! The effects of applying committed entries.
 
 use std::sync::Arc;
 
@@ -13,28 +13,30 @@ use super::task::ChangeSender;
 use crate::routing::requests::RequestError;
 use crate::wait::queue::AddedItems;
 
-/// The effects of some entries, in the order in which they are carried out.
+/// The effects of a sequence of entries. The fields are in the order in which the effects are
+/// carried out.
 #[derive(Default)]
 pub(super) struct Effects {
-    /// The sections that had another result here than on their leader.
+    /// The sections whose result on this node differed from the leader's result.
     pub mismatches: Vec<(PartitionId, LogIndex)>,
     pub batch: WriteBatch,
     /// The partitions whose records are in the batch.
     pub changed: Vec<(GroupId, PartitionId)>,
-    /// Keys that blocked clients may wait for.
+    /// The keys that blocked clients may be waiting on.
     pub added: Vec<AddedItems>,
     pub requests: Vec<ExecutedRequest>,
     pub changes: Vec<(ChangeSender, Result<(), RequestError>)>,
 }
 
-/// The change feed of a partition, and the keys that a command names, see [`ChangeFeed::record`].
+/// A partition's change feed and the keys that a command names. See [`ChangeFeed::record`].
 pub(super) struct FeedRecord {
     pub feed: Arc<ChangeFeed>,
     pub written: Option<Vec<Bytes>>,
 }
 
 impl Effects {
-    /// Adds rows behind the others, without a copy if they are the first.
+    /// Appends rows to the batch. If the batch is still empty, the rows are moved rather than
+    /// copied.
     pub(super) fn add_rows(&mut self, batch: WriteBatch) {
         match self.batch.edits.is_empty() {
             true => self.batch = batch,
@@ -42,8 +44,8 @@ impl Effects {
         }
     }
 
-    /// Passes on what the command at `index` of `partition` has done: to blocked clients, and to
-    /// its change feed if it has one.
+    /// Passes the effects of the command at `index` in `partition` on to blocked clients, and to
+    /// the partition's change feed if it has one.
     pub(super) fn add_command(
         &mut self,
         partition: PartitionId,

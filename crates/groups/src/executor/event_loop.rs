@@ -1,14 +1,14 @@
-//! Runs an executor as a task on the event loop of the clients' sockets.
+//! Runs an executor as a task on the event loop that serves the clients' sockets.
 //!
-//! A change of thread costs more than a write. On a shared loop the connections that are ready
-//! submit their requests one after the other, the executor runs them all, and its replies wake no
-//! thread. Only the Raft worker is on another thread, and it hears of whole entries.
+//! Switching threads costs more than a write. On a shared loop, the ready connections submit their
+//! requests one after another, the executor runs them all, and its replies do not need to wake a
+//! thread. Only the Raft worker runs on another thread, and it receives whole entries.
 //!
-//! All clients of the loop wait during a turn. So a turn that will probably take long *leaves the
-//! loop*: it keeps its thread, and another thread goes on with the sockets. That costs two changes
-//! of thread. The engine does the same when it has to wait for a drain. A single slow command after
-//! quick ones is not foreseen, nor is the first read of a disk that hangs. They hold up the loop,
-//! as they would hold up Redis.
+//! All clients on the loop wait while a turn runs. A turn that is likely to be slow therefore
+//! *leaves the loop*: it keeps the current thread, and another thread takes over the sockets. This
+//! costs two thread switches. The engine does the same when it has to wait for a flush. The
+//! executor cannot predict a single slow command after a series of fast ones, or the first read
+//! from a hung disk. These block the loop, just as they would block Redis.
 
 use std::time::Duration;
 
@@ -18,22 +18,23 @@ use super::task::Task;
 use crate::clock::{within, yield_now};
 use crate::error::Result;
 
-/// The most tasks whose entries are written in one batch.
+/// The maximum number of tasks whose entries are written in one batch.
 const TASKS_PER_TURN: usize = 256;
-/// How often an idle executor looks for requests that have waited too long.
+/// How often an idle executor checks for requests that have waited too long.
 const IDLE_TIME: Duration = Duration::from_secs(1);
-/// A turn of this length has met a slow disk or a backlog, and so will those of the next phase.
+/// The duration at which a turn counts as slow. Such a turn indicates a slow disk or a backlog, so
+/// the turns during the following `SLOW_PHASE_US` are expected to be slow too.
 const SLOW_TURN_US: u64 = 10_000;
 const SLOW_PHASE_US: u64 = 100_000;
-/// A turn that applies so many bytes of entries is slow.
+/// The number of entry bytes at which a turn is expected to be slow.
 const SLOW_TURN_BYTES: usize = 1 << 20;
 
-/// An executor as a task. That calls [`ExecutorLoop::turn`], and then [`ExecutorLoop::idle`] unless
-/// the executor [has more](ExecutorLoop::has_more) to do.
+/// An executor that runs as a task. The task calls [`ExecutorLoop::turn`], followed by
+/// [`ExecutorLoop::idle`] unless the executor [has more](ExecutorLoop::has_more) work to do.
 pub struct ExecutorLoop {
     executor: Executor,
     has_more: bool,
-    /// Until then all turns leave the loop.
+    /// The time until which all turns leave the loop.
     slow_until_us: u64,
 }
 
@@ -42,10 +43,10 @@ impl ExecutorLoop {
         ExecutorLoop { executor, has_more: false, slow_until_us: 0 }
     }
 
-    /// One turn. Returns false once the Raft worker has ended, and all its tasks are done.
+    /// Runs one turn. Returns false once the Raft worker has stopped and all its tasks are done.
     ///
     /// # Errors
-    /// [`Fatal`](crate::Fatal): the node has to stop.
+    /// Returns [`Fatal`](crate::Fatal) if the node must stop.
     pub fn turn(&mut self) -> Result<bool> {
         let executor = &mut self.executor;
         let work = executor.queue.take(TASKS_PER_TURN);
@@ -62,7 +63,7 @@ impl ExecutorLoop {
         Ok(!executor.queue.is_finished())
     }
 
-    /// Whether the last turn has left something to do.
+    /// Returns whether the last turn left work to do.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -70,18 +71,20 @@ impl ExecutorLoop {
     /// Waits until there may be something to do.
     pub async fn idle(&mut self) {
         let Executor { queue, clock, busy, .. } = &self.executor;
-        // A timer costs as much as a request, so there is none unless requests wait.
+        // A timer costs as much as a request, so set one only if requests are waiting.
         match busy.is_empty() {
             true => queue.woken().await,
             false => _ = within(&**clock, IDLE_TIME, queue.woken()).await,
         }
 
-        // The first request has woken it. The other connections that are ready add theirs first.
+        // The first request woke the executor. Yield so that other ready connections can submit
+        // their requests before the turn starts.
         yield_now().await;
     }
 }
 
-/// Whether `work` has many entries, or a task that is likely to read the disk.
+/// Returns whether `work` contains many bytes of entries, or a task that is likely to read from
+/// disk.
 fn may_be_slow(work: &Work) -> bool {
     let mut bytes = 0;
     work.tasks.iter().any(|task| match task {

@@ -1,13 +1,13 @@
-//! Where the executor reports keyspace events.
+//! The interface through which the executor reports keyspace events.
 
 use flin_data::event::KeyEvent;
 
-/// Receives the events of the requests that this node has executed, so that only one node reports
-/// each.
+/// Receives the events of requests that this node executed. Each event is therefore reported by
+/// only one node.
 pub trait EventSink: Send + Sync {
-    /// Whether events are wanted now.
+    /// Returns whether events are currently wanted.
     fn is_enabled(&self) -> bool;
 
-    /// Called once the changes can be read; must not block.
+    /// Delivers events once their changes are visible to reads. Must not block.
     fn notify(&self, events: Vec<KeyEvent>);
 }

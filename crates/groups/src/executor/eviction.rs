@@ -1,10 +1,11 @@
-//! Keeps a cluster that is used as a cache within its limit (ADR 67).
+//! Keeps a cluster that is used as a cache within its size limit (docs/internals/storage.md).
 //!
-//! Each sweep gives a group its [budget](Budget), by the sizes that the other groups have reported.
-//! Before the requests of an entry run, the leader evicts [candidates](super::candidates) in that
-//! entry until the group is at its target. It knows its own size exactly, so the group exceeds the
-//! target by one entry at most. If it finds nothing to evict, it tells the other groups, which then
-//! make room. If they cannot either, it refuses writes that add data.
+//! Each sweep gives a group a [budget](Budget) based on the sizes that the other groups have
+//! reported. Before it runs an entry's requests, the leader evicts [candidates](super::candidates)
+//! in the same entry until the group is back at its target size. The leader knows its own group's
+//! size exactly, so the group exceeds the target by at most one entry. If the leader finds nothing
+//! to evict, it tells the other groups, which evict more to compensate. If they cannot evict
+//! either, the leader rejects writes that add data.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -20,49 +21,50 @@ use super::candidates::{Candidates, Search};
 use super::{Executor, StateMachine};
 use crate::eviction_policy::{Budget, GroupSize};
 
-/// The most keys that one entry evicts, and the most samples that it takes. Requests wait
-/// meanwhile.
+/// The maximum numbers of keys evicted and samples taken in one entry. The limits bound how long
+/// requests wait.
 const EVICTED_MAX: usize = 2_048;
 const SAMPLES_MAX: usize = 8;
 
-/// What the leader of a group keeps for eviction.
+/// The eviction state of a group's leader.
 #[derive(Default)]
 pub(super) struct Eviction {
-    /// With the number of partitions that it is for: a split or a merge makes it wrong.
+    /// The budget, and the number of partitions for which it was computed. A split or merge
+    /// invalidates the budget.
     budget: Option<(Budget, usize)>,
-    /// The estimated bytes of one key, in the partitions whose bytes are not counted yet.
+    /// The estimated bytes per key in each partition whose bytes have not been counted yet.
     key_bytes: BTreeMap<PartitionId, u64>,
     pub(super) candidates: Candidates,
-    /// Whether a search has found that no key may be evicted. It is repeated at each sweep.
+    /// Whether a search found no key that may be evicted. Each sweep repeats the search.
     cannot_evict: bool,
-    /// The size of the group when requests last got a turn, and whether that was within the target.
+    /// The group's size when requests last ran, and whether that size was within the target.
     last_turn: Option<(u64, bool)>,
-    /// Whether a search has found no key, or only evicted ones, while some entries were not
-    /// committed.
+    /// Whether a search found no keys, or only keys that were already evicted, while some entries
+    /// were still uncommitted.
     awaits_commit: bool,
-    /// Whether the next entry has to evict even if no request waits.
+    /// Whether the next entry must evict keys even if no request is waiting.
     pub(super) is_due: bool,
-    /// Whether writes that add data are refused.
+    /// Whether writes that add data are rejected.
     pub(super) is_full: bool,
 }
 
-/// Why evicting has ended.
+/// The reason why eviction stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Evicted {
-    /// As far as is needed or possible.
+    /// As many keys were evicted as necessary or possible.
     Enough,
-    /// One entry takes no more.
+    /// The entry has reached its eviction limit.
     ForNow,
-    /// The same, and the last requests have added more than was evicted since. The next ones wait,
-    /// or they would outrun it.
+    /// The entry has reached its eviction limit, and the previous requests added more data than has
+    /// been evicted since. The next requests must wait, or they would outpace eviction.
     Behind,
-    /// A search sees only committed keys. Requests have to wait for the commit, or they could add
-    /// keys faster than it is repeated.
+    /// A search sees only committed keys, so requests must wait for the commit. Otherwise, they
+    /// could add keys faster than the search is repeated.
     UntilCommit,
 }
 
 impl Executor {
-    /// Sets the budget of `group`, and tells the others whether it can evict.
+    /// Sets the budget of `group`, and tells the other groups whether it can evict keys.
     pub(super) fn plan_eviction(&mut self, group: GroupId) -> Result<()> {
         let Some(policy) = self.eviction.filter(|_| self.may_execute(group)) else { return Ok(()) };
         let mut eviction = mem::take(self.eviction_of(group));
@@ -77,10 +79,13 @@ impl Executor {
         let budget = policy.budget(partitions.len() as u64, self.other_groups(group));
         eviction.budget = Some((budget, partitions.len()));
 
-        let sizes = partitions.iter().map(|(it, state)| (*it, (state.keys, state.data_bytes())));
+        let sizes = partitions
+            .iter()
+            .map(|(partition, state)| (*partition, (state.keys, state.data_bytes())));
         let bytes: u64 = sizes.map(|(partition, size)| eviction.bytes_of(partition, size)).sum();
         let is_too_large = bytes > budget.target_bytes;
         view.set_cannot_evict(group, eviction.cannot_evict);
+
         eviction.candidates.forget(is_too_large || eviction.cannot_evict);
         if eviction.cannot_evict
             && let Some(search) = eviction.search(self, &self.groups[&group])
@@ -94,7 +99,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Their sizes are added up by partition, so that none counts twice while it is handed over.
+    /// Returns the sizes of the other groups. The sizes are summed by partition, so that no
+    /// partition is counted twice during a handover.
     fn other_groups(&self, group: GroupId) -> Vec<GroupSize> {
         let view = &self.cluster_view;
         let mut others = BTreeMap::<GroupId, GroupSize>::new();
@@ -115,8 +121,8 @@ impl Executor {
 }
 
 impl Eviction {
-    /// Evicts keys in `entry` while its group is too large. `is_first` says whether all earlier
-    /// entries are committed.
+    /// Evicts keys in `entry` while the group is above its target size. `is_first` is true if all
+    /// earlier entries are committed.
     pub(super) fn run(
         &mut self,
         executor: &Executor,
@@ -125,21 +131,24 @@ impl Eviction {
     ) -> Result<Evicted> {
         let awaits_commit = mem::take(&mut self.awaits_commit) && !is_first;
         (self.is_due, self.is_full) = (false, false);
+
         let budget = self.budget.filter(|(_, partitions)| *partitions == machine.partitions.len());
         let Some((Budget { target_bytes, bytes_max }, _)) = budget else {
             return Ok(Evicted::Enough);
         };
+
         let mut bytes =
-            machine.partitions.keys().map(|it| self.bytes_of(*it, entry.size_of(*it))).sum();
+            machine.partitions.keys().map(|id| self.bytes_of(*id, entry.size_of(*id))).sum();
         if bytes <= target_bytes {
             self.last_turn = Some((bytes, true));
             return Ok(Evicted::Enough);
         }
 
-        // The requests that have crossed the target may have added keys that can be evicted.
+        // The requests that pushed the group over its target may have added evictable keys.
         let bytes_before = bytes;
         let (turn_bytes, was_within) = self.last_turn.unwrap_or((bytes, false));
         self.cannot_evict &= !was_within;
+
         let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
         let mut evicted = match &search {
             None => Evicted::Enough,
@@ -150,19 +159,22 @@ impl Eviction {
         };
         (self.is_due, self.awaits_commit) =
             (evicted == Evicted::ForNow, evicted == Evicted::UntilCommit);
+
+        // Hold requests back if eviction is making progress but has not caught up with them.
         if evicted == Evicted::ForNow && turn_bytes < bytes && bytes < bytes_before {
             evicted = Evicted::Behind;
         }
         let has_turn = matches!(evicted, Evicted::Enough | Evicted::ForNow);
         self.last_turn = Some((if has_turn { bytes } else { turn_bytes }, false));
-        // No write is refused for an estimate.
+
+        // Never reject writes based on an estimated size.
         self.is_full = (search.is_none() || self.cannot_evict)
             && bytes > bytes_max
             && self.key_bytes.is_empty();
         Ok(evicted)
     }
 
-    /// `None` if the policy evicts no key.
+    /// Returns the parameters for a candidate search, or `None` if the policy never evicts keys.
     fn search<'a>(&self, executor: &'a Executor, machine: &'a StateMachine) -> Option<Search<'a>> {
         let policy = executor.eviction?;
         let partitions = machine.partitions.iter().map(|(partition, state)| (*partition, state));
@@ -170,13 +182,13 @@ impl Eviction {
             engine: &*executor.engine,
             order: policy.order?,
             partitions: partitions.filter(|(_, state)| state.is_writable()).collect(),
-            // No key that was meant to stay is given up for an estimate.
+            // Never evict a key without a time to live based on an estimated size.
             all_keys: policy.all_keys && self.key_bytes.is_empty(),
             seed: executor.clock.now().0,
         })
     }
 
-    /// Evicts keys until the group's `bytes` are at the target.
+    /// Evicts keys until the group's size, `bytes`, is down to the target.
     fn evict(
         &mut self,
         executor: &Executor,
@@ -188,22 +200,27 @@ impl Eviction {
         let mut tried = 0;
         let mut samples = 0;
         let mut is_fruitless = false;
+
         while *bytes > target_bytes {
             if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
                 return Ok(Evicted::ForNow);
             }
+
             if let Some((partition, key, last_use)) = self.candidates.pop(search) {
                 let before = entry.size_of(partition);
                 let write = self.write_of(partition, key.clone(), search.all_keys);
                 if entry.admits(partition, &write) {
                     entry.write_all(partition, vec![write])?;
                 }
-                // Until the commit, the lookups of keys without a known use would add up, and
-                // displace the uses of keys that stay. Other keys take no more room, and their new
-                // use keeps them out of the next sample's best.
+
+                // Evicting a key looks it up, which records a use. For keys without a known use,
+                // these records would accumulate until the commit and displace the uses of keys
+                // that stay, so forget them. For other keys, the new use needs no extra space and
+                // keeps them from being candidates in the next sample.
                 if last_use == Some(0) {
                     search.forget_use(partition, &key);
                 }
+
                 let after = entry.size_of(partition);
                 executor.metrics.keys_evicted.inc_by(before.0 - after.0);
                 *bytes = (*bytes + self.bytes_of(partition, after))
@@ -212,7 +229,8 @@ impl Eviction {
                 continue;
             }
 
-            // After a sample of keys that are gone or locked, the next one would have the same.
+            // If a sample contained only deleted or locked keys, the next sample would contain the
+            // same keys.
             if is_fruitless || !executor.blocking.run(|| self.candidates.refill(search))? {
                 let is_committed = is_first && !entry.is_required();
                 self.cannot_evict = is_committed && !is_fruitless;
@@ -223,9 +241,9 @@ impl Eviction {
         Ok(Evicted::Enough)
     }
 
-    /// The write that evicts `key` if the policy still allows it. `Evict` does nothing in a
-    /// partition that has not counted its bytes, so that gets "expire now if you have a time to
-    /// live".
+    /// Returns the write that evicts `key`, provided that the policy still allows it. `Evict` has
+    /// no effect in a partition that has not counted its bytes yet, so in such a partition the
+    /// write expires the key immediately if it has a time to live.
     fn write_of(&self, partition: PartitionId, key: Bytes, all_keys: bool) -> Write {
         if self.key_bytes.contains_key(&partition) {
             Write::Expire { key, at: ExpireTime::At(0), condition: ExpireCondition::XxLt }
@@ -234,8 +252,9 @@ impl Eviction {
         }
     }
 
-    /// The bytes of a partition with this [size](OpenEntry::size_of).
+    /// Returns the actual or estimated bytes of a partition with the given
+    /// [size](OpenEntry::size_of).
     fn bytes_of(&self, partition: PartitionId, (keys, bytes): (u64, Option<u64>)) -> u64 {
-        bytes.unwrap_or_else(|| self.key_bytes.get(&partition).map_or(0, |each| each * keys))
+        bytes.unwrap_or_else(|| self.key_bytes.get(&partition).map_or(0, |per_key| per_key * keys))
     }
 }

@@ -1,4 +1,4 @@
-//! A leader runs the requests that wait, and makes an entry of their writes.
+//! Runs the waiting requests on a leader and turns their writes into a log entry.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -33,11 +33,11 @@ use crate::read::partitions::is_leased;
 use crate::routing::in_flight::{InFlightGuard, LARGE_BYTES};
 use crate::routing::requests::{ReplySender, RequestError};
 
-/// The largest request, with room for the smaller ones before it. A larger entry would fit into no
-/// message between nodes.
+/// The maximum size of an entry: the largest possible request, plus space for smaller requests
+/// before it. A larger entry would not fit in a message between nodes.
 const ENTRY_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
-/// An entry while requests run in it.
+/// The state of an entry while requests are being executed into it.
 struct Execution<'a> {
     executor: &'a Executor,
     group: GroupId,
@@ -51,12 +51,12 @@ struct Execution<'a> {
     eviction: &'a mut Eviction,
     executed: Vec<ExecutedRequest>,
     step: TransactionStep,
-    /// Whether an older large write of this executor waits for room.
+    /// Whether an older large write in this executor is waiting for memory.
     is_out_of_room: &'a Cell<bool>,
 }
 
 impl Executor {
-    /// Queues new requests at their groups, and refuses those that this node cannot take.
+    /// Queues new requests with their groups, and rejects requests that this node cannot execute.
     pub(super) fn admit(&mut self, requests: Vec<(GroupId, Request)>) {
         let since_ms = self.clock.monotonic_ms();
         for (group, request) in requests {
@@ -75,11 +75,13 @@ impl Executor {
         }
     }
 
-    /// Executes one entry in each group with requests. Returns whether a group could go on at once.
+    /// Executes one entry in each group that has requests. Returns whether any group could continue
+    /// immediately.
     pub(super) fn execute(&mut self) -> Result<bool> {
         let mut has_more = false;
         let mut wakes_worker = false;
         let now_ms = self.clock.monotonic_ms();
+
         // The group with the oldest request runs first. If a large write has to wait for memory,
         // later large writes wait behind it.
         let mut busy: Vec<_> = mem::take(&mut self.busy).into_iter().collect();
@@ -87,10 +89,13 @@ impl Executor {
         busy.sort_by_cached_key(|group| {
             Some(self.groups.get(group)?.leader.waiting.front()?.since_ms)
         });
+
         for group in busy {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
             let mut leader = mem::take(&mut machine.leader);
             leader.expire(now_ms);
+
+            // Execution starts only after the entries that precede the permit have been applied.
             let earlier = leader.uncommitted.len();
             let applied = machine.state.applied;
             if let Some(permit) = leader.permit.filter(|permit| applied >= permit.after)
@@ -100,22 +105,24 @@ impl Executor {
                 let execute = || self.execute_entry(group, &mut leader, permit, &is_out_of_room);
                 has_more |= self.queue.while_executing(execute)?;
             }
-            // Wake the worker only for the first uncommitted entry. It collects later ones when the
-            // earlier entry is committed.
+
+            // Wake the worker only for the first uncommitted entry. It picks up later entries when
+            // the earlier entry is committed.
             wakes_worker |= earlier == 0 && leader.uncommitted.len() > 0;
             if leader.has_work() || !leader.parked.is_empty() {
                 self.busy.insert(group);
             }
             self.groups.get_mut(&group).expect("it was there above").leader = leader;
         }
+
         if wakes_worker {
             self.worker.tell(Input::Progress);
         }
         Ok(has_more)
     }
 
-    /// Whether this node leads `group`, and all its replicas are known to read the entries of this
-    /// version.
+    /// Returns whether this node leads `group` and all of the group's replicas are known to
+    /// understand this version's entries.
     pub(super) fn may_execute(&self, group: GroupId) -> bool {
         self.groups.get(&group).is_some_and(|machine| {
             machine.leader.permit.is_some()
@@ -124,7 +131,7 @@ impl Executor {
         })
     }
 
-    /// Runs requests until an entry is full. Returns whether more of them could run.
+    /// Runs requests until the entry is full. Returns whether more requests could run immediately.
     fn execute_entry(
         &self,
         group: GroupId,
@@ -134,11 +141,14 @@ impl Executor {
     ) -> Result<bool> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
+
+        // Requests read the uncommitted rows of earlier entries, layered over the engine.
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
         let before =
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
+
         let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
         let level = self.cluster_view.topology().level_of_entries();
         let mut entry = OpenEntry::new(&reader, &before, level, self.clock.now());
@@ -168,9 +178,11 @@ impl Executor {
                 refuse_too_large(executed);
                 return Ok(has_more);
             }
+
             if is_active(Bug::PublishBeforeCommit) {
                 self.engine.write(batch.clone())?;
             }
+
             leader.eviction.candidates.note(&batch.edits);
             let data_bytes = data.len();
             self.progress.propose(Proposal { group, permit: permit.id, index, data, step });
@@ -188,11 +200,13 @@ impl Executor {
             executed.into_iter().for_each(|request| request.complete(None));
             return Ok(has_more);
         }
+
+        // A reply may depend on any uncommitted entry, so it waits for the last one to commit.
         leader.uncommitted.hold(executed.iter().map(ExecutedRequest::size_bytes).sum());
         match leader.uncommitted.last_index() {
             Some(last) => leader.executed.insert(last, term, executed),
-            // These requests wrote nothing and read only committed rows, so their replies can leave
-            // now.
+            // These requests wrote nothing and read only committed rows, so their replies can be
+            // sent immediately.
             None => executed.into_iter().for_each(|request| request.complete(None)),
         }
         Ok(has_more)
@@ -200,9 +214,10 @@ impl Executor {
 }
 
 impl Execution<'_> {
-    /// Removes expired and evicted keys, and runs waiting requests. Returns true if the next entry
-    /// could go on at once.
+    /// Removes expired keys, evicts keys, and runs waiting requests. Returns true if the next entry
+    /// could start immediately.
     fn fill(&mut self) -> Result<bool> {
+        // If removals filled the previous entry, skip them this time so that requests get a turn.
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
             match self.evict()? {
@@ -221,7 +236,7 @@ impl Execution<'_> {
             prefetched -= 1;
 
             let had_room = match request {
-                // A hand-over has moved the partition since the request was routed.
+                // A handover has moved the partition since the request was routed.
                 _ if !self.entry.has(request.partition()) => {
                     request.fail(&RequestError::NotLeader { leader: None });
                     continue;
@@ -235,18 +250,20 @@ impl Execution<'_> {
                 return Ok(false);
             }
         }
+
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
     }
 
-    /// Whether the next request has waited long enough for an eviction. One write, such as a
-    /// `COPY`, can add gigabytes.
+    /// Returns whether the next request has waited too long for eviction to catch up. The wait is
+    /// bounded because a single write, such as a `COPY`, can add gigabytes.
     fn has_waited_long(&self) -> bool {
         const EVICTION_WAIT_MS: u64 = 500;
         let now_ms = self.executor.clock.monotonic_ms();
-        self.waiting.front().is_some_and(|it| now_ms >= it.since_ms + EVICTION_WAIT_MS)
+        self.waiting.front().is_some_and(|next| now_ms >= next.since_ms + EVICTION_WAIT_MS)
     }
 
-    /// Prefetches the records of the next requests. Returns how many these are, at least one.
+    /// Prefetches the records of the next requests. Returns the number of requests that were
+    /// prefetched, which is at least 1.
     fn prefetch(&self) -> usize {
         let mut keys = Prefetch::new();
         let mut count = 0;
@@ -254,7 +271,8 @@ impl Execution<'_> {
             count += 1;
             match &waiting.request {
                 Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
-                // A large job may wait for memory during many turns, and each would visit its keys.
+                // Skip a large batch. It may wait many turns for memory, and every turn would visit
+                // its keys again.
                 Request::Job(large) if large.request_bytes > 2 * job::STEP_BYTES_MAX => break,
                 Request::Job(submitted) => {
                     let job = lock(&submitted.job);
@@ -262,6 +280,7 @@ impl Execution<'_> {
                 }
             }
         }
+
         keys.run(&*self.executor.engine);
         count
     }
@@ -270,7 +289,7 @@ impl Execution<'_> {
         while !self.entry.is_full()
             && let Some(partition) = self.expiring.partitions.pop_front()
         {
-            // A hand-over may have moved the partition since the sweep.
+            // A handover may have moved the partition since the sweep.
             if self.entry.has(partition) {
                 let write = Write::ExpireDue { limit: EXPIRED_PER_COMMAND };
                 let now_ms = self.executor.clock.monotonic_ms();
@@ -292,6 +311,7 @@ impl Execution<'_> {
         };
         self.expiring.has_filled_entry |= evicted == Evicted::ForNow && self.entry.is_full();
 
+        // Hold the eviction events until the commit, attached to a reply that has no receiver.
         let events = mem::take(&mut self.entry.event_log().events);
         if !events.is_empty()
             && let Some(memory) = self.reserve(0)
@@ -302,8 +322,8 @@ impl Execution<'_> {
         Ok(evicted)
     }
 
-    /// Returns false if the writes are large, and have to wait until other large ones are
-    /// committed.
+    /// Executes plain writes in the entry. Returns false if the writes are large and must wait for
+    /// other large writes to commit.
     fn run_writes(
         &mut self,
         partition: PartitionId,
@@ -324,6 +344,7 @@ impl Execution<'_> {
             drop(answer.send(Err(error)));
             return Ok(true);
         }
+
         let Some(memory) = self.reserve(writes.iter().map(Write::size_bytes).sum()) else {
             let request = Request::Writes { partition, writes, answer };
             self.waiting.push_front(WaitingRequest { request, since_ms });
@@ -339,21 +360,22 @@ impl Execution<'_> {
 
         if step != TransactionStep::None {
             self.step = step;
-            // This step of a transaction may have released locks, so the parked requests try again.
+            // This transaction step may have released locks, so retry the parked requests.
             self.parked.drain(..).rev().for_each(|parked| self.waiting.push_front(parked));
         }
         Ok(true)
     }
 
-    /// Runs the first requests of a job. Its sender submits the others again after their commit, so
-    /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
+    /// Runs as many of a batch's requests as possible. The sender resubmits the rest after the
+    /// commit, so that no request overtakes another. Returns false in the same case as
+    /// [`Execution::run_writes`].
     fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool> {
         let Some(memory) = self.reserve(submitted.request_bytes) else {
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
         };
 
-        // The jobs that wait are probably like this one.
+        // Reserve space for the queued batches too, assuming that they are about the same size.
         let mut job = lock(&submitted.job);
         let jobs = self.waiting.len() + 1;
         self.entry.reserve(job.count() * jobs, submitted.request_bytes * jobs);
@@ -371,8 +393,8 @@ impl Execution<'_> {
             None => self.park(Request::Job(submitted), since_ms),
             Some(ran) if ran.outcome.progress.done == 0 => submitted.end(Ok(ran.outcome)),
             Some(RanRequests { outcome, events, reply_bytes }) => {
-                // A job that only read needs proof that no other leader has written. Without a
-                // lease, the commit of an entry is that proof.
+                // A read-only batch needs proof that no other leader has written in the meantime.
+                // Without a lease, committing an entry provides that proof.
                 if !self.entry.is_required()
                     && !is_leased(&self.machine.lease, self.executor.clock.boot_us())
                 {
@@ -384,7 +406,8 @@ impl Execution<'_> {
         Ok(true)
     }
 
-    /// Runs requests until one cannot run now. Returns `None` if the first one has met a lock.
+    /// Runs requests until one of them cannot run yet. Returns `None` if the first request is
+    /// blocked by a lock.
     fn run_requests(
         &mut self,
         job: &mut dyn Job,
@@ -403,12 +426,13 @@ impl Execution<'_> {
         let mut reply_bytes = 0;
         let mut events = Vec::new();
         let partitioner = job.partitioner();
+
         while done < job.count()
             && self.entry.has(job.partition(done))
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::STEP_BYTES_MAX))
         {
-            // A panic must not stop the executor. The request runs again in a workspace, where only
-            // its batch fails.
+            // A panic must not stop the executor. The request is retried as an optimistic
+            // transaction, where a panic fails only its own batch.
             let partition = job.partition(done);
             let run = |transaction: &mut Transaction<'_>| {
                 let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
@@ -418,13 +442,14 @@ impl Execution<'_> {
 
             let traffic = &partitions.of(partition).traffic;
             traffic.sample(job, done);
+
             match result.map_err(|abort| (abort, admission.discard())) {
                 Ok(()) => match admission.accept() {
                     0 => traffic.add_reads(1),
                     writes => traffic.add_writes(writes),
                 },
-                // A workspace may still take it, because that keeps only the last write of each
-                // key.
+                // An optimistic transaction may still accept the request, because it keeps only the
+                // last write to each key.
                 Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.is_bulk() => {
                     is_declined = true;
                     break;
@@ -441,6 +466,7 @@ impl Execution<'_> {
                     break;
                 }
             }
+
             events.append(&mut self.entry.event_log().events);
             done += 1;
         }
@@ -451,8 +477,9 @@ impl Execution<'_> {
         Ok(Some(RanRequests { outcome, events, reply_bytes }))
     }
 
-    /// Whether the first request of `job` would have to be undone for a lock. A parked job is tried
-    /// after each step of any transaction, and undoing costs more than this look.
+    /// Returns whether the first request of `job` names a locked key and would have to be rolled
+    /// back. A parked batch is retried after every step of any transaction, and this check is
+    /// cheaper than a rollback.
     fn names_locked_key(&self, job: &dyn Job) -> bool {
         let mut is_locked = false;
         job.each_key(0, &mut |partition, key| {
@@ -461,7 +488,7 @@ impl Execution<'_> {
         is_locked
     }
 
-    /// The memory for requests of so many `bytes`. Large ones get it in the order of their arrival.
+    /// Reserves `bytes` of memory for requests. Large requests get their memory in arrival order.
     fn reserve(&self, bytes: usize) -> Option<InFlightGuard> {
         let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_room.get();
         let memory = may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten();
@@ -481,14 +508,15 @@ impl Execution<'_> {
     }
 }
 
-/// What the requests of a job have done in an entry.
+/// The result of running a batch's requests in an entry.
 struct RanRequests {
     outcome: JobOutcome,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
 }
 
-/// Ends the requests of an entry that is too large to be proposed. The last one has made it so.
+/// Fails the requests in an entry that is too large to propose. The last request exceeded the limit
+/// and is rejected, while the others can be retried.
 fn refuse_too_large(mut executed: Vec<ExecutedRequest>) {
     if let Some(last) = executed.pop() {
         last.fail(&too_large());

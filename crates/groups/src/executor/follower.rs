@@ -1,8 +1,8 @@
-//! Computes the rows of committed entries that another executor has made, and compares the result
+//! Computes the rows of committed entries that another executor created, and compares the result
 //! with the leader's.
 //!
-//! Many entries share a run, so a key that they all change is written once. A run ends only between
-//! two entries, because the engine must not get a part of one.
+//! Many entries are applied in one run, so a key that they all change is written only once. A run
+//! always ends on an entry boundary, because the engine must never receive part of an entry.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,13 @@ use crate::error::{Fatal, Result};
 use crate::prefetch::Prefetch;
 use crate::read::partitions::Partitions;
 
-/// A run ends with the entry that brings its part of the log to this size.
+/// The number of log bytes after which a run ends. The entry that reaches the limit is still
+/// included.
 const RUN_LOG_BYTES: usize = 2 << 20;
-/// About what a short write of one key takes in the log.
+/// The approximate size in the log of a short write to one key.
 const WRITE_BYTES: usize = 128;
 
-/// A group while its entries are applied.
+/// The context for applying a group's entries.
 pub(super) struct Follower<'a> {
     pub engine: &'a dyn Engine,
     pub blocking: Blocking,
@@ -43,8 +44,8 @@ pub(super) struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    /// Applies `entries`, none of which is a step of a hand-over, and returns the configurations
-    /// that they lead to. The rows of the last run are left in the effects, unless it is full.
+    /// Applies `entries`, which must not include a handover step, and returns the resulting
+    /// configurations. The rows of the last run are left in the effects, unless that run is full.
     pub fn apply(mut self, entries: Vec<Entry>) -> Result<Vec<(LogIndex, Configuration)>> {
         let mut decoder = EntryDecoder::new(self.group, &self.state.configuration);
         let log_bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
@@ -64,8 +65,8 @@ impl Follower<'_> {
     }
 
     fn finish(&mut self, run: Apply<'_>, is_last: bool) -> Result<()> {
-        // The next run reads these rows from the engine. They have their own applied index, and no
-        // reply was sent yet.
+        // Write the rows now if another run follows, because it reads them from the engine. This is
+        // safe because the rows include their own applied index and no reply has been sent yet.
         let writes_now = !is_last || run.is_full();
 
         let mut batch = WriteBatch::default();
@@ -100,7 +101,7 @@ impl Follower<'_> {
             }
         };
 
-        // Below feature level 3 the whole entry belongs to the only partition of its group.
+        // Below feature level 3, the whole entry belongs to the group's only partition.
         let partition = self.group.first_partition().filter(|_| !self.state.is_separate);
         let (partition, writes) = match (partition, &content) {
             (Some(partition), Content::Command(command)) => (partition, &command.writes[..]),
@@ -108,6 +109,7 @@ impl Follower<'_> {
             (None, Content::Command(_)) => return Err(self.unreadable("it names no partition")),
             (None, _) => return Ok(()),
         };
+
         let record = self.prepare(run, partition, index, writes)?;
         run.entry(partition, FeatureLevel::FIRST, Committed { index, term, content })?;
         let command = run.take_effects(partition);
@@ -119,7 +121,9 @@ impl Follower<'_> {
         self.state.is_separate |= !envelope.sections.is_empty();
         let mut sections = envelope.sections.iter();
         let mut decoded = Vec::new();
+
         while sections.len() > 0 {
+            // Decode a few sections ahead, so that their records can be prefetched together.
             let mut prefetch = Prefetch::new();
             while !prefetch.has_enough()
                 && let Some(section) = sections.next()
@@ -144,7 +148,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Makes `run` ready for the `writes` at `index` of `partition`, which has to be its next one.
+    /// Prepares `run` for the `writes` at `index` in `partition`. `index` must be the partition's
+    /// next index.
     fn prepare(
         &self,
         run: &mut Apply<'_>,
@@ -157,12 +162,14 @@ impl Follower<'_> {
                 "it has a section of partition {partition}, which its group does not own"
             )));
         };
+
         let applied = state.applied;
         if applied.next() != index {
             return Err(self.unreadable(format!(
                 "it has section {index} of partition {partition}, which is at {applied}"
             )));
         }
+
         if run.state(partition).is_none() {
             run.add(partition, state.clone());
         }
@@ -173,7 +180,7 @@ impl Follower<'_> {
         Ok(feed.map(|feed| FeedRecord { feed, written: Write::written_keys(writes) }))
     }
 
-    /// The error for the entry that is being applied.
+    /// Returns the fatal error for the entry that is being applied.
     fn unreadable(&self, what: impl ToString) -> Fatal {
         Fatal::Entry { group: self.group, index: self.state.applied, what: what.to_string() }
     }

@@ -1,4 +1,4 @@
-//! A [job](crate::Job) on its way through an executor.
+//! The state of a [request batch](crate::Job) as it passes through an executor.
 
 use std::sync::OnceLock;
 
@@ -12,33 +12,35 @@ use crate::job::{JobProgress, SharedJob};
 use crate::read::partitions::Partitions;
 use crate::routing::requests::RequestError;
 
-/// A job, and who waits for it.
+/// A request batch and the channel for its outcome.
 pub(crate) struct SubmittedJob {
     pub(crate) job: SharedJob,
-    /// The partition of its first request.
+    /// The partition of the batch's first request.
     pub(crate) partition: PartitionId,
     /// See [`Job::request_bytes`](crate::Job::request_bytes).
     pub(crate) request_bytes: usize,
-    /// The replies to reads of other groups that its first request has needed.
+    /// The replies to reads from other Raft groups that the first request needed in earlier
+    /// attempts.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
     pub(crate) answer: oneshot::Sender<Result<JobOutcome, RequestError>>,
 }
 
-/// How a job has left the executor.
+/// The outcome of a batch's pass through the executor.
 #[derive(Debug, Default)]
 pub(crate) struct JobOutcome {
     pub(crate) progress: JobProgress,
-    /// The next request needs the reply to this read of another group.
+    /// A read from another Raft group that the next request needs before it can run.
     pub(crate) needed: Option<Box<(PartitionId, Read)>>,
-    /// The keys at which blocked clients may take what the job has pushed, before it replies.
+    /// The keys that the batch pushed to and that have blocked clients. Those clients may take the
+    /// pushed items before the batch replies.
     pub(crate) awaited: Vec<(PartitionId, Bytes)>,
 }
 
-/// The partitions of other groups as a job reads them, without waiting.
+/// A batch's non-blocking view of the partitions in other Raft groups.
 pub(super) struct OtherPartitions<'a> {
     pub(super) fetched: &'a [(PartitionId, Read, Reply)],
     pub(super) partitions: &'a Partitions,
-    /// The read for which it would have had to wait.
+    /// The read that could not be served without waiting.
     pub(super) needed: OnceLock<(PartitionId, Read)>,
 }
 

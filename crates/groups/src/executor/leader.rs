@@ -1,5 +1,5 @@
-//! What an executor keeps of a group that this node leads or has led: requests before they run, and
-//! replies after that.
+//! The executor's state for a group that this node leads or has led: requests that are waiting to
+//! run, and replies that are waiting for a commit.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -19,46 +19,48 @@ use crate::raft::pending::Pending;
 use crate::routing::in_flight::InFlightGuard;
 use crate::routing::requests::{ReplySender, RequestError};
 
-/// How long a request waits to be executed. A transaction whose coordinator has failed loses its
-/// locks sooner.
+/// The maximum time that a request waits to be executed. A transaction whose coordinator has failed
+/// loses its locks before this time is up.
 const WAIT_MS: u64 = 7_000;
 
 #[derive(Default)]
 pub(super) struct Leader {
-    /// The right to make entries. Without a permit no request waits, and no rows are uncommitted.
+    /// The permission to create entries. Without a permit, there are no waiting requests and no
+    /// uncommitted rows.
     pub(super) permit: Option<Permit>,
-    /// Requests that have not run yet, the oldest first.
+    /// The requests that have not run yet, oldest first.
     pub(super) waiting: VecDeque<WaitingRequest>,
-    /// Requests that have met the lock of a transaction. Nothing of them is logged.
+    /// The requests that are blocked by a transaction's lock. None of their writes have been
+    /// logged.
     pub(super) parked: Vec<WaitingRequest>,
     pub(super) expiring: Expiring,
     pub(super) eviction: Eviction,
     pub(super) uncommitted: Uncommitted,
-    /// The requests that have run, by the entry whose commit they wait for.
+    /// The requests that have run, keyed by the entry whose commit they are waiting for.
     pub(super) executed: Pending<ExecutedRequest>,
 }
 
-/// The partitions in which a sweep has found expired keys. They do not queue with the requests,
-/// which would then wait for all of them: removing the keys takes seconds when millions expire
-/// together. They take turns with the requests instead.
+/// The partitions in which a sweep found expired keys. Removing the keys takes seconds when
+/// millions expire together, and requests would wait for all of that if they shared a queue with
+/// the removals. Removals and requests take turns instead.
 #[derive(Default)]
 pub(super) struct Expiring {
     pub(super) partitions: VecDeque<PartitionId>,
-    /// Whether they, or evicted keys, have filled the last entry.
+    /// Whether expired or evicted keys filled the previous entry.
     pub(super) has_filled_entry: bool,
 }
 
 pub(super) struct WaitingRequest {
     pub(super) request: Request,
-    /// When it came, by the monotonic clock.
+    /// The monotonic time at which the request arrived.
     pub(super) since_ms: u64,
 }
 
-/// A request that has run, with everything that must not leave before the commit.
+/// A request that has run, along with everything that must be held back until the commit.
 pub(super) struct ExecutedRequest {
     pub(super) events: Vec<KeyEvent>,
     pub(super) reply: HeldReply,
-    /// Counts large writes until their commit.
+    /// The memory reservation that accounts for large writes until they are committed.
     pub(super) _memory: InFlightGuard,
 }
 
@@ -68,12 +70,12 @@ pub(super) enum HeldReply {
 }
 
 impl Leader {
-    /// Whether there is something to put into an entry.
+    /// Returns whether there is anything to put into an entry.
     pub(super) fn has_work(&self) -> bool {
         !self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due
     }
 
-    /// Ends the permit. The entries after `proposed` will never be in the log.
+    /// Revokes the permit. The entries after `proposed` will never reach the log.
     pub(super) fn revoke(&mut self, proposed: LogIndex, error: &RequestError) {
         let Some(permit) = self.permit.take() else { return };
         self.uncommitted.clear();
@@ -83,8 +85,8 @@ impl Leader {
         self.fail_waiting(error);
     }
 
-    /// Ends all requests. This replica will not see the entries of those that have run, for the
-    /// reason `unknown`.
+    /// Fails all requests. This replica will never learn the outcome of the requests that have
+    /// already run, and `unknown` gives the reason.
     pub(super) fn give_up(&mut self, unknown: &str) {
         for request in self.executed.skip(LogIndex(u64::MAX - 1)) {
             request.fail(&RequestError::Unknown(unknown.into()));
@@ -98,23 +100,24 @@ impl Leader {
         all.for_each(|waiting| waiting.request.fail(error));
     }
 
-    /// Refuses the requests that have waited too long at `now_ms`.
+    /// Rejects the requests that have waited too long as of `now_ms`.
     pub(super) fn expire(&mut self, now_ms: u64) {
         let is_overdue = |waiting: &WaitingRequest| now_ms >= waiting.since_ms + WAIT_MS;
         for parked in self.parked.extract_if(.., |parked| is_overdue(parked)) {
             parked.request.fail(&RequestError::TryLater(Refusal::Locked.to_string()));
         }
+
         while self.waiting.front().is_some_and(is_overdue)
             && let Some(waiting) = self.waiting.pop_front()
         {
-            let words = "the partition is overloaded: earlier writes are not committed yet";
-            waiting.request.fail(&RequestError::TryLater(words.into()));
+            let message = "the partition is overloaded: earlier writes are not committed yet";
+            waiting.request.fail(&RequestError::TryLater(message.into()));
         }
     }
 }
 
 impl ExecutedRequest {
-    /// The approximate memory of the request without its writes.
+    /// Returns the approximate memory used by the request, excluding its writes.
     pub(super) fn size_bytes(&self) -> usize {
         match &self.reply {
             HeldReply::Writes { replies, .. } => replies.iter().map(Reply::value_bytes).sum(),
@@ -122,13 +125,13 @@ impl ExecutedRequest {
         }
     }
 
-    /// Sends the reply. Call this once every entry that the request has read from is committed and
-    /// in the engine.
+    /// Sends the reply. Call this only after every entry that the request read from is committed
+    /// and written to the engine.
     pub(super) fn complete(self, sink: Option<&dyn EventSink>) {
         if let Some(sink) = sink.filter(|_| !self.events.is_empty()) {
             sink.notify(self.events);
         }
-        // The client may be gone: its write took effect all the same.
+        // The client may have disconnected, but its write has taken effect regardless.
         match self.reply {
             HeldReply::Writes { answer, replies } => drop(answer.send(Ok(replies))),
             HeldReply::Job { submitted, outcome, .. } => {

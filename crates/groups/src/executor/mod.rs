@@ -1,14 +1,14 @@
-//! The executor: a task that runs the requests of some Raft groups, and owns their state machines.
+//! The executor is a task that runs the requests of some Raft groups and owns their state machines.
 //!
 //! # The problem
 //!
-//! Raft agrees on the order of log entries. The usual design proposes a request, and runs it after
-//! its commit. That is slow for scripts: a script decides what to write by what it reads, so each
-//! script would wait for the commit of the one before it.
+//! Raft establishes the order of log entries. The usual design proposes a request and runs it once
+//! it is committed. That is slow for scripts: what a script writes depends on what it reads, so
+//! each script would have to wait for the previous one to commit.
 //!
-//! A leader therefore *executes first and replies after the commit*. It runs each request at once,
-//! logs the writes that the request has made, and holds the reply back. Followers apply these
-//! writes, and never run a script.
+//! A leader therefore *executes first and replies after the commit*. It runs each request
+//! immediately, logs the writes that the request made, and holds back the reply. Followers apply
+//! those writes and never run scripts.
 //!
 //! ```text
 //!            requests                  entries 8, 9                 messages
@@ -21,55 +21,57 @@
 //!  rows up to entry 7     in the engine: reads, snapshots and backups see these
 //! ```
 //!
-//! In each turn the executor takes the [tasks](task) of the Raft worker, [applies](apply) the
-//! committed entries, and answers [reads]. It then [executes](execute) the waiting requests into
-//! one new entry for each group that this node leads. A group that is far behind [gets several
-//! turns](turn_budget) for its entries. It shares an [event loop](event_loop) with the clients'
-//! sockets.
+//! In each turn, the executor takes the Raft worker's [tasks](task), [applies](apply) the committed
+//! entries, and serves [reads]. It then [executes](execute) the waiting requests, creating one new
+//! entry for each group that this node leads. If a group is far behind, its entries are [spread
+//! over several turns](turn_budget). The executor shares an [event loop](event_loop) with the
+//! clients' sockets.
 //!
 //! # An example
 //!
-//! The key `n` is 5, and entry 7 is the last one.
+//! The key `n` has the value 5, and entry 7 is the last entry in the log.
 //!
-//! 1. A client sends `INCR n`. The executor reads 5 from the engine, puts the write into entry 8,
-//!    and holds the reply `6`.
-//! 2. A script increments `n` too. It reads 6 from the [uncommitted] rows. Its write goes into
-//!    entry 9, and its reply waits.
-//! 3. A `GET n` reads the engine and returns 5. That is linearizable, because neither write has
-//!    been acknowledged.
-//! 4. Entry 8 is committed. The executor moves its rows into the engine, and sends the reply `6`.
-//!    Entry 9 follows.
+//! 1. A client sends `INCR n`. The executor reads 5 from the engine, adds the write to entry 8, and
+//!    holds back the reply `6`.
+//! 2. A script also increments `n`. It reads 6 from the [uncommitted] rows. Its write goes into
+//!    entry 9, and its reply is held back too.
+//! 3. A `GET n` reads from the engine and returns 5. This is linearizable, because neither write
+//!    has been acknowledged.
+//! 4. Entry 8 is committed. The executor moves the entry's rows into the engine and sends the reply
+//!    `6`. Entry 9 is handled in the same way.
 //!
-//! # Jobs
+//! # Request batches
 //!
-//! The requests of one client's pipeline arrive together, as a [`Job`](crate::Job). The executor
-//! runs them in their order, each as a transaction that it can undo, and [checks](admission) each
-//! operation first. It stops before a request that cannot run in this entry, and replies with the
-//! number that are done. The sender submits the rest again, so no request overtakes another. Only a
-//! job whose first request meets a lock is parked here. The steps of commits and restores come as
-//! plain writes of one partition.
+//! The requests in one client's pipeline arrive together as a request batch ([`Job`](crate::Job)).
+//! The executor runs them in order, each as a transaction that it can roll back, and
+//! [checks](admission) every operation before it runs. It stops at the first request that cannot
+//! run in the current entry, and replies with the number of completed requests. The sender then
+//! resubmits the rest, so no request overtakes another. A batch is parked in the executor only if
+//! its first request is blocked by a lock. The steps of commits and restores arrive as plain writes
+//! to one partition.
 //!
 //! # Permits
 //!
-//! The rows of entry 9 are correct only if entry 8 precedes it in the log. So the Raft worker gives
-//! the executor a [`Permit`](task::Permit) to make the entries after a certain index. The worker
-//! revokes the permit when the leadership ends, or when it needs the next index for another entry.
-//! The executor then drops its uncommitted rows. A request whose entry was not yet proposed has had
-//! no effect, and its sender tries again. The reply of a proposed entry waits until the log has
-//! decided its index.
+//! The rows of entry 9 are correct only if entry 8 precedes it in the log. The Raft worker
+//! therefore gives the executor a [`Permit`](task::Permit) to create the entries that follow a
+//! given index. The worker revokes the permit when the node loses leadership, or when it needs the
+//! next index for another entry. The executor then drops its uncommitted rows. If a request's entry
+//! had not been proposed yet, the request had no effect and its sender retries it. If the entry had
+//! been proposed, the reply waits until an entry is committed at that index.
 //!
 //! # Invariants
 //!
-//! - **Nothing uncommitted leaves the executor.** Replies, events and published messages wait for
-//!   the commit of every entry that their request has read from, also if the request wrote nothing.
-//! - **The effects of an entry and its index are in one engine batch.** The engine has no
-//!   write-ahead log, because the Raft log is one. If a crash could separate the two, an `INCR`
-//!   would count twice or never.
-//! - **A client gets its reply after that batch is written**, so it can read its write at once.
+//! - **Nothing uncommitted leaves the executor.** Replies, events and published messages wait until
+//!   every entry that their request read from is committed, even if the request wrote nothing.
+//! - **An entry's effects and its index are written in one engine batch.** The engine has no
+//!   write-ahead log, because the Raft log serves as one. If a crash could separate the two, an
+//!   `INCR` would be applied twice or not at all.
+//! - **A client receives its reply only after that batch is written**, so it can read its own write
+//!   immediately.
 //!
-//! The executor does not run requests that use keys of several groups or outlast their time slice.
-//! It undoes them, and their sender runs them as [optimistic transactions](crate::transaction).
-//! ADR-0051 and ADR-0059 have the alternatives.
+//! The executor does not run requests that use keys from several groups or exceed their time slice.
+//! It rolls them back, and their sender runs them as [optimistic transactions](crate::transaction).
+//! docs/internals/execution.md discusses the alternatives.
 
 mod admission;
 pub(crate) mod apply;
@@ -122,53 +124,53 @@ use crate::read::lease::Lease;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 
-/// The state machines of some groups of a node.
+/// An executor, which owns the state machines of some of a node's groups.
 pub(crate) struct Executor {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) queue: Arc<ExecutorQueue>,
-    /// Runs what would hold up its event loop.
+    /// The runner for work that would block the executor's event loop.
     pub(crate) blocking: Blocking,
-    /// What the worker learns of this executor.
+    /// The progress that this executor reports to the worker.
     pub(crate) progress: Arc<ExecutorProgress>,
     pub(crate) worker: Groups,
     pub(crate) metrics: RaftMetrics,
-    /// The state of the meta group, if this executor has that group.
+    /// The meta group's state, if that group belongs to this executor.
     pub(crate) cluster: Option<ClusterState>,
     pub(crate) groups: BTreeMap<GroupId, StateMachine>,
-    /// The groups with requests that wait.
+    /// The groups that have waiting requests.
     pub(crate) busy: BTreeSet<GroupId>,
-    /// Where among the partitions the next estimates of sizes begin.
+    /// The position in the list of partitions at which the next round of size estimates starts.
     pub(crate) next_estimate: usize,
-    /// No digest mismatch is logged before this time of the monotonic clock.
+    /// The earliest monotonic time at which another digest mismatch may be logged.
     pub(crate) next_mismatch_log_ms: u64,
-    /// The limit and the policy of a cache.
+    /// The size limit and eviction policy, if the cluster is used as a cache.
     pub(crate) eviction: Option<EvictionPolicy>,
-    /// The bytes of values that were read and not sent to clients yet.
+    /// The bytes of values that have been read but not sent to clients yet.
     pub(crate) unsent_replies: InFlightBytes,
-    /// The bytes of large writes that are executed and not committed yet.
+    /// The bytes of large writes that have been executed but not committed yet.
     pub(crate) uncommitted_writes: InFlightBytes,
 }
 
-/// The state machine of one group, and what waits for it.
+/// One group's state machine, and the work that is waiting for it.
 pub(crate) struct StateMachine {
-    /// The group's record as of the last committed entry that the engine has.
+    /// The group's record as of the last committed entry in the engine.
     state: GroupState,
-    /// The records of the partitions that it serves, as of that entry.
+    /// The records of the partitions that the group serves, as of the same entry.
     partitions: BTreeMap<PartitionId, PartitionState>,
     lease: Arc<Lease>,
-    /// A step of a hand-over that has to wait, and the entries after it. Members wait only while a
-    /// snapshot is installed; a replica that waits for good was removed from its group, and gets no
-    /// more entries.
+    /// A handover step that cannot be applied yet, followed by the entries after it. A member of
+    /// the group waits only while a snapshot is being installed. A replica that waits forever has
+    /// been removed from its group and receives no more entries.
     deferred: Vec<Entry>,
     waiting_reads: Vec<WaitingReads>,
     leader: Leader,
 }
 
 impl Executor {
-    /// Runs tasks, and executes one entry in each group that can. Returns whether there may be more
-    /// to do.
+    /// Runs the tasks, then executes one entry in each group that is able to. Returns whether there
+    /// may be more work to do.
     pub(crate) fn turn(&mut self, work: Work) -> Result<bool> {
         let Work { tasks, requests, has_more_tasks } = work;
         self.run_tasks(tasks)?;
@@ -178,14 +180,15 @@ impl Executor {
         Ok(has_more_tasks || has_more_requests)
     }
 
-    /// Runs some tasks: first everything that was committed, then the reads.
+    /// Runs the given tasks. Committed entries are applied first, and reads are served last.
     fn run_tasks(&mut self, tasks: Vec<Task>) -> Result<()> {
         let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
         let mut reads = Vec::new();
         let mut bytes = 0;
         let last_sweep = tasks.iter().rposition(|task| matches!(task, Task::Sweep { .. }));
         let upkeep = tasks.iter().any(|task| matches!(task, Task::Sweep { with_upkeep: true, .. }));
-        for (at, task) in tasks.into_iter().enumerate() {
+
+        for (position, task) in tasks.into_iter().enumerate() {
             match task {
                 Task::Commit { group, entries, waiters } => {
                     bytes += self.progress.backlog.bytes_of(&entries);
@@ -225,21 +228,25 @@ impl Executor {
                     let _ = done.send(());
                     self.worker.tell(Input::Progress);
                 }
-                Task::Sweep { groups, .. } if Some(at) == last_sweep => {
+                Task::Sweep { groups, .. } if Some(position) == last_sweep => {
                     self.sweep(&groups, upkeep)?
                 }
-                // Sweeps pile up while the executor is busy, and the last one does the work of all.
+                // Sweeps pile up while the executor is busy, and the last sweep covers them all.
                 Task::Sweep { .. } => {}
             }
         }
+
         self.apply_and_read(commits)?;
+
+        // If the backlog was full, the worker may be waiting for it to shrink.
         if bytes > 0 && self.progress.backlog.remove(bytes) {
             self.worker.tell(Input::Progress);
         }
+
         reads.into_iter().try_for_each(|(group, reads)| self.read(group, reads))
     }
 
-    /// Applies committed entries, and answers the reads that waited for them.
+    /// Applies committed entries, then serves the reads that were waiting for them.
     fn apply_and_read(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         let groups: Vec<GroupId> = commits.keys().copied().collect();
         self.apply(commits)?;
@@ -255,7 +262,8 @@ impl Executor {
     }
 }
 
-/// However an executor ends, the worker and its requests stop waiting for it.
+/// Ensures that the worker and queued requests stop waiting for the executor, no matter how it
+/// exits.
 impl Drop for Executor {
     fn drop(&mut self) {
         self.queue.abandon();

@@ -1,5 +1,6 @@
-//! Changes which partitions a replica has: by a step of a [hand-over](crate::handover), or by its
-//! removal. A snapshot ends its state machine, and begins another.
+//! Changes the partitions that a replica owns, either through a [handover](crate::handover) step or
+//! by removing the replica. Installing a snapshot drops the replica's state machine and starts a
+//! new one.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -25,8 +26,8 @@ use crate::read::lease::Lease;
 type Records = BTreeMap<PartitionId, PartitionState>;
 
 impl Executor {
-    /// Begins to apply the entries of a group, whose partitions the engine has. One that has
-    /// discarded its data gets no state machine: its entries are dropped, and it serves nothing.
+    /// Starts applying the entries of a group whose partitions are in the engine. A group that has
+    /// discarded its data gets no state machine, so its entries are dropped and it serves nothing.
     pub(crate) fn add_group(
         &mut self,
         group: GroupId,
@@ -36,6 +37,7 @@ impl Executor {
         if state.needed_snapshot.is_some() {
             return Ok(());
         }
+
         let mut partitions = BTreeMap::new();
         for partition in &state.ownership.partitions {
             let record = PartitionState::load(&*self.engine, *partition)?.ok_or_else(|| {
@@ -45,26 +47,29 @@ impl Executor {
             self.worker.partitions.of(*partition).serve(group, &lease, &record);
             partitions.insert(*partition, record);
         }
+
         let (waiting_reads, leader, deferred) = Default::default();
         let machine = StateMachine { state, partitions, lease, deferred, waiting_reads, leader };
         self.groups.insert(group, machine);
         Ok(())
     }
 
-    /// Applies the step at which the entries of `group` have stopped, and returns those after it.
-    /// `None` if there is no step, or if it has to wait until another replica of this node has
-    /// frozen its partitions.
+    /// Applies the handover step at which the entries of `group` were deferred, and returns the
+    /// entries after it. Returns `None` if there is no step, or if the step must wait for another
+    /// replica on this node to freeze its partitions.
     pub(super) fn apply_step(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>> {
         let Some(machine) = self.groups.get(&group) else { return Ok(None) };
         let Some(Entry { index, term, data, .. }) = machine.deferred.first().cloned() else {
             return Ok(None);
         };
+
         let step = Envelope::decode(data)
             .map_err(|error| Fatal::Entry { group, index, what: error.to_string() })?
             .step;
         let step = step.expect("only a step defers entries");
         let ownership = machine.state.ownership.after(&step, &machine.state.configuration);
 
+        // Hold the ownership lock from this check until the engine write is done.
         let local = self.worker.ownership.clone();
         let mut table = local.lock();
         let Some(mut gained) = self.gained(&table, group, &step, &ownership)? else {
@@ -73,6 +78,7 @@ impl Executor {
         if is_active(Bug::AdoptIndexOfTarget) {
             gained.values_mut().for_each(|record| record.applied = index);
         }
+
         let machine = self.groups.get_mut(&group).expect("it was there above");
         let mut batch = WriteBatch::default();
         let frozen = machine.change_owners(&ownership, gained.clone(), &mut batch);
@@ -80,6 +86,7 @@ impl Executor {
         (machine.state.ownership, machine.state.is_separate) = (ownership.clone(), true);
         machine.state.save(group, &mut batch);
 
+        // Stop serving frozen partitions before the write, and serve gained ones only after it.
         for partition in frozen.iter().filter(|_| !is_active(Bug::ReadFrozenPartitions)) {
             self.worker.partitions.of(*partition).release();
         }
@@ -96,6 +103,7 @@ impl Executor {
         let mut entries = mem::take(&mut machine.deferred);
         machine.decide(&[entries.remove(0)], &mut Effects::default());
         self.metrics.entries_applied.inc();
+
         let ownership = Some((index, ownership));
         let progress = GroupProgress { applied: index, configurations: Vec::new(), ownership };
         self.progress.record([(group, progress)]);
@@ -103,8 +111,8 @@ impl Executor {
         Ok(Some(entries))
     }
 
-    /// The records of the partitions that `group` gains by `step`; `None` unless all are frozen for
-    /// it, and free.
+    /// Returns the records of the partitions that `group` gains through `step`. Returns `None`
+    /// unless all of them are frozen for this step and not in use by another replica.
     fn gained(
         &self,
         table: &OwnershipTable,
@@ -114,6 +122,7 @@ impl Executor {
     ) -> Result<Option<Records>> {
         let before = &self.groups[&group].state.ownership.partitions;
         let mut gained = BTreeMap::new();
+
         for partition in after.partitions.difference(before) {
             match PartitionState::load(&*self.engine, *partition)? {
                 Some(record @ PartitionState { owner: Owner::Frozen { epoch, .. }, .. })
@@ -123,7 +132,8 @@ impl Executor {
                     let owner = Owner::Listed { epoch };
                     gained.insert(*partition, PartitionState { owner, ..record });
                 }
-                // This node has confirmed the freeze, and keeps a frozen partition for its target.
+                // This node confirmed the freeze, and nodes keep a frozen partition for its target,
+                // so the partition must have been lost.
                 None if !table.is_listed(*partition) => {
                     return Err(Fatal::LostPartition { group, partition: *partition });
                 }
@@ -141,14 +151,14 @@ impl Executor {
         table.collect_garbage(&*self.engine, &mut batch)?;
         self.engine.write_at_once(batch)?;
         if group == GroupId::META {
-            // From now on this node gets the meta state from members of the meta group.
+            // From now on, this node receives the meta state from the members of the meta group.
             self.cluster = None;
         }
         Ok(())
     }
 
-    /// Stops applying the entries of `group`, and serving its partitions. Writes that wait for an
-    /// entry end for the reason `unknown`.
+    /// Stops applying the entries of `group` and serving its partitions. Writes that are waiting
+    /// for an entry fail with an unknown outcome, and `unknown` gives the reason.
     pub(super) fn release_group(&mut self, group: GroupId, unknown: &str) {
         self.progress.clear(group);
         let Some(mut machine) = self.groups.remove(&group) else { return };
@@ -160,8 +170,8 @@ impl Executor {
 }
 
 impl StateMachine {
-    /// Brings the records of the partitions in line with `after`, and adds those that change to
-    /// `out`. Returns the partitions that are frozen now.
+    /// Updates the partition records to match `after`, and adds the changed records to `out`.
+    /// Returns the partitions that have just been frozen.
     fn change_owners(
         &mut self,
         after: &Ownership,
@@ -177,10 +187,14 @@ impl StateMachine {
                 lost.push(*partition);
             }
         }
-        for (partition, record) in self.partitions.iter_mut().filter(|(_, it)| !it.is_separate()) {
+
+        for (partition, record) in
+            self.partitions.iter_mut().filter(|(_, state)| !state.is_separate())
+        {
             record.separate();
             record.save(*partition, out);
         }
+
         gained.iter().for_each(|(partition, record)| record.save(*partition, out));
         self.partitions.append(&mut gained);
         lost

@@ -1,5 +1,5 @@
-//! What the executors tell the worker, without either of them waiting for the other: how far they
-//! have applied, and new entries.
+//! Passes applied indexes and new entries from the executors to the worker, without either side
+//! waiting for the other.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -15,33 +15,35 @@ use flin_storage::membership::Configuration;
 
 use crate::raft::flow_control::ApplyBacklog;
 
-/// The progress of every group that applied something since the worker last took it.
+/// The progress of every group that has applied entries since the worker last collected it.
 pub(crate) struct ExecutorProgress {
-    /// What is left to apply.
+    /// The entries that have yet to be applied.
     pub(crate) backlog: ApplyBacklog,
     groups: Mutex<BTreeMap<GroupId, GroupProgress>>,
-    /// Whether `groups` may hold something, so that the worker need not take the lock each time it
-    /// looks.
+    /// Whether `groups` may be non-empty. It lets the worker skip the lock when nothing has
+    /// changed.
     is_changed: AtomicBool,
-    /// Each group's [uncommitted entries](crate::executor) are limited, and so are these.
+    /// The entries that are waiting to be proposed. The list is bounded because each group's
+    /// [uncommitted entries](crate::executor) are bounded.
     proposals: Mutex<Vec<Proposal>>,
 }
 
-/// An entry that an executor has made.
+/// An entry that an executor has created.
 pub(crate) struct Proposal {
     pub(crate) group: GroupId,
-    /// The id of its [`Permit`](crate::executor::task::Permit).
+    /// The id of the [`Permit`](crate::executor::task::Permit) under which the entry was created.
     pub(crate) permit: u64,
     pub(crate) index: LogIndex,
     pub(crate) data: Bytes,
     pub(crate) step: TransactionStep,
 }
 
-/// The last step of an optimistic transaction among some writes.
+/// The last step of an optimistic transaction in a sequence of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransactionStep {
     None,
-    /// One of several partitions prepares, so `Finish` follows at once.
+    /// The prepare step of a transaction with several partitions, which `Finish` follows
+    /// immediately.
     Prepare,
     Other,
 }
@@ -60,15 +62,15 @@ impl TransactionStep {
     }
 }
 
-/// What one group has applied since the worker last looked.
+/// The progress that one group has made since the worker last collected it.
 #[derive(Default)]
 pub(crate) struct GroupProgress {
     /// The last index applied.
     pub(crate) applied: LogIndex,
-    /// The configuration changes among the applied entries, in order, each with the configuration
-    /// it led to.
+    /// The configuration changes among the applied entries, in order, each with the resulting
+    /// configuration.
     pub(crate) configurations: Vec<(LogIndex, Configuration)>,
-    /// The last step of a hand-over among them, with what it led to.
+    /// The index of the last handover step among the applied entries, and the resulting ownership.
     pub(crate) ownership: Option<(LogIndex, Ownership)>,
 }
 
@@ -91,7 +93,7 @@ impl ExecutorProgress {
         mem::take(&mut *self.proposals.lock().expect(POISON))
     }
 
-    /// Takes what was recorded since the last call.
+    /// Takes the progress recorded since the last call.
     pub(crate) fn take(&self) -> BTreeMap<GroupId, GroupProgress> {
         if !self.is_changed.swap(false, Acquire) {
             return BTreeMap::new();
@@ -99,7 +101,7 @@ impl ExecutorProgress {
         mem::take(&mut *self.groups.lock().expect(POISON))
     }
 
-    /// Adds the progress of some groups.
+    /// Records the progress of some groups.
     pub(crate) fn record(&self, progress: impl IntoIterator<Item = (GroupId, GroupProgress)>) {
         let mut groups = self.groups.lock().expect(POISON);
         for (group, GroupProgress { applied, configurations, ownership }) in progress {

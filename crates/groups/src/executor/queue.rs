@@ -1,8 +1,9 @@
-//! What waits for the executors of a node. Each has a queue, and each group belongs to one of them.
+//! The work queues of a node's executors. Each executor has one queue, and each group belongs to
+//! one executor.
 //!
-//! A change of thread costs more than a write. So adding a task wakes no thread: the worker
-//! [wakes](Executors::wake) an executor once for all tasks of a round, and lets those of followers
-//! gather for a moment.
+//! Switching threads costs more than a write, so adding a task does not wake a thread. Instead, the
+//! worker [wakes](Executors::wake) an executor once for all tasks in a round, and lets followers'
+//! tasks accumulate briefly.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -20,15 +21,15 @@ use crate::executor::turn_budget::take_turn;
 use crate::raft::flow_control::BACKLOG_ENTRIES_MAX;
 use crate::routing::requests::RequestError;
 
-/// The worker blocks while so many tasks wait. That is room for a full backlog, and for what is
-/// committed or read meanwhile.
+/// The number of queued tasks at which the worker blocks. It leaves space for a full backlog, plus
+/// the commits and reads that arrive in the meantime.
 const TASKS_MAX: usize = 4 * BACKLOG_ENTRIES_MAX as usize;
-/// Requests beyond this are refused.
+/// The maximum number of queued requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 16_384;
-/// Entries that no request waits for gather this long before they are applied.
+/// How long entries that no request is waiting for may accumulate before they are applied.
 const GATHER_MS: u64 = 20;
 
-/// The queues of all executors. Clones share them.
+/// The queues of all executors. Clones share the same queues.
 #[derive(Clone)]
 pub(crate) struct Executors(Arc<[Arc<ExecutorQueue>]>);
 
@@ -36,14 +37,14 @@ pub(crate) struct Executors(Arc<[Arc<ExecutorQueue>]>);
 #[derive(Default)]
 pub(crate) struct ExecutorQueue {
     content: Mutex<Content>,
-    /// Notified when a full queue has room again.
+    /// The condition variable that is notified when a full queue has free capacity again.
     room: Condvar,
     wakes: Notify,
     turns: AtomicU64,
     is_executing: AtomicBool,
 }
 
-/// What an executor takes for one turn.
+/// The work that an executor takes for one turn.
 pub(crate) struct Work {
     pub(super) tasks: Vec<Task>,
     pub(super) requests: Vec<(GroupId, Request)>,
@@ -54,16 +55,16 @@ pub(crate) struct Work {
 struct Content {
     tasks: VecDeque<Task>,
     requests: Vec<(GroupId, Request)>,
-    /// When the executor has to be woken for its tasks, by the monotonic clock.
+    /// The monotonic time at which the executor must be woken to run its tasks.
     wake_at_ms: Option<u64>,
-    /// Whether the worker or the executor has ended.
+    /// Whether the worker or the executor has stopped.
     is_closed: bool,
-    /// In a simulation: the entries that were pushed to be applied.
+    /// The entries that have been queued to be applied. They are recorded only in simulations.
     committed: Option<Vec<(GroupId, Entry)>>,
 }
 
 impl Executors {
-    /// The queues of `count` executors, at least one.
+    /// Creates the queues for `count` executors, or for one executor if `count` is 0.
     pub(crate) fn new(count: usize) -> Self {
         Executors((0..count.max(1)).map(|_| Arc::default()).collect())
     }
@@ -72,7 +73,7 @@ impl Executors {
         &self.0
     }
 
-    /// The number of the executor that has `group`.
+    /// Returns the index of the executor that owns `group`.
     pub(crate) fn number_of(&self, group: GroupId) -> usize {
         usize::from(group.0) % self.0.len()
     }
@@ -81,21 +82,21 @@ impl Executors {
         &self.0[self.number_of(group)]
     }
 
-    /// Adds a task of `group`, and blocks while the queue is full. An executor never waits for the
+    /// Adds a task for `group`, blocking while the queue is full. An executor never waits for the
     /// worker, so the two cannot deadlock.
     pub(crate) fn push(&self, group: GroupId, task: Task) -> Result<()> {
         self.of(group).push(task, 0)
     }
 
-    /// As [`Executors::push`], for a task that may wait a moment after `now_ms`.
+    /// Adds a task like [`Executors::push`], but allows it to wait briefly after `now_ms`.
     pub(crate) fn push_lazily(&self, group: GroupId, task: Task, now_ms: u64) -> Result<()> {
         self.of(group).push(task, now_ms + GATHER_MS)
     }
 
-    /// Adds a task that can be left out: it is dropped when the queue is full.
+    /// Adds an optional task, which is dropped if the queue is full.
     pub(crate) fn try_push(&self, group: GroupId, task: Task) {
         if self.of(group).content().tasks.len() < TASKS_MAX {
-            // Only the worker adds tasks, so there is still room.
+            // Only the worker adds tasks, so the queue cannot have filled up since the check.
             let _ = self.push(group, task);
         }
     }
@@ -110,13 +111,15 @@ impl Executors {
         }
     }
 
-    /// Adds a request and wakes its executor. Without room it ends in [`RequestError::TryLater`].
+    /// Adds a request and wakes its executor. If the queue is full, the request fails with
+    /// [`RequestError::TryLater`].
     pub(crate) fn submit(&self, group: GroupId, request: Request) {
         self.of(group).submit(group, request);
         self.of(group).wake();
     }
 
-    /// The worker has ended. The executors run their last tasks, and end too.
+    /// Closes the queues after the worker has stopped. The executors run their remaining tasks and
+    /// then stop too.
     pub(crate) fn close(&self) {
         for queue in self.queues() {
             queue.content().is_closed = true;
@@ -136,6 +139,8 @@ impl ExecutorQueue {
 
     fn push(&self, task: Task, wake_at_ms: u64) -> Result<()> {
         let mut content = self.content();
+
+        // A simulation runs on a single thread, so its queue must not block.
         while content.tasks.len() >= TASKS_MAX && content.committed.is_none() && !content.is_closed
         {
             self.wake();
@@ -144,11 +149,13 @@ impl ExecutorQueue {
         if content.is_closed {
             return Err(Fatal::ExecutorGone);
         }
+
         if let (Some(committed), Task::Commit { group, entries, .. }) =
             (&mut content.committed, &task)
         {
             committed.extend(entries.iter().map(|entry| (*group, entry.clone())));
         }
+
         content.tasks.push_back(task);
         content.wake_at_ms =
             Some(content.wake_at_ms.map_or(wake_at_ms, |at_ms| at_ms.min(wake_at_ms)));
@@ -157,7 +164,7 @@ impl ExecutorQueue {
 
     fn submit(&self, group: GroupId, request: Request) {
         let mut content = self.content();
-        let words = if content.is_closed {
+        let message = if content.is_closed {
             "the node is stopping".to_owned()
         } else if content.requests.len() >= REQUESTS_MAX {
             format!("this node is overloaded: {REQUESTS_MAX} requests are waiting")
@@ -165,15 +172,16 @@ impl ExecutorQueue {
             return content.requests.push((group, request));
         };
         drop(content);
-        request.fail(&RequestError::TryLater(words));
+        request.fail(&RequestError::TryLater(message));
     }
 
-    /// Resolves once the executor was woken since the last call.
+    /// Waits until the executor is woken. Completes immediately if it has been woken since the last
+    /// call.
     pub(super) async fn woken(&self) {
         self.wakes.notified().await;
     }
 
-    /// Takes up to `tasks_max` tasks, and all requests.
+    /// Takes up to `tasks_max` tasks and all requests.
     pub(crate) fn take(&self, tasks_max: usize) -> Work {
         let mut content = self.content();
         if content.tasks.len() >= TASKS_MAX {
@@ -189,24 +197,26 @@ impl ExecutorQueue {
         self.turns.fetch_add(1, Relaxed);
     }
 
-    /// Lets the worker know that the executor computes during `work`, and does not wait for its
-    /// engine.
+    /// Runs `work` while signaling to the worker that the executor is computing rather than waiting
+    /// for its engine.
     pub(super) fn while_executing<T>(&self, work: impl FnOnce() -> T) -> T {
         self.is_executing.store(true, Relaxed);
         let result = work();
-        // The time of a long request must not count as a wait for the engine afterwards.
+        // Count this as a turn, so that the time spent on a long request is not later mistaken for
+        // waiting on the engine.
         self.end_turn();
         self.is_executing.store(false, Relaxed);
         result
     }
 
-    /// Whether the worker has ended, and all its tasks are taken.
+    /// Returns whether the worker has stopped and all its tasks have been taken.
     pub(super) fn is_finished(&self) -> bool {
         let content = self.content();
         content.is_closed && content.tasks.is_empty()
     }
 
-    /// The executor has ended.
+    /// Closes the queue after the executor has stopped, rejecting its requests and dropping its
+    /// tasks.
     pub(super) fn abandon(&self) {
         self.content().is_closed = true;
         self.room.notify_one();
@@ -214,7 +224,7 @@ impl ExecutorQueue {
         self.content().tasks.clear();
     }
 
-    /// Grows whenever the executor has finished a turn or an entry.
+    /// Returns a counter that increases whenever the executor finishes a turn or an entry.
     pub(crate) fn turns(&self) -> u64 {
         self.turns.load(Relaxed)
     }
@@ -227,20 +237,20 @@ impl ExecutorQueue {
         !self.content().requests.is_empty()
     }
 
-    /// Ends the requests that the executor has not taken.
+    /// Fails the requests that the executor has not taken yet.
     pub(crate) fn refuse_requests(&self, error: &RequestError) {
         let requests = mem::take(&mut self.content().requests);
         requests.into_iter().for_each(|(_, request)| request.fail(error));
     }
 
-    /// The number of tasks and requests.
+    /// Returns the number of queued tasks and requests.
     pub(crate) fn len(&self) -> usize {
         let content = self.content();
         content.tasks.len() + content.requests.len()
     }
 
-    /// For a simulation: returns the entries that were pushed to be applied since the last call.
-    /// From the first call on, the queue never blocks.
+    /// Returns the entries that have been queued to be applied since the last call. Only
+    /// simulations use this. After the first call, the queue never blocks.
     pub(crate) fn take_committed(&self) -> Vec<(GroupId, Entry)> {
         self.content().committed.replace(Vec::new()).unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! Reads that no lease could answer. Each waits until its group has applied the read index that
-//! raft confirmed for it (Ongaro's thesis, 6.4), and sees committed rows only.
+//! Serves reads that could not be served under a lease. Each read waits until its group has applied
+//! the read index that Raft confirmed for it (Ongaro's thesis, 6.4), and sees only committed rows.
 
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;
@@ -11,17 +11,18 @@ use crate::error::Result;
 use crate::routing::requests::RequestError;
 
 pub(super) struct WaitingReads {
-    /// What the group has to apply first.
+    /// The index that the group must apply before the reads are served.
     pub(super) index: LogIndex,
     pub(super) batches: Vec<Reads>,
     pub(super) is_leader: bool,
-    /// For one batch that waits for a lock: the index of its partition when it first met that.
+    /// For a batch that is waiting for a lock, the partition's index when the batch first
+    /// encountered the lock.
     pub(super) arrived: Option<LogIndex>,
 }
 
 impl Executor {
-    /// Answers reads, or lets them wait until the group has applied their index and transactions
-    /// have released their keys.
+    /// Serves reads, or queues them until the group has applied their index and transactions have
+    /// released their keys.
     pub(super) fn read(&mut self, group: GroupId, reads: WaitingReads) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
         if machine.state.applied < reads.index {
@@ -40,11 +41,11 @@ impl Executor {
         ready.into_iter().try_for_each(|reads| self.read(group, reads))
     }
 
-    /// Answers a batch of reads from the state as it is now.
+    /// Serves a batch of reads from the current state.
     ///
-    /// An expired key has to be removed by a command first, so that it is gone on all replicas at
-    /// the same index. The leader proposes that command and reads again after it. A follower leaves
-    /// such reads to the leader.
+    /// An expired key must first be removed by a command, so that it disappears at the same index
+    /// on all replicas. The leader proposes that command and retries the reads afterwards. A
+    /// follower leaves such reads to the leader.
     fn answer(
         &mut self,
         group: GroupId,
@@ -56,6 +57,8 @@ impl Executor {
         else {
             return Ok(());
         };
+
+        // A follower must not serve reads if a replica on this node has diverged from its leader.
         let partition = batch.partition;
         let not_leader = RequestError::NotLeader { leader: None };
         let is_trusted = is_leader || !self.worker.partitions.differs();
@@ -63,6 +66,7 @@ impl Executor {
             drop(batch.answer.send(Err(not_leader)));
             return Ok(());
         };
+
         let arrived = arrived.unwrap_or(state.applied);
         let index = machine.state.applied.next();
         let later =
@@ -71,6 +75,7 @@ impl Executor {
             machine.waiting_reads.push(later(batch));
             return Ok(());
         }
+
         match read_all(&*self.engine, partition, state, self.clock.now(), &batch.reads)? {
             ReadOutcome::Reply(replies) => {
                 drop(batch.answer.send(self.unsent_replies.track_replies(replies)))

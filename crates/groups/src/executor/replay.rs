@@ -1,4 +1,4 @@
-//! Applies logs while the node does not run raft: at its start, and for a recovery after a lost
+//! Applies logs while the node is not running Raft: during startup, and when recovering from a lost
 //! quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,12 @@ use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 
-/// Entries are read in pages of this size.
+/// The size of the pages in which entries are read.
 const PAGE_BYTES: u64 = 4 << 20;
 
-/// Applies the steps of hand-overs that the log knows as committed and the engine has lost, with
-/// the entries before them. Other nodes rely on them, and a snapshot or a removal would drop them
-/// with the log.
+/// Reapplies the handover steps that the log records as committed but the engine has lost, along
+/// with the entries before them. Other nodes rely on these steps, and a snapshot or a replica
+/// removal would discard them along with the log.
 pub(crate) fn replay_handovers(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
@@ -41,8 +41,9 @@ pub(crate) fn replay_handovers(
     if ends.is_empty() {
         return Ok(());
     }
+
     let mut executor = offline_executor(engine, states.clone())?;
-    // A take-over waits for the freeze in another log.
+    // A takeover waits for the freeze in another group's log, so repeat until no group advances.
     let mut has_advanced = true;
     while has_advanced {
         has_advanced = false;
@@ -50,21 +51,22 @@ pub(crate) fn replay_handovers(
             has_advanced |= executor.replay(log, *group, *end)?;
         }
     }
+
     let machines = std::mem::take(&mut executor.groups).into_iter();
     states.extend(machines.map(|(group, machine)| (group, machine.state)));
     Ok(())
 }
 
-/// Applies the entries of the log after the applied index of `state`, committed or not, and returns
-/// the resulting state. The configuration stays as it was. Nothing is durable before the engine is
-/// flushed.
+/// Applies all log entries after the applied index of `state`, whether committed or not, and
+/// returns the resulting state. The configuration is left unchanged. Nothing is durable until the
+/// engine is flushed.
 ///
-/// It stops at a step of a hand-over. [Opening the states](crate::membership::hosting::open_states)
-/// has applied the committed ones. Another leader may have committed the opposite of any other, and
-/// no write follows a step before it is committed.
+/// Replay stops at a handover step. Committed steps were already applied when [the states were
+/// opened](crate::membership::hosting::open_states). For an uncommitted step, another leader may
+/// have committed the opposite decision, and no write follows a step until the step is committed.
 ///
 /// # Errors
-/// Those of the log and the engine, and an entry that this version cannot read.
+/// Returns any error from the log or the engine, and fails if this version cannot read an entry.
 pub fn replay(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
@@ -82,8 +84,8 @@ pub fn replay(
 }
 
 impl Executor {
-    /// Applies the log of `group` up to `end`, or to a step that has to wait. Returns whether it
-    /// has applied anything.
+    /// Applies the log of `group` up to `end`, or up to a handover step that must wait. Returns
+    /// whether any entry was applied.
     fn replay(&mut self, log: &dyn Log, group: GroupId, end: LogIndex) -> Result<bool> {
         let before = self.groups[&group].state.applied;
         let mut entries = Vec::new();
@@ -98,7 +100,7 @@ impl Executor {
     }
 }
 
-/// The indexes of the steps with `after < index <= last`.
+/// Returns the indexes of the handover steps with `after < index <= last`.
 fn steps(
     log: &dyn Log,
     group: GroupId,
@@ -114,7 +116,7 @@ fn steps(
     Ok(steps)
 }
 
-/// An executor of some groups, without a worker.
+/// Creates an executor for the given groups that runs without a worker.
 fn offline_executor(
     engine: &Arc<dyn Engine>,
     states: BTreeMap<GroupId, GroupState>,
@@ -137,6 +139,7 @@ fn offline_executor(
         eviction: None,
         unsent_replies: InFlightBytes::new(0),
     };
+
     executor.worker.ownership.lock().add_all(&states);
     states
         .into_iter()
@@ -144,7 +147,8 @@ fn offline_executor(
     Ok(executor)
 }
 
-/// Entries carry the time at which they were proposed, so nothing here needs a clock.
+/// A clock that never advances. Replay needs no real clock, because entries carry the time at which
+/// they were proposed.
 struct StoppedClock;
 
 impl Clock for StoppedClock {

@@ -1,4 +1,4 @@
-//! Samples of a partition's keys from its indexes. A scan of those reads no value, and does not
+//! Samples a partition's keys from its indexes. Scanning an index reads no values and does not
 //! count as a use of the keys.
 
 use std::ops::{ControlFlow, Range};
@@ -11,29 +11,32 @@ use flin_data::keys::{
 use flin_storage::engine::{Engine, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
 
-/// The end of the range of hashes.
+/// The exclusive upper bound of the hash range.
 pub(super) const HASHES: u64 = 1 << HASH_BITS;
 
-/// The most records, and bytes of them, that an estimate reads.
+/// The maximum numbers of records and record bytes that a size estimate reads.
 const ESTIMATE_RECORDS: usize = 64;
 const ESTIMATE_BYTES: usize = 1 << 20;
 
-/// A partition that is led here.
+/// A partition that this node leads.
 pub(super) type LedPartition<'a> = (PartitionId, &'a PartitionState);
 
-/// Visits the keys of clients that have these `hashes`, each with its entry in the index. Names and
-/// values have no influence on the choice.
+/// Visits the client keys whose hashes are in `hashes`, along with their index entries. Because
+/// keys are selected by hash, the sample is not biased by their names or values.
 pub(super) fn by_hash(
     engine: &dyn Engine,
     (partition, state): LedPartition<'_>,
     hashes: Range<u64>,
     mut visit: impl FnMut(&[u8], Option<Record>) -> ControlFlow<()>,
 ) -> Result<()> {
-    for database in Database::selected(None).into_iter().filter(|it| state.keys_in(*it) > 0) {
+    for database in
+        Database::selected(None).into_iter().filter(|database| state.keys_in(*database) > 0)
+    {
         let (from, mut to) = hash_range(partition, database, hashes.start);
         if hashes.end < HASHES {
             to = hash_range(partition, database, hashes.end).0.into();
         }
+
         engine.scan(&from, &to, &mut |row, entry| match EngineKey::parse(row) {
             Some((_, EngineKey::Hash(_, key))) => {
                 visit(key, Record::parse(&Bytes::copy_from_slice(entry)))
@@ -44,7 +47,7 @@ pub(super) fn by_hash(
     Ok(())
 }
 
-/// Visits the keys that expire at `from` or later, the soonest first.
+/// Visits the keys that expire at `from` or later, in order of expiry.
 pub(super) fn by_expiry(
     engine: &dyn Engine,
     (partition, state): LedPartition<'_>,
@@ -58,8 +61,8 @@ pub(super) fn by_expiry(
     })
 }
 
-/// The bytes of a partition, if its keys are like a sample on average. Only for keys from before
-/// feature level 3.
+/// Estimates a partition's size in bytes by extrapolating from a sample of its keys. Only needed
+/// for keys written before feature level 3.
 pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Result<u64> {
     let mut rows = Vec::new();
     by_hash(engine, led, 0..HASHES, |key, _| {
@@ -85,5 +88,6 @@ pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Resu
             break;
         }
     }
+
     Ok(bytes.saturating_mul(led.1.keys).checked_div(records).unwrap_or(0))
 }

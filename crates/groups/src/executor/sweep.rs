@@ -1,9 +1,9 @@
-//! Expires keys that nobody reads, fires timers, sets the budgets of a cache, and reports how large
-//! partitions are.
+//! The periodic sweep, which expires keys that no client reads, fires timers, sets cache budgets
+//! and reports partition sizes.
 //!
-//! State machines have no clock, so a key is not gone when its time to live has passed but when a
-//! command removes it, at the same index on all replicas. The leader's executor looks for such keys
-//! from time to time, and proposes that command.
+//! State machines have no clock, so a key does not disappear when its time to live elapses. It
+//! disappears when a command removes it, at the same index on all replicas. The leader's executor
+//! periodically looks for such keys and proposes that command.
 
 use std::collections::BTreeSet;
 
@@ -16,17 +16,19 @@ use crate::executor::Executor;
 use crate::executor::sample::{LedPartition, estimate_bytes};
 use crate::executor::task::Request;
 
-/// The most keys that one command removes.
+/// The maximum number of expired keys that one command removes.
 pub(super) const EXPIRED_PER_COMMAND: u32 = 1_000;
-/// The most partitions with uncounted keys that one sweep estimates, and lets count some more.
+/// The maximum number of partitions with uncounted keys for which one sweep estimates the size and
+/// advances the count.
 const ESTIMATES_PER_SWEEP: usize = 16;
 
 impl Executor {
-    /// Looks after the partitions of `groups`, which are led here.
+    /// Sweeps the partitions of `groups`, which this node leads.
     pub(crate) fn sweep(&mut self, groups: &[GroupId], with_upkeep: bool) -> Result<()> {
         let machines = groups.iter().filter_map(|group| self.groups.get(group));
         let partitions = machines.flat_map(|machine| &machine.partitions);
         let led: Vec<_> = partitions.map(|(partition, state)| (*partition, state)).collect();
+
         let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
@@ -39,6 +41,7 @@ impl Executor {
             self.index_timers(&led);
             self.next_estimate = self.measure(&led)?;
         }
+
         for group in groups {
             self.queue_expirations(*group, &due);
             self.plan_eviction(*group)?;
@@ -46,7 +49,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Lets some partitions go on with their queues and streams from before feature level 4.
+    /// Continues indexing the timers of queues and streams from before feature level 4, in a
+    /// limited number of partitions.
     fn index_timers(&self, led: &[LedPartition<'_>]) {
         if self.cluster_view.topology().allows(FeatureLevel::FOURTH) {
             let unfinished = led.iter().filter(|(_, state)| {
@@ -58,7 +62,8 @@ impl Executor {
         }
     }
 
-    /// Reports the sizes of the partitions, and returns where the next estimates begin.
+    /// Reports the partitions' sizes, and returns the position at which the next round of estimates
+    /// starts.
     fn measure(&self, led: &[LedPartition<'_>]) -> Result<usize> {
         let mut uncounted = Vec::new();
         for &(partition, state) in led {
@@ -71,7 +76,7 @@ impl Executor {
         let start = self.next_estimate.checked_rem(uncounted.len()).unwrap_or(0);
         uncounted.rotate_left(start);
         for (turn, (partition, state)) in uncounted.into_iter().enumerate() {
-            // A cache needs the size of each.
+            // A cache needs an estimate for every partition.
             if turn < ESTIMATES_PER_SWEEP || self.eviction.is_some() {
                 let bytes = estimate_bytes(&*self.engine, (partition, state))?;
                 self.cluster_view.set_estimated_bytes(partition, bytes);
@@ -83,13 +88,13 @@ impl Executor {
         Ok(start + ESTIMATES_PER_SWEEP)
     }
 
-    /// Queues the partitions of `group` that are `due`, behind those that still wait from earlier
-    /// sweeps.
+    /// Queues the partitions of `group` that are `due`, behind the partitions still queued from
+    /// earlier sweeps.
     fn queue_expirations(&mut self, group: GroupId, due: &BTreeSet<PartitionId>) {
         let may_execute = self.may_execute(group);
         let Some(machine) = self.groups.get_mut(&group).filter(|_| may_execute) else { return };
         let queued = &mut machine.leader.expiring.partitions;
-        for partition in due.iter().filter(|it| machine.partitions.contains_key(it)) {
+        for partition in due.iter().filter(|id| machine.partitions.contains_key(id)) {
             if !queued.contains(partition) {
                 queued.push_back(*partition);
             }
@@ -97,14 +102,14 @@ impl Executor {
         }
     }
 
-    /// Proposes to remove expired keys. If that is lost, the next read or sweep that finds them
-    /// repeats it.
+    /// Proposes the removal of expired keys. If the proposal is lost, the next read or sweep that
+    /// finds the keys proposes it again.
     pub(crate) fn propose_expiration(&self, partition: PartitionId) {
         self.propose(partition, vec![Write::ExpireDue { limit: EXPIRED_PER_COMMAND }]);
     }
 
-    /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats
-    /// them.
+    /// Submits writes without waiting for their outcome. If they are lost, a later sweep submits
+    /// them again.
     pub(crate) fn propose(&self, partition: PartitionId, writes: Vec<Write>) {
         let (answer, _) = tokio::sync::oneshot::channel();
         self.worker.execute(Request::Writes { partition, writes, answer });

@@ -1,4 +1,4 @@
-//! What an executor is told: tasks by the raft worker, and requests by clients.
+//! An executor's inputs: tasks from the Raft worker and requests from clients.
 
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -14,36 +14,37 @@ use crate::installer::Replacement;
 use crate::read::lease::Lease;
 use crate::routing::requests::{ReplySender, RequestError};
 
-/// Who waits for a change of the meta state.
+/// The channel that receives the outcome of a change to the meta state.
 pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;
 
-/// A task from the raft worker. Those of a group are run in their order.
+/// A task from the Raft worker. Each group's tasks run in order.
 pub(crate) enum Task {
-    /// Apply committed entries, the next ones of their group. Only the meta group has `waiters`.
+    /// Apply the group's next committed entries. Only the meta group has `waiters`.
     Commit { group: GroupId, entries: Vec<Entry>, waiters: Vec<(LogIndex, Vec<ChangeSender>)> },
-    /// Try again to apply a step of a hand-over that had to wait.
+    /// Retry a handover step that had to wait.
     Resume { group: GroupId },
-    /// Answer reads once the group has applied `index`.
+    /// Serve reads once the group has applied `index`.
     Read { group: GroupId, index: LogIndex, batches: Vec<Reads>, is_leader: bool },
-    /// Begin to execute requests.
+    /// Start executing requests.
     Permit { group: GroupId, permit: Permit },
-    /// Stop executing requests. No entry after `proposed` is in the log, and their requests end in
-    /// `error`. This comes before the commit of any entry that has taken the place of one of the
-    /// executor's.
+    /// Stop executing requests. The entries after `proposed` never reached the log, so their
+    /// requests fail with `error`. This task always precedes the commit of any entry that replaced
+    /// one of the executor's entries.
     Revoke { group: GroupId, proposed: LogIndex, error: RequestError },
-    /// Stop applying the entries of a group, and have the installer replace its state.
+    /// Stop applying a group's entries, and have the installer replace its state.
     Replace(Replacement),
-    /// Begin to apply entries of a group whose replica was just created here, or whose state was
-    /// replaced.
+    /// Start applying the entries of a group whose replica was just created on this node, or whose
+    /// state was replaced.
     AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
-    /// Look for expired keys in groups that are led here, plan their eviction, and estimate sizes.
+    /// Look for expired keys in groups that this node leads, plan their evictions, and estimate
+    /// their sizes.
     Sweep { groups: Vec<GroupId>, with_upkeep: bool },
 }
 
 impl Task {
-    /// The group that it is about, unless there are several.
+    /// Returns the task's group, or `None` if the task covers several groups.
     pub(super) fn group(&self) -> Option<GroupId> {
         match self {
             Task::Commit { group, .. }
@@ -59,20 +60,20 @@ impl Task {
     }
 }
 
-/// Reads of one partition, to be answered at one moment.
+/// A batch of reads from one partition, which must all see the same state.
 pub(crate) struct Reads {
     pub(crate) partition: PartitionId,
     pub(crate) reads: Vec<Read>,
     pub(crate) answer: ReplySender,
 }
 
-/// Allows an executor to make the next entries of a group that this node leads.
+/// The permission for an executor to create the next entries of a group that this node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Permit {
-    /// Unique among the permits of this process.
+    /// An id that is unique among the permits in this process.
     pub(crate) id: u64,
     pub(crate) term: Term,
-    /// The last entry of the log. The executor begins once it has applied that.
+    /// The index of the last entry in the log. The executor starts once it has applied that entry.
     pub(crate) after: LogIndex,
 }
 
@@ -80,12 +81,12 @@ pub(crate) struct Permit {
 pub(crate) enum Request {
     /// Writes that go into one entry.
     Writes { partition: PartitionId, writes: Vec<Write>, answer: ReplySender },
-    /// The requests of one client, which run in their order.
+    /// A batch of one client's requests, which run in order.
     Job(SubmittedJob),
 }
 
 impl Request {
-    /// The partition of its first key.
+    /// Returns the partition of the request's first key.
     pub(crate) fn partition(&self) -> PartitionId {
         match self {
             Request::Writes { partition, .. } => *partition,
@@ -93,7 +94,7 @@ impl Request {
         }
     }
 
-    /// Ends a request that was not executed.
+    /// Fails a request that has not been executed.
     pub(crate) fn fail(self, error: &RequestError) {
         match self {
             Request::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
@@ -101,7 +102,7 @@ impl Request {
         }
     }
 
-    /// Whether its sender has stopped waiting.
+    /// Returns whether the request's sender has stopped waiting.
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Request::Writes { answer, .. } => answer.is_closed(),

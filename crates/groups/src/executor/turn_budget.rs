@@ -1,9 +1,10 @@
-//! Limits what each group applies in one turn of an executor.
+//! Limits how much each group applies in one executor turn.
 //!
-//! A replica that catches up has seconds of committed entries. The other groups of its executor
-//! would wait for all of them. So a turn takes only some entries of each group, and leaves the
-//! group's later tasks in the queue. Tasks keep their order within a group. There is no order
-//! between groups, which may have different executors anyway.
+//! A replica that is catching up can have seconds' worth of committed entries, and the other groups
+//! on its executor would have to wait for all of them. A turn therefore takes only a limited number
+//! of entries from each group, and leaves that group's later tasks in the queue. Tasks stay in
+//! order within a group. There is no ordering between groups, which may run on different executors
+//! anyway.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,16 +13,17 @@ use flin_storage::log::Entry;
 
 use crate::executor::task::Task;
 
-/// A turn takes no further entry of a group after so many bytes.
+/// The number of bytes after which a turn takes no more entries from a group.
 const GROUP_BYTES: usize = 1 << 20;
-/// An entry counts as at least so many bytes, because small writes take far longer for each byte.
+/// The minimum size that an entry is charged, because small writes take far longer per byte.
 const ENTRY_BYTES_MIN: usize = 8 << 10;
 
-/// Takes the tasks of one turn out of `queue`, at most `tasks_max`.
+/// Removes the tasks for one turn from `queue`, taking at most `tasks_max`.
 pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Task> {
     let mut used_bytes = BTreeMap::<GroupId, usize>::new();
     let mut taken = Vec::new();
     let mut left = Vec::new();
+
     while taken.len() < tasks_max
         && let Some(mut task) = queue.pop_front()
     {
@@ -29,21 +31,26 @@ pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Tas
             left.push(task);
             continue;
         }
+
+        // Split a commit that exceeds the group's budget, and leave the rest for a later turn.
         if let Task::Commit { group, entries, waiters } = &mut task {
             let count = spend(used_bytes.entry(*group).or_default(), entries);
             if let Some(first_left) = entries.get(count).map(|entry| entry.index) {
-                let waiters = waiters.split_off(waiters.partition_point(|it| it.0 < first_left));
+                let waiters =
+                    waiters.split_off(waiters.partition_point(|(index, _)| *index < first_left));
                 let entries = entries.split_off(count);
                 left.push(Task::Commit { group: *group, entries, waiters });
             }
         }
         taken.push(task);
     }
+
     left.into_iter().rev().for_each(|task| queue.push_front(task));
     taken
 }
 
-/// Adds entries to `used_bytes` until the budget is spent. Returns how many they are.
+/// Adds the entries' sizes to `used_bytes` until the budget is spent. Returns the number of entries
+/// that fit.
 fn spend(used_bytes: &mut usize, entries: &[Entry]) -> usize {
     let fits = |entry: &&Entry| {
         let has_room = *used_bytes < GROUP_BYTES;
@@ -71,8 +78,8 @@ mod tests {
         Task::Commit { group: GroupId(group), entries: indexes.map(entry).collect(), waiters }
     }
 
-    /// The tasks of each turn: the group, and for a commit its last index and the number of its
-    /// waiters.
+    /// Describes the tasks of each turn. A task is shown as its group, followed for a commit by its
+    /// last index and its number of waiters.
     fn turns(tasks: impl IntoIterator<Item = Task>) -> Vec<String> {
         let describe = |task: Task| match task {
             Task::Commit { group, entries, waiters } => {

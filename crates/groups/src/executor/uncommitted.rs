@@ -1,7 +1,8 @@
-//! The entries that a leader has executed and that are not committed yet, with their rows.
+//! Holds the entries that a leader has executed but that are not committed yet, along with their
+//! rows.
 //!
-//! The rows lie above the engine, where only the executor sees them. At the commit they move into
-//! the engine as they are.
+//! The rows are layered over the engine, and only the executor can see them. When an entry is
+//! committed, its rows move into the engine unchanged.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -18,38 +19,38 @@ use flin_storage::overlay::{Changes, Overlay};
 
 /// A group stops executing when its uncommitted writes, rows and replies reach this size.
 const BYTES_MAX: usize = 8 << 20;
-/// The approximate memory of an entry without its writes, rows and replies.
+/// The approximate memory used by an entry, excluding its writes, rows and replies.
 const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
 
 #[derive(Default)]
 pub(super) struct Uncommitted {
     entries: VecDeque<UncommittedEntry>,
-    /// How many of them are in `records` and `rows`. An entry is added only when a later one is
-    /// executed above it.
+    /// The number of entries whose rows are in `records` and `rows`. An entry is indexed only when
+    /// a later entry is executed on top of it.
     indexed: usize,
-    /// The newest record of each key. They are rarely scanned, and nothing depends on their order
-    /// here.
+    /// The newest record of each key. A hash map is sufficient, because records are rarely scanned
+    /// and nothing depends on their order in this map.
     records: HashMap<Bytes, Version, ahash::RandomState>,
-    /// The newest value of each other row.
+    /// The newest value of every other row.
     rows: BTreeMap<Bytes, Version>,
-    /// The ranges of the engine that entries have deleted.
+    /// The engine ranges that the entries have deleted.
     deleted: Vec<(LogIndex, Range<Bytes>)>,
     bytes: usize,
 }
 
-/// A value or its removal, with the index of its entry.
+/// The index of an entry, and the value that it wrote (`None` for a deletion).
 type Version = (LogIndex, Option<Bytes>);
 
-/// An entry, and what its commit makes visible.
+/// An uncommitted entry, and the changes that become visible when it is committed.
 pub(super) struct UncommittedEntry {
     pub(super) index: LogIndex,
     pub(super) term: Term,
     pub(super) sections: Vec<ExecutedSection>,
     pub(super) batch: WriteBatch,
     pub(super) data_bytes: usize,
-    /// The memory of the requests that wait for its commit.
+    /// The memory used by the requests that are waiting for this entry to commit.
     pub(super) held_bytes: usize,
-    /// Whether its sections know what has expired, as change feeds need it.
+    /// Whether the entry's sections record which keys expired, as change feeds require.
     pub(super) has_events: bool,
 }
 
@@ -73,12 +74,12 @@ impl Uncommitted {
         self.bytes >= BYTES_MAX
     }
 
-    /// The index of the last entry.
+    /// Returns the index of the last entry.
     pub(super) fn last_index(&self) -> Option<LogIndex> {
         self.entries.back().map(|entry| entry.index)
     }
 
-    /// The record of `partition` after the last entry that has changed it.
+    /// Returns the record of `partition` as of the last entry that changed it.
     pub(super) fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
         self.entries.iter().rev().find_map(|UncommittedEntry { sections, .. }| {
             let position = sections.binary_search_by_key(&partition, |section| section.partition);
@@ -91,7 +92,7 @@ impl Uncommitted {
         self.entries.push_back(entry);
     }
 
-    /// Counts the memory of requests that wait for the last entry.
+    /// Accounts for the memory used by requests that are waiting for the last entry.
     pub(super) fn hold(&mut self, bytes: usize) {
         if let Some(last) = self.entries.back_mut() {
             last.held_bytes += bytes;
@@ -99,7 +100,7 @@ impl Uncommitted {
         }
     }
 
-    /// Takes the oldest entry. Its rows have to be in the engine before the next read.
+    /// Removes the oldest entry. The caller must write its rows to the engine before the next read.
     pub(super) fn pop(&mut self) -> Option<UncommittedEntry> {
         let entry = self.entries.pop_front()?;
         self.bytes -= entry.size_bytes();
@@ -114,7 +115,7 @@ impl Uncommitted {
         self.deleted.retain(|(index, _)| *index > committed);
     }
 
-    /// Drops everything.
+    /// Drops all entries and rows.
     pub(super) fn clear(&mut self) {
         let kept = is_active(Bug::KeepUncommittedRows).then(|| {
             self.index();
@@ -151,16 +152,17 @@ impl Uncommitted {
         self.indexed = self.entries.len();
     }
 
-    /// What `engine` holds after the entries that are [indexed](Uncommitted::index).
+    /// Returns a view of `engine` with the [indexed](Uncommitted::index) entries applied on top.
     pub(super) fn over<'a>(&'a self, engine: &'a dyn Reader) -> Overlay<'a, &'a Self> {
         Overlay { changes: self, below: engine }
     }
 
-    /// The changes of all rows with `from <= key < to`, those of the indexes included. This goes
-    /// through all edits.
+    /// Returns the changes to all rows with `from <= key < to`, including index rows. This iterates
+    /// over every edit.
     fn changes_in(&self, from: &[u8], to: &[u8]) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
         let mut changes = BTreeMap::<Vec<u8>, _>::new();
         let edits = self.entries.range(..self.indexed).flat_map(|entry| &entry.batch.edits);
+
         indexes::for_each_row(edits, &mut |edit| {
             let (key, value) = match edit {
                 RowEdit::Put { key, value } => (key, Some(value)),
@@ -184,7 +186,7 @@ impl Changes for &Uncommitted {
         let found = if is_user_record(key) {
             self.records.get(key).map(|(_, value)| value.clone())
         } else if indexes::is_index_row(key) && !self.records.is_empty() {
-            let record = indexes::record_key_of(key).and_then(|it| self.records.get(&it));
+            let record = indexes::record_key_of(key).and_then(|name| self.records.get(&name));
             record.map(|(_, record)| indexes::value_at(key, record.as_deref()))
         } else {
             self.rows.get(key).map(|(_, value)| value.clone())
@@ -198,7 +200,8 @@ impl Changes for &Uncommitted {
         to: &'a [u8],
         direction: Direction,
     ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)> {
-        // Elements are sorted already. Other rows are rarely scanned, and are collected for that.
+        // Element rows are already sorted. Other rows are rarely scanned, so they are collected on
+        // demand.
         let bounds = (Bound::Included(from), Bound::Excluded(to));
         let (elements, others) = match holds_only_elements(from, to) {
             true => (self.rows.range::<[u8], _>(bounds), BTreeMap::new()),

@@ -1,5 +1,5 @@
-//! The worker's part in hand-overs: it confirms freezes, and proposes the steps of the groups that
-//! are led here.
+//! The worker's side of handovers. The worker confirms freezes and proposes the steps for groups
+//! that this node leads.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +15,15 @@ use super::steps::{Observation, next_step};
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 
-/// A hand-over is called off when its partitions have waited this long, which clients notice only
+/// How long partitions may stay frozen before the handover is called off. Clients notice this only
 /// as a pause.
 const FROZEN_MS_MAX: u64 = 1_000;
-/// A hand-over is also called off if it has not frozen in this time, because its groups cannot be
-/// repaired while it is open.
+/// How long a handover may stay open without freezing before it is called off. The limit exists
+/// because its groups cannot be repaired while the handover is open.
 const OPEN_MS_MAX: u64 = 10_000;
 
 impl Worker {
-    /// Tells the peers of new confirmations, and proposes the steps that are due.
+    /// Reports new confirmations to the peers, and proposes the steps that are due.
     pub(crate) fn drive_handovers(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
         let confirmations = self.confirmations(&cluster);
@@ -33,19 +33,19 @@ impl Worker {
         }
         self.update_deadlines(&cluster);
 
-        // One step at a time: the next one follows from what the last one has done.
+        // Propose one step at a time, because each step depends on the result of the previous one.
         let may_propose =
             |hosted: &Group| hosted.allows_permit() && hosted.applied >= hosted.proposed_step;
         let step = |(group, hosted): (&GroupId, &Group)| {
             Some((*group, next_step(&cluster, *group, &self.observe(&cluster, hosted))?))
         };
         let steps: Vec<_> =
-            self.groups.iter().filter(|(_, it)| may_propose(it)).filter_map(step).collect();
+            self.groups.iter().filter(|(_, hosted)| may_propose(hosted)).filter_map(step).collect();
         steps.into_iter().for_each(|(group, step)| self.propose_step(group, step));
     }
 
-    /// The freezes that this node confirms. For each, it can apply a take-over as well as a
-    /// call-off, also after a crash.
+    /// Returns the freezes that this node confirms. For each of them, the node can apply either a
+    /// takeover or a call-off, even after a crash.
     fn confirmations(&self, cluster: &ClusterState) -> Vec<FreezeConfirmation> {
         let durable = |group: GroupId| {
             self.groups.get(&group).filter(|hosted| {
@@ -53,12 +53,14 @@ impl Worker {
                     || is_active(Bug::ConfirmBeforeSync)
             })
         };
+
         let confirmation = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
             self.frozen(handover.source, *id)?;
             let source = durable(handover.source)?;
             let target = durable(handover.target)?;
-            // The target must have applied all earlier hand-overs, because a recovery can repeat
-            // only the last one.
+
+            // The target must have applied all earlier handovers, because a recovery can redo only
+            // the last one.
             let is_current = !target.is_uninitialized()
                 && target.ownership.frozen.is_none()
                 && target.ownership.partitions == *cluster.partitions_of(handover.target);
@@ -67,10 +69,11 @@ impl Worker {
             let target_replica = target.id.0;
             is_current.then_some(FreezeConfirmation { handover, source_replica, target_replica })
         };
+
         cluster.handovers.iter().filter_map(confirmation).collect()
     }
 
-    /// What this node's replica of `source` has frozen for the hand-over `id`.
+    /// Returns the partitions that this node's replica of `source` has frozen for handover `id`.
     fn frozen(&self, source: GroupId, id: HandoverId) -> Option<&Frozen> {
         let frozen = self.groups.get(&source)?.ownership.frozen.as_ref();
         frozen.filter(|frozen| frozen.id == id || is_active(Bug::ConfuseHandovers))
@@ -98,6 +101,7 @@ impl Worker {
             frozen_replicas: None,
             is_overdue: false,
         };
+
         let Some((id, handover)) = cluster.handover_of(group) else { return seen };
         let view = &self.deps.cluster_view;
         let now_ms = self.deps.clock.monotonic_ms();
@@ -109,6 +113,7 @@ impl Worker {
                 && known.healthy == known.replicas
                 && view.members(group, now_ms).is_some()
         };
+
         seen.other = other.is_recent(now_ms).then_some(other);
         seen.is_healthy = is_full(handover.source) && is_full(handover.target);
         seen.confirmed = view.confirmed(id);
@@ -117,13 +122,13 @@ impl Worker {
         seen
     }
 
-    /// The step takes the place of the executor's next entry, which ends its permit. The next
-    /// permit begins after the step.
+    /// Proposes a handover step. The step takes the index of the executor's next entry, which
+    /// revokes the executor's permit. The next permit starts after the step.
     fn propose_step(&mut self, group: GroupId, step: HandoverStep) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         debug!(%group, ?step, "proposing a step of a hand-over");
         hosted.replica.set_eager_commit(true);
-        // After a refusal the next turn tries again.
+        // If Raft rejects the proposal, the next turn retries it.
         if let Ok(index) = hosted.replica.propose(Envelope::of_step(step).encode()) {
             hosted.proposed_step = index;
             self.dirty.insert(group);

@@ -1,8 +1,8 @@
-//! Which partitions the replicas of one node have. All replicas share the engine, and each
-//! partition has one range in it.
+//! Tracks which partitions each replica on a node owns. All replicas share the engine, in which
+//! each partition has a single key range.
 //!
-//! The replicas run on several threads. So one lock covers each check of ownership, the engine
-//! write that rests on it, and the change of this table.
+//! The replicas run on several threads, so a single lock covers each ownership check, the engine
+//! write that depends on it, and the update of this table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -14,21 +14,21 @@ use flin_storage::engine::{Edit, Engine, Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
 use flin_storage::mutex::lock;
 
-/// The lock around the [`OwnershipTable`] of a node.
+/// The lock that protects a node's [`OwnershipTable`].
 #[derive(Default)]
 pub(crate) struct LocalOwnership(Mutex<OwnershipTable>);
 
 #[derive(Default)]
 pub(crate) struct OwnershipTable {
-    /// What each replica owns in the engine. One that waits for its first snapshot is not here.
+    /// The partitions that each replica owns in the engine. Replicas that are waiting for their
+    /// first snapshot are not listed.
     pub(crate) groups: BTreeMap<GroupId, Ownership>,
-    /// The partitions of the snapshots that may be installed.
+    /// The partitions reserved for snapshots that may be installed.
     pub(crate) reserved: BTreeMap<GroupId, BTreeSet<PartitionId>>,
-    /// Partitions that are deleted, and whose rows the [installer](crate::installer) has yet to
-    /// drop.
+    /// The deleted partitions whose rows the [installer](crate::installer) has not dropped yet.
     pub(crate) deleted: BTreeSet<PartitionId>,
-    /// Those whose space it frees now. No group begins with them meanwhile, and a snapshot of them
-    /// is installed afterwards.
+    /// The partitions whose space the installer is currently freeing. No new group may start with
+    /// them in the meantime, and a snapshot that contains them is installed afterwards.
     pub(crate) reclaiming: BTreeSet<PartitionId>,
 }
 
@@ -39,22 +39,23 @@ impl LocalOwnership {
 }
 
 impl OwnershipTable {
-    /// Adds the replicas that have these states.
+    /// Adds the initialized replicas in `states` to the table.
     pub(crate) fn add_all(&mut self, states: &BTreeMap<GroupId, GroupState>) {
         let initialized = states.iter().filter(|(_, state)| state.applied.0 > 0);
         self.groups.extend(initialized.map(|(group, state)| (*group, state.ownership.clone())));
     }
 
-    /// Whether no other replica than that of `group` serves `partition` or is about to replace it.
+    /// Returns true if no replica, other than the replica of `group`, serves `partition` or is
+    /// about to replace it.
     pub(crate) fn is_free(&self, partition: PartitionId, group: GroupId) -> bool {
         let served = self.groups.iter().map(|(group, ownership)| (group, &ownership.partitions));
         served
             .chain(&self.reserved)
-            .all(|(other, its)| *other == group || !its.contains(&partition))
+            .all(|(other, partitions)| *other == group || !partitions.contains(&partition))
     }
 
-    /// Reserves the partitions of a snapshot of `group`. Returns false if it must not be installed:
-    /// another replica has one of them, or had one in a later state.
+    /// Reserves the partitions in a snapshot of `group`. Returns false if the snapshot must not be
+    /// installed, because another replica owns one of the partitions or left it in a newer state.
     pub(crate) fn reserve(
         &mut self,
         engine: &dyn Reader,
@@ -68,19 +69,21 @@ impl OwnershipTable {
             let is_own =
                 self.groups.get(&group).is_some_and(|own| own.partitions.contains(partition));
             let stored = PartitionState::load(engine, *partition)?.filter(|_| !is_own);
-            if !self.is_free(*partition, group) || stored.is_some_and(|it| it.version() > *version)
+            if !self.is_free(*partition, group)
+                || stored.is_some_and(|state| state.version() > *version)
             {
                 return Ok(false);
             }
         }
+
         self.reserved.insert(group, partitions.keys().copied().collect());
         Ok(true)
     }
 
-    /// Adds the deletion of the partitions that no replica of this node needs to `out`. Only their
-    /// records are deleted here, because deleting a range stops all writes for as long as it takes
-    /// to look at each row in memory. The other rows belong to nobody until the installer drops
-    /// them: a partition that comes back replaces its whole range.
+    /// Adds edits to `out` that delete the partitions that no replica on this node needs. Only the
+    /// partition records are deleted here, because a range deletion blocks all writes while it
+    /// visits every row in memory. The remaining rows are orphaned until the installer drops them,
+    /// which is safe because a partition that comes back replaces its whole range.
     pub(crate) fn collect_garbage(
         &mut self,
         engine: &dyn Reader,
@@ -101,7 +104,7 @@ impl OwnershipTable {
     pub(crate) fn find_deleted(&mut self, engine: &dyn Engine) -> Result<()> {
         for partition in self.unlisted() {
             let range = partition_range(partition);
-            // The size is an estimate, which misses a few rows.
+            // The size is only an estimate and can miss a few rows, so also look for rows directly.
             if engine.disk_bytes(&range).rows > 0 || engine.has_any(&range.0, &range.1)? {
                 self.deleted.insert(partition);
             }
@@ -109,38 +112,44 @@ impl OwnershipTable {
         Ok(())
     }
 
-    /// Returns the deleted partitions that have not come back. They count as `reclaiming` until the
-    /// caller has freed their space.
+    /// Returns the deleted partitions that have not come back. They are marked as `reclaiming`
+    /// until the caller has freed their space.
     pub(crate) fn begin_reclaim(&mut self, engine: &dyn Reader) -> Result<BTreeSet<PartitionId>> {
         for partition in self.unlisted() {
-            // One that waits for its take-over is not listed either, but has its record.
+            // A partition that is waiting for its takeover is also unlisted, but still has its
+            // record.
             if self.deleted.contains(&partition)
                 && PartitionState::load(engine, partition)?.is_none()
             {
                 self.reclaiming.insert(partition);
             }
         }
-        // Raft may yet ignore the snapshot that has reserved one.
-        self.deleted.retain(|partition| self.reserved.values().any(|it| it.contains(partition)));
+        // Keep reserved partitions marked as deleted, because Raft may still ignore the snapshot
+        // that reserved them.
+        self.deleted.retain(|partition| {
+            self.reserved.values().any(|reserved| reserved.contains(partition))
+        });
         Ok(self.reclaiming.clone())
     }
 
-    /// Whether a replica serves `partition`, has frozen it, or is about to install it.
+    /// Returns whether a replica serves `partition`, has frozen it, or is about to install it.
     pub(crate) fn is_listed(&self, partition: PartitionId) -> bool {
         self.groups.values().any(|ownership| ownership.lists(partition))
             || self.reserved.values().any(|reserved| reserved.contains(&partition))
     }
 
-    /// The partitions that no replica serves, has frozen, or is about to install.
+    /// Returns the partitions that no replica serves, has frozen, or is about to install.
     fn unlisted(&self) -> Vec<PartitionId> {
         let mut listed: BTreeSet<_> = self.reserved.values().flatten().collect();
         for Ownership { partitions, frozen, .. } in self.groups.values() {
-            listed.extend(partitions.iter().chain(frozen.iter().flat_map(|it| &it.partitions)));
+            listed.extend(
+                partitions.iter().chain(frozen.iter().flat_map(|frozen| &frozen.partitions)),
+            );
         }
-        (0..PARTITIONS_MAX).map(PartitionId).filter(|it| !listed.contains(it)).collect()
+        (0..PARTITIONS_MAX).map(PartitionId).filter(|id| !listed.contains(id)).collect()
     }
 
-    /// Whether a replica may still apply the take-over of a partition.
+    /// Returns whether a replica may still apply the takeover of a partition.
     fn is_awaited(&self, state: &PartitionState) -> bool {
         let Owner::Frozen { epoch, target } = state.owner else { return false };
         self.groups.get(&target).is_some_and(|target| target.decided.id < epoch)

@@ -1,5 +1,5 @@
-//! The next step of a group's hand-over, as a pure function of its state and of what other nodes
-//! have reported.
+//! Computes the next step of a group's handover as a pure function of the group's state and the
+//! other nodes' reports.
 
 use std::collections::BTreeSet;
 
@@ -10,24 +10,25 @@ use flin_storage::ids::{GroupId, HandoverId, ReplicaId};
 
 use crate::routing::cluster_view::Leadership;
 
-/// What the leader of a group knows beside the meta state.
+/// The information that a group's leader has in addition to the meta state.
 pub(super) struct Observation<'a> {
     pub ownership: &'a Ownership,
     /// The replicas of the group.
     pub members: BTreeSet<ReplicaId>,
-    /// What the leader of the other group has reported last.
+    /// The latest report from the other group's leader.
     pub other: Option<Leadership>,
     /// Whether all replicas of both groups are up and have caught up.
     pub is_healthy: bool,
     /// The replicas that have confirmed the freeze.
     pub confirmed: BTreeSet<ReplicaId>,
-    /// The members of the source at the freeze, if its replica on this node has applied that.
+    /// The source's members at the time of the freeze, if its replica on this node has applied the
+    /// freeze.
     pub frozen_replicas: Option<&'a BTreeSet<ReplicaId>>,
-    /// Whether the hand-over takes too long.
+    /// Whether the handover has missed its deadline.
     pub is_overdue: bool,
 }
 
-/// What the leader of `group` has to propose, if anything.
+/// Returns the step that the leader of `group` must propose, if any.
 pub(super) fn next_step(
     cluster: &ClusterState,
     group: GroupId,
@@ -40,16 +41,18 @@ pub(super) fn next_step(
     })
 }
 
-/// A step of a finished hand-over that the group lacks. A recovery from a lost quorum takes
-/// committed entries back; otherwise the log has the step already, and ignores its repetition.
+/// Returns a step of a finished handover that the group is missing. This happens because recovering
+/// from a lost quorum can roll back committed entries. In every other case the log already contains
+/// the step, and the duplicate is ignored.
 fn lost_step(cluster: &ClusterState, group: GroupId, seen: &Observation) -> Option<HandoverStep> {
     let Ownership { partitions, frozen, decided, .. } = seen.ownership;
-    // A hand-over is also absent from a meta state that is older than it, so check its number too.
+    // A handover is also missing from a meta state that predates it, so check its id too.
     let is_finished = |id| id < cluster.next_handover_id && !cluster.handovers.contains_key(&id);
     if let Some(frozen) = frozen.as_ref().filter(|frozen| is_finished(frozen.id)) {
         let is_taken = !frozen.partitions.is_subset(cluster.partitions_of(group));
         return Some(HandoverStep::Resolve(Outcome { id: frozen.id, is_taken }));
     }
+
     let id = cluster.last_taken(group);
     (id > decided.id).then(|| HandoverStep::TakeOver {
         id,
@@ -81,16 +84,20 @@ fn target_step(id: HandoverId, handover: &Handover, seen: &Observation) -> Optio
     if seen.ownership.decided.id >= id {
         return None;
     }
+
     let mut confirmed = seen.confirmed.clone();
     if is_active(Bug::TakeOverUnconfirmed) {
         confirmed.extend(seen.members.iter().chain(seen.frozen_replicas.into_iter().flatten()));
     }
+
     let has_confirmed = |replicas: &BTreeSet<_>| replicas.is_subset(&confirmed);
     if seen.frozen_replicas.is_some_and(has_confirmed) && has_confirmed(&seen.members) {
         let partitions = handover.partitions.clone();
         return Some(HandoverStep::TakeOver { id, partitions, confirmed });
     }
-    // After a recovery the source may have followed a decision that this group has lost.
+
+    // After a recovery, the source may have acted on a decision that this group has lost. Call the
+    // handover off only if the source has not resolved it.
     let is_open = seen.other.is_some_and(|source| source.resolved.id < id);
     (seen.is_overdue && is_open).then_some(HandoverStep::CallOff { id })
 }

@@ -1,9 +1,10 @@
-//! Decides when the cluster's feature level can rise, which finalizes an upgrade.
+//! Decides when the cluster's feature level can be raised, which finalizes an upgrade.
 //!
-//! It takes three steps, and each may be repeated: [`next_raise`] finds the level that all members
-//! know; every member marks its data directory with it, so that no older version starts there any
-//! more; the [change](flin_meta::Change::SetFeatureLevel) is rejected if another node has joined
-//! meanwhile.
+//! Raising the level takes three steps, each of which is safe to repeat. First, [`next_raise`]
+//! finds the level that all members support. Next, every member marks its data directory with that
+//! level, so that older versions can no longer start on it. Finally, the
+//! [change](flin_meta::Change::SetFeatureLevel) is proposed. It is rejected if another node has
+//! joined in the meantime.
 
 use std::collections::BTreeSet;
 
@@ -13,36 +14,37 @@ use flin_storage::ids::NodeId;
 
 use crate::routing::cluster_view::ClusterView;
 
-/// A higher feature level that every member knows.
+/// A higher feature level that every member supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Raise {
-    /// The level.
+    /// The new feature level.
     pub level: FeatureLevel,
-    /// The members, all of which have to mark their data directories first.
+    /// The members, all of which must mark their data directories first.
     pub members: BTreeSet<NodeId>,
 }
 
-/// Why the feature level cannot rise now. The message names the node.
+/// The reason why the feature level cannot be raised yet. The message names the node responsible.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotUpgraded {
-    /// A member does not respond, so nobody knows its version.
+    /// A member is not responding, so its version is unknown.
     #[error("{0} does not respond; bring it back, or remove it from the cluster")]
     NoResponse(String),
-    /// A member runs an older version than others.
+    /// A member runs an older version than some other members.
     #[error("{name} runs Flin {version}, which is older than others; upgrade it first")]
     Older {
-        /// The member.
+        /// The member's name.
         name: String,
-        /// Its version.
+        /// The member's version.
         version: String,
     },
 }
 
-/// The feature level to which the cluster can rise; `None` if it has the newest one that its nodes
-/// know.
+/// Returns the feature level to which the cluster can be raised, or `None` if it is already at the
+/// newest level that its nodes support.
 ///
 /// # Errors
-/// [`NotUpgraded`] while the members do not all run the same version, or one does not respond.
+/// Returns [`NotUpgraded`] if the members do not all run the same version, or if a member is not
+/// responding.
 pub fn next_raise(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -55,6 +57,7 @@ pub fn next_raise(
         let build = build.ok_or_else(|| NotUpgraded::NoResponse(member.name.clone()))?;
         builds.push((build, &member.name));
     }
+
     let oldest = builds.iter().min_by_key(|(build, _)| build.feature_level);
     let Some((oldest, name)) = oldest else { return Ok(None) };
     let level = oldest.feature_level;
@@ -63,11 +66,12 @@ pub fn next_raise(
         let version = oldest.version.clone();
         return Err(NotUpgraded::Older { name, version });
     }
+
     let members = members.map(|(node, _)| *node).collect();
     Ok((level > state.feature_level).then_some(Raise { level, members }))
 }
 
-/// A member whose version is too old to share a cluster with this version.
+/// The error for a member whose version is too old to run in the same cluster as this version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name} runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. Start the \
@@ -75,15 +79,16 @@ pub fn next_raise(
     upgrade_advice(*level)
 )]
 pub struct UnsupportedUpgrade {
-    /// The member.
+    /// The member's name.
     pub name: String,
-    /// Its version.
+    /// The member's version.
     pub version: String,
     /// The feature level of the cluster.
     pub level: FeatureLevel,
 }
 
-/// How to upgrade a cluster at `level` whose nodes are too old for a rolling upgrade.
+/// Returns instructions for upgrading a cluster at `level` whose nodes are too old for a rolling
+/// upgrade.
 pub fn upgrade_advice(level: FeatureLevel) -> String {
     let steps = if level < FeatureLevel::THIRD {
         "upgrade all nodes to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0"
@@ -93,11 +98,11 @@ pub fn upgrade_advice(level: FeatureLevel) -> String {
     format!("{steps}. Or stop all nodes, and start them all with this version")
 }
 
-/// Checks that every live member knows [`FeatureLevel::OLDEST_PEER`]. An older one cannot run the
-/// requests that this node forwards.
+/// Checks that every live member supports [`FeatureLevel::OLDEST_PEER`]. An older member cannot run
+/// the requests that this node forwards.
 ///
 /// # Errors
-/// The first member that does not.
+/// Returns the first member that is too old.
 pub fn check_versions(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -141,7 +146,8 @@ mod tests {
         Genesis { cluster_id, partitions: 1, replication_factor: 3, members }.begin().unwrap()
     }
 
-    /// The view of node 1 when the nodes have reported these levels, 0 as the first release does.
+    /// Returns node 1's view after the nodes have reported these levels. The first release reports
+    /// level 0.
     fn view_of(levels: &[u32]) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
         for (node_id, &feature_level) in (1..).zip(levels) {
@@ -156,7 +162,7 @@ mod tests {
         next_raise(&view_of(levels), state, NOW_MS).map_err(|error| error.to_string())
     }
 
-    /// Checks nodes that know `levels` in a cluster at `level`.
+    /// Checks the versions of nodes that support `levels`, in a cluster at `level`.
     fn check(level: u32, levels: &[u32], now_ms: u64) -> Result<(), String> {
         let mut state = state();
         state.feature_level = FeatureLevel(level);
@@ -206,7 +212,8 @@ mod tests {
         assert_eq!(decide(&state, &[2, 0, 2]), Err(older.to_owned()));
         let silent = "n3 does not respond; bring it back, or remove it from the cluster";
         assert_eq!(decide(&state, &[2, 2]), Err(silent.to_owned()));
-        // One that was replaced never comes back.
+
+        // A replaced member never comes back, so it is ignored.
         state.members.get_mut(&NodeId(3)).unwrap().state = MemberState::Replaced;
         assert!(decide(&state, &[2, 2]).unwrap().is_some());
     }

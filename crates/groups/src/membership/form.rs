@@ -1,4 +1,4 @@
-//! Bootstraps a new cluster: proposes the first state of the meta group.
+//! Bootstraps a new cluster by proposing the meta group's initial state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,12 @@ use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::requests::RequestError;
 
-/// How often the first state is proposed until it is known.
+/// The interval at which the initial state is proposed until this node learns of a state.
 const FORM_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Proposes the cluster's first state until there is one. Every node of the meta group does so,
-/// since any may become the leader; applying the proposal twice changes nothing.
+/// Proposes the cluster's initial state until the cluster has a state. Every node in the meta group
+/// does this, because any of them may become the leader. Applying the proposal a second time has no
+/// effect.
 pub async fn form(
     genesis: Genesis,
     groups: Groups,
@@ -35,6 +36,7 @@ pub async fn form(
         if known {
             return;
         }
+
         match groups.change(Change::Form { genesis: genesis.clone() }).await {
             Ok(()) => info!("the cluster's first state is agreed"),
             Err(RequestError::NotLeader { .. } | RequestError::TryLater(_)) => {}

@@ -1,9 +1,9 @@
 //! Creates the replicas that the meta state places on this node, and restores them when the node
 //! starts.
 //!
-//! A replica has its log and vote in the shared log, and its state in the engine. These are written
-//! one after the other, so a crash may come in between. The order of the writes is such that
-//! [`open_states`] recognizes and repairs every such case.
+//! A replica stores its log and vote in the shared log, and its state in the engine. The two are
+//! written separately, so a crash can occur in between. The writes are ordered so that
+//! [`open_states`] can detect and repair every such case.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,24 +26,24 @@ use crate::raft::worker::Worker;
 
 /// A replica to create on this node.
 pub struct NewReplica {
-    /// The group.
+    /// The replica's group.
     pub group: GroupId,
     /// The replica's id.
     pub replica: ReplicaId,
-    /// What a new group begins with. `None` if the group exists already: then the replica has
-    /// neither configuration nor state before its first snapshot.
+    /// The initial configuration and partitions of a new group. `None` if the group already exists,
+    /// in which case the replica has no configuration or state until its first snapshot.
     pub birth: Option<Birth>,
 }
 
-/// Writes the first state of new replicas.
+/// Writes the initial state of new replicas.
 ///
-/// The state of a new group is durable in the engine before the log has the replica; after a crash
-/// in between it is written again. A replica that joins an existing group has no state that could
-/// be lost: [`open_states`] recognizes it by its empty log. For such replicas the engine is not
-/// flushed, which would delay the other groups.
+/// A new group's state is made durable in the engine before the replica is added to the log. If the
+/// node crashes in between, the state is written again. A replica that joins an existing group has
+/// no state to lose, and [`open_states`] recognizes it by its empty log. The engine is not flushed
+/// for such replicas, because a flush would delay the other groups.
 ///
 /// # Errors
-/// Those of engine and log.
+/// Returns any error from the engine or the log.
 pub fn create_replicas(
     engine: &dyn Engine,
     log: &dyn Log,
@@ -53,17 +53,21 @@ pub fn create_replicas(
     let mut states = Vec::with_capacity(new_replicas.len());
     let mut edits = Vec::with_capacity(2 * new_replicas.len());
     let mut must_flush = false;
+
     for NewReplica { group, replica, birth } in new_replicas {
         let group = *group;
         let replica = *replica;
+
         // A crash may have interrupted the removal of an earlier replica of the group.
         let partitions = birth.iter().flat_map(|birth| &birth.partitions).copied();
         for range in partitions.map(partition_range).chain([group_range(group)]) {
-            // A range tombstone slows down reads until it is compacted.
+            // Delete a range only if it has rows, because a range tombstone slows down reads until
+            // it is compacted.
             if engine.has_any(&range.0, &range.1)? {
                 batch.edits.push(Edit::delete_range(range));
             }
         }
+
         let state = match birth.clone() {
             Some(birth) => {
                 GroupState::create(group, birth.configuration, birth.partitions, &mut batch)
@@ -72,6 +76,7 @@ pub fn create_replicas(
         };
         must_flush |=
             birth.is_some() && GroupState::load_persisted(engine, group)?.as_ref() != Some(&state);
+
         let index = state.applied;
         let term = state.applied_term;
         edits.push(LogEdit::Create { group, replica, index, term });
@@ -79,6 +84,7 @@ pub fn create_replicas(
         edits.push(LogEdit::HardState { group, state: hard_state });
         states.push(state);
     }
+
     engine.write_at_once(batch)?;
     if must_flush {
         engine.flush()?;
@@ -95,7 +101,9 @@ impl Worker {
         let Some(cluster) = self.cluster.clone() else { return Ok(()) };
         let mut ready = Vec::new();
         self.unborn.clear();
-        // It is held from the check that the partitions are free until the new replicas have them.
+
+        // Hold the lock from the check that the partitions are free until the new replicas own
+        // them.
         let local = self.shared.ownership.clone();
         let mut table = local.lock();
         for new_replica in self.missing_replicas(&cluster) {
@@ -117,12 +125,13 @@ impl Worker {
         let states = create_replicas(&*self.deps.engine, &*self.deps.log, &ready)?;
         table.add_all(&ready.iter().map(|new| new.group).zip(states.clone()).collect());
         drop(table);
+
         info!(groups = ready.len(), "hosting the replicas placed on this node");
         for (NewReplica { group, replica, birth }, state) in ready.into_iter().zip(states) {
             let mut hosted = start_replica(&self.deps, group, replica, &state)?;
             if birth.is_none_or(|birth| birth.partitions.is_empty() && group != GroupId::META) {
-                // It does not delay the node's readiness: it gets a vote or partitions only after
-                // it has caught up.
+                // This replica does not delay the node's readiness, because it receives a vote or
+                // partitions only after it has caught up.
                 hosted.catch_up = CatchUp::Done;
             }
             self.host(hosted, state)?;
@@ -131,8 +140,9 @@ impl Worker {
         Ok(())
     }
 
-    /// The replicas that `state` places on this node and that are not here yet. One that the log
-    /// knows as removed is never created again, even if an old `state` still names it.
+    /// Returns the replicas that `state` places on this node but that do not exist yet. A replica
+    /// that the log records as removed is never recreated, even if an outdated `state` still lists
+    /// it.
     fn missing_replicas(&self, state: &ClusterState) -> Vec<NewReplica> {
         let placed = state.groups_on(self.deps.cluster_view.node());
         let placed: Vec<_> = placed.filter(|(group, _)| !self.groups.contains_key(group)).collect();
@@ -148,11 +158,13 @@ impl Worker {
         placed.into_iter().filter_map(new_replica).collect()
     }
 
-    /// Lets a replica take part in rounds, and has its executor apply the entries after `state`.
+    /// Adds a replica to the worker's rounds, and tells its executor to apply the entries after
+    /// `state`.
     pub(crate) fn host(&mut self, mut hosted: Group, state: GroupState) -> Result<()> {
         let group = hosted.replica.group();
         let lease = hosted.lease.clone();
-        hosted.preferred_leader = self.cluster.as_ref().and_then(|it| it.preferred_replica(group));
+        hosted.preferred_leader =
+            self.cluster.as_ref().and_then(|cluster| cluster.preferred_replica(group));
         self.dirty.insert(group);
         self.groups.insert(group, hosted);
         self.shared.executors.push(group, Task::AddGroup { group, state: state.into(), lease })
@@ -162,8 +174,8 @@ impl Worker {
     fn prepare_birth(&self, table: &OwnershipTable, group: GroupId, birth: &Birth) -> Result<bool> {
         let engine = &*self.deps.engine;
         for partition in &birth.partitions {
-            // Those rows are of a replica that is about to be removed, unless the meta state is out
-            // of date.
+            // Any existing rows belong to a replica that is about to be removed, unless the meta
+            // state is out of date.
             if !table.is_free(*partition, group)
                 || table.reclaiming.contains(partition)
                 || PartitionState::load(engine, *partition)?.is_some()
@@ -171,10 +183,13 @@ impl Worker {
                 return Ok(false);
             }
         }
+
         if group == GroupId::META || !birth.partitions.is_empty() {
             return Ok(true);
         }
-        // A split happens under load, so the flush is left to another thread.
+
+        // A split happens under load, so write the initial state here but leave the flush to
+        // another thread.
         if GroupState::load(engine, group)?.is_none() {
             let mut batch = WriteBatch::default();
             let Birth { configuration, partitions } = birth.clone();
@@ -185,15 +200,16 @@ impl Worker {
     }
 }
 
-/// Reads the states of the replicas that the log has on this node, and brings their partitions up
-/// to date.
+/// Loads the states of the replicas that the log lists for this node, and brings their partitions
+/// up to date.
 ///
-/// A crash while a snapshot was installed may leave the engine ahead of the log, which is repaired;
-/// any other disagreement is an error. The state of replicas that were removed, or that wait for
-/// their first snapshot, is left over from earlier ones and is deleted.
+/// A crash during a snapshot installation can leave the engine ahead of the log, and this function
+/// repairs that. Any other inconsistency is an error. State that belongs to a removed replica, or
+/// to a replica that is waiting for its first snapshot, is left over from an earlier replica and is
+/// deleted.
 ///
 /// # Errors
-/// [`Fatal`](crate::Fatal): log and engine do not fit together, or cannot be read.
+/// Returns [`Fatal`](crate::Fatal) if the log and the engine are inconsistent or cannot be read.
 pub fn open_states(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
@@ -206,6 +222,7 @@ pub fn open_states(
             false => GroupState::load(&**engine, group)?
                 .ok_or(HostError::StateMissing { group, replica })?,
         };
+
         let repair = repair_log(log, group, state.applied, state.applied_term)
             .map_err(|source| HostError::Replica { group, source })?;
         if let Some(edit) = repair {
@@ -214,6 +231,7 @@ pub fn open_states(
         }
         states.insert(group, state);
     }
+
     delete_leftovers(&**engine, &states)?;
     replay_handovers(engine, log, &mut states)?;
     Ok(states)
@@ -223,27 +241,29 @@ fn delete_leftovers(engine: &dyn Engine, states: &BTreeMap<GroupId, GroupState>)
     let mut table = OwnershipTable::default();
     let mut batch = WriteBatch::default();
     table.add_all(states);
+
     let separate = GroupState::load_separate(engine)?.into_iter().map(|(group, _)| group);
     let meta = GroupState::load(engine, GroupId::META)?.map(|_| GroupId::META);
-    let left = separate.chain(meta).filter(|group| !table.groups.contains_key(group));
-    batch.edits.extend(left.map(group_range).map(Edit::delete_range));
+    let leftovers = separate.chain(meta).filter(|group| !table.groups.contains_key(group));
+    batch.edits.extend(leftovers.map(group_range).map(Edit::delete_range));
     table.collect_garbage(engine, &mut batch)?;
     if batch.edits.is_empty() {
         return Ok(());
     }
+
     engine.write_at_once(batch)?;
-    // Until then a deleted first state would pass for a durable one when its replica is created
-    // again.
+    // Without a flush, a deleted initial state would be mistaken for a durable one when its replica
+    // is created again.
     Ok(engine.flush()?)
 }
 
-/// Whether a replica waits for its first snapshot. Only such a one has an empty log: the log of a
-/// new group begins after index 0.
+/// Returns whether a replica is waiting for its first snapshot. Only such a replica has an empty
+/// log, because a new group's log starts after index 0.
 fn is_uninitialized(log: &dyn Log, group: GroupId) -> bool {
     log.last_index(group) == LogIndex(0)
 }
 
-/// Starts raft for a replica from its log and the state that it has applied.
+/// Starts Raft for a replica, using its log and its applied state.
 pub(crate) fn start_replica(
     deps: &Dependencies,
     group: GroupId,
@@ -260,6 +280,7 @@ pub(crate) fn start_replica(
     let restored =
         Replica::restore(options, deps.log.clone(), state.configuration.clone(), state.applied)
             .map_err(|source| HostError::Replica { group, source })?;
+
     let mut hosted = Group::new(replica, restored, state);
     if state.is_separate {
         hosted.set_ownership(state.applied, state.ownership.clone());
@@ -297,7 +318,8 @@ mod tests {
         open_states(&(engine.clone() as Arc<dyn Engine>), log).unwrap().remove(&GROUP)
     }
 
-    /// The log after the removal of the first replica, which the engine still has.
+    /// Returns a log in which the first replica has been removed, while the engine still has the
+    /// replica's state.
     fn interrupted_removal(engine: &MemoryEngine) -> Arc<dyn Log> {
         let log = log();
         create_replicas(engine, &*log, &[born(1)]).unwrap();
@@ -321,7 +343,7 @@ mod tests {
             for kept_batches in 0..3 {
                 let engine = Arc::new(MemoryEngine::new());
                 let replica = [NewReplica { group, ..born(1) }];
-                // The first crash has lost this log.
+                // This log is lost in the first crash.
                 create_replicas(&*engine, &*log(), &replica).unwrap();
                 let log = log();
                 let opened = engine.clone() as Arc<dyn Engine>;

@@ -1,5 +1,5 @@
-//! Which replicas a node has: forming a cluster, planning and making moves, creating and removing
-//! replicas, and upgrades.
+//! Manages which replicas a node hosts: forming a cluster, planning and executing moves, creating
+//! and removing replicas, and upgrades.
 
 pub(crate) mod build;
 pub mod feature_level;

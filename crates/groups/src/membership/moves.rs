@@ -1,18 +1,18 @@
-//! Moves replicas between nodes: carries out the jobs of the groups that are led here.
+//! Moves replicas between nodes by carrying out the move jobs of the groups that this node leads.
 //!
-//! To move a replica, the leader of its group changes the raft configuration in small steps: it
-//! adds the new replica as a learner, waits until that has caught up, exchanges it for the old one
-//! in a joint configuration, and leaves that. Only a few orders of these steps are safe. So they
-//! are decided by a pure function that is tested with tables and by simulation,
-//! [`flin_replica::next_move_step`], and this module only carries them out.
+//! To move a replica, the group's leader changes the Raft configuration in small steps. It adds the
+//! new replica as a learner, waits for the learner to catch up, swaps it for the old replica in a
+//! joint configuration, and then leaves the joint configuration. Only a few orderings of these
+//! steps are safe, so the steps are chosen by a pure function, [`flin_replica::next_move_step`],
+//! which is covered by table-driven tests and simulation. This module only carries them out.
 //!
-//! No step depends on what this node remembers. At every tick the next one follows from the
-//! configuration, the replicas' progress and the job in the meta state, so a new leader goes on
-//! where the old one stopped.
+//! No step depends on state that this node keeps in memory. On every tick, the next step is derived
+//! from the configuration, the replicas' progress and the job in the meta state, so a new leader
+//! continues where the previous one stopped.
 //!
-//! The balancer learns from this node's reports that a job is finished. A deposed leader may
-//! believe that too early, hence the rule: **a finished job is reported only after a read index has
-//! confirmed the leadership.**
+//! The balancer learns that a job has finished from this node's reports. A deposed leader could
+//! reach that conclusion too early, hence the rule: **a finished job is reported only after a read
+//! index has confirmed the leadership.**
 
 use flin_meta::ClusterState;
 use flin_proto::peer::JobReport;
@@ -25,8 +25,8 @@ use crate::raft::proposals::READ_INDEX_TICKS_MAX;
 use crate::raft::worker::Worker;
 
 impl Worker {
-    /// Takes the next step in every group that is led here and has a job, a joint configuration to
-    /// leave, or a learner.
+    /// Takes the next step in every group that this node leads and that has a job, a joint
+    /// configuration to leave, or a learner.
     pub(crate) fn drive_moves(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
         for group in self.groups.keys().copied().collect::<Vec<_>>() {
@@ -43,6 +43,7 @@ impl Worker {
             (hosted.job, hosted.leadership_check) = (None, None);
             return;
         }
+
         let status = hosted.replica.status();
         let step = match is_moving {
             true => next_move_step(&status, &hosted.configuration, hosted.id, job),
@@ -55,6 +56,7 @@ impl Worker {
             }
             return;
         }
+
         (hosted.job, hosted.leadership_check) = (report(false, false), None);
         match step {
             MoveStep::Wait | MoveStep::Finished { .. } => {}
@@ -71,7 +73,8 @@ impl Worker {
                 excluded.extend(job.and_then(|job| job.remove).map(|removed| removed.node));
                 let avoided = self.deps.cluster_view.avoided_leaders();
 
-                // The voter with the longest log takes over. Nodes that are avoided come last.
+                // The voter with the longest log takes over. Avoided nodes are chosen only as a
+                // last resort.
                 let to = hosted
                     .healthy_voters(&status)
                     .filter(|(node, _)| !excluded.contains(node))
@@ -84,25 +87,28 @@ impl Worker {
         }
     }
 
-    /// Requests a read index, whose answer confirms that this replica still leads and releases
-    /// `report`.
+    /// Requests a read index to confirm that this replica is still the leader. `report` is
+    /// published once the confirmation arrives.
     fn report_after_leadership_check(&mut self, group: GroupId, report: JobReport) {
         let context = self.next_context();
         let tick = self.tick;
         let Some(hosted) = self.groups.get_mut(&group) else { return };
+
         let is_running = |check: &LeadershipCheck| {
             check.report == report && tick.saturating_sub(check.since) < READ_INDEX_TICKS_MAX
         };
         if hosted.job == Some(report) || hosted.leadership_check.as_ref().is_some_and(is_running) {
             return;
         }
+
         if hosted.replica.read_index(context).is_ok() {
             hosted.leadership_check = Some(LeadershipCheck { context, since: tick, report });
             self.dirty.insert(group);
         }
     }
 
-    /// Releases the report of a finished job if the read index request `context` was made for it.
+    /// Publishes the report of a finished job if the read index request `context` was made for that
+    /// job.
     pub(crate) fn on_leadership_confirmed(&mut self, group: GroupId, context: u64) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         if let Some(check) = hosted.leadership_check.take_if(|check| check.context == context) {

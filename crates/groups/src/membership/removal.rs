@@ -1,21 +1,23 @@
-//! Removes replicas from this node that are no longer members of their group.
+//! Removes replicas from this node once they are no longer members of their group.
 //!
-//! Removing a replica too early can cost a group its quorum, or committed writes. So a replica is
-//! removed only if both are true:
+//! Removing a replica too early can cost a group its quorum or lose committed writes, so a replica
+//! is removed only if both of these conditions hold:
 //!
-//! - The meta state no longer has it. Its configuration alone is not enough, because other members
-//!   may have yet to apply the change that removed it, and need its log or vote until then.
-//! - Its group does not need it: it never had a snapshot, it has applied its own removal, or the
-//!   group's leader reports settled members without it. The meta state alone is not enough, because
-//!   a leader with an older one may have given the replica a vote. A dissolved group needs no
-//!   replica.
+//! - The meta state no longer lists the replica. The replica's own configuration is not sufficient,
+//!   because other members may not have applied the change that removed it yet, and they need its
+//!   log or its vote until they do.
+//! - The group does not need the replica: it never received a snapshot, it has applied its own
+//!   removal, or the group's leader reports a settled membership without it. The meta state alone
+//!   is not sufficient, because a leader with an older meta state may have made the replica a
+//!   voter. A dissolved group needs no replicas.
 //!
-//! The engine must also have its hand-overs durably: the group that got its partitions may still
-//! have to find them frozen.
+//! The replica's handovers must also be durable in the engine, because the group that received its
+//! partitions may still need to find them frozen.
 //!
-//! A tombstone in the log, durable before the state is deleted, keeps the replica from ever coming
-//! back: a replica that had forgotten its vote could vote twice. After a crash in between,
-//! [`open_states`](super::hosting::open_states) finds the tombstone and deletes the rest.
+//! A tombstone is made durable in the log before the state is deleted, and prevents the replica
+//! from ever coming back. Otherwise, a replica that had forgotten its vote could vote twice. If the
+//! node crashes between the two steps, [`open_states`](super::hosting::open_states) finds the
+//! tombstone and deletes the remaining state.
 
 use flin_data::keys::GroupState;
 use flin_mutant::{Bug, is_active};
@@ -29,32 +31,35 @@ use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
 
-/// How long the log of a group stays after a merge: two minutes, in which the archive of the log
-/// reads its end.
+/// How long a group's log is kept after a merge. Two minutes gives the log archive time to read the
+/// final entries.
 const RETIRED_TICKS: u64 = 1_200;
 
 impl Worker {
-    /// Removes the replicas that the meta state no longer has, as far as their groups do not need
-    /// them.
+    /// Removes the replicas that the meta state no longer lists, provided that their groups do not
+    /// need them.
     pub(crate) fn remove_stale_replicas(&mut self) -> Result<()> {
         let Some(state) = self.cluster.clone() else { return Ok(()) };
         let now_ms = self.deps.clock.monotonic_ms();
+
         let is_unneeded = |group: GroupId, hosted: &Group| {
-            // The report has to be of a leader that has every entry which made this replica a
-            // member, so of the term of the last entry here or a later one. The replica's own term
-            // means nothing: without contact it campaigns for ever.
+            // The report must come from a leader that has every entry that made this replica a
+            // member, so its term must be at least the term of the last local entry. The replica's
+            // own term is meaningless, because an isolated replica campaigns forever.
             let log = &self.deps.log;
             let last_term = log.term(group, log.last_index(group)).ok();
             let members = || self.deps.cluster_view.members_since(group, last_term?, now_ms);
-            let is_reported_without =
-                || members().is_some_and(|all| all.iter().all(|it| it.replica != hosted.id.0));
+            let is_reported_without = || {
+                members().is_some_and(|all| all.iter().all(|member| member.replica != hosted.id.0))
+            };
             hosted.is_uninitialized()
                 || hosted.is_removed()
                 || state.is_dissolved(group)
                 || is_reported_without()
         };
-        // The meta state may be older than a replica, as after a restart; ids are assigned in
-        // ascending order.
+
+        // The meta state may predate a replica, for example after a restart. Ids are assigned in
+        // ascending order, so comparing them detects this.
         let is_stale = |(group, hosted): &(&GroupId, &Group)| {
             hosted.id < state.next_replica_id
                 && !state.names_replica(**group, hosted.id)
@@ -65,6 +70,8 @@ impl Worker {
         {
             self.retire(group, state.is_dissolved(group))?;
         }
+
+        // Remove retired replicas once their delay has passed and their handovers are durable.
         let mut removed = Vec::new();
         for (group, (replica, _)) in self.retired.iter().filter(|(_, (_, tick))| *tick <= self.tick)
         {
@@ -73,16 +80,18 @@ impl Worker {
         self.remove_replicas(&removed)
     }
 
-    /// Stops raft for a replica that is to be removed.
+    /// Stops Raft for a replica that is about to be removed.
     fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<()> {
         let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
         self.dirty.remove(&group);
         self.deps.cluster_view.forget_leaderless_term(group);
+
         let is_merged =
             is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
         self.retired
             .insert(group, (hosted.id, self.tick + if is_merged { RETIRED_TICKS } else { 0 }));
         info!(%group, replica = %hosted.id, "this node's replica is removed");
+
         let revoked = hosted.revoke_permit();
         hosted.fail_requests(&RequestError::NotLeader { leader: None });
         self.report_due = true;
@@ -100,11 +109,13 @@ impl Worker {
         if replicas.is_empty() {
             return Ok(());
         }
+
         if !is_active(Bug::LeaveNoTombstone) {
             let tombstone = |&(group, replica)| LogEdit::Remove { group, replica };
             self.deps.log.write(&replicas.iter().map(tombstone).collect::<Vec<_>>())?;
         }
         self.deps.log.sync()?;
+
         for (group, _) in replicas {
             self.retired.remove(group);
             self.begin_deletion(*group)?;

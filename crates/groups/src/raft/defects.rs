@@ -1,5 +1,5 @@
-//! Finds the defects of this node that concern time, and gives its leaderships away while it has
-//! any.
+//! Detects time-related defects on this node, and transfers its leaderships away while it has any
+//! defect.
 
 use flin_storage::ids::{GroupId, NodeId};
 use tracing::{info, warn};
@@ -9,7 +9,7 @@ use crate::raft::worker::Worker;
 use crate::routing::defects::is_unfit_to_lead;
 
 impl Worker {
-    /// Called at every tick.
+    /// Updates this node's defects and acts on them. Called on every tick.
     pub(crate) fn check_defects(&mut self) {
         let partitions = self.groups.values().flat_map(|hosted| &hosted.ownership.partitions);
         let data_time = partitions.map(|id| self.shared.partitions.last_time(*id)).max();
@@ -39,11 +39,12 @@ impl Worker {
         }
     }
 
-    /// Whether this node must not answer the reads of a group even as its leader: its data may be
-    /// wrong, and another node can lead.
+    /// Returns whether this node must not serve a group's reads even though it is the leader,
+    /// because its data may be wrong and another node can lead.
     pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
         let differing = self.groups.get(&group).filter(|_| self.shared.partitions.differs());
         let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };
+
         let view = &self.deps.cluster_view;
         let now_ms = self.deps.clock.monotonic_ms();
         let can_lead = |node: &NodeId| {
@@ -53,15 +54,16 @@ impl Worker {
                 && !view.awaits_snapshot(group, *node)
         };
         let configuration = &hosted.configuration;
-        configuration.voters.iter().filter_map(|it| configuration.nodes.get(it)).any(can_lead)
+        configuration.voters.iter().filter_map(|id| configuration.nodes.get(id)).any(can_lead)
     }
 
-    /// How far the furthest partition that is led here is ahead; 0 within the tolerance.
+    /// Returns the largest amount by which the time of a partition that this node leads is ahead,
+    /// or 0 if that is within the tolerance.
     fn time_ahead_ms(&self) -> u64 {
         let now = self.deps.clock.now();
         let led = self.groups.values().filter(|hosted| hosted.is_leader());
         let partitions = led.flat_map(|hosted| &hosted.ownership.partitions);
-        let ahead_ms = partitions.map(|it| self.shared.partitions.time_ahead_ms(*it, now)).max();
+        let ahead_ms = partitions.map(|id| self.shared.partitions.time_ahead_ms(*id, now)).max();
         ahead_ms.filter(|ms| *ms > PARTITION_TOLERANCE_MS).unwrap_or(0)
     }
 }

@@ -1,16 +1,18 @@
-//! The first election in a cluster whose disks were copied from a running one.
+//! Handles the first election in a cluster whose disks were copied from a running cluster.
 //!
-//! The copies were made at different moments, so an entry that one replica knows as committed may
-//! be missing on all others. A majority could then elect a leader without that entry, and the
-//! replicas would differ for good. So until such a node has caught up with a leader, its replicas
-//! campaign only once *all* voters have granted a pre-vote. Only the longest log gets all of them.
+//! The copies were made at different times, so an entry that one replica knows to be committed may
+//! be missing from all the others. A majority could then elect a leader without that entry, and the
+//! replicas would diverge permanently. Until such a node has caught up with a leader, its replicas
+//! therefore campaign only once *all* voters have granted a pre-vote. Only the replica with the
+//! longest log receives them all.
 
 use flin_replica::Message;
 
 use crate::raft::group::{CatchUp, Group};
 
 impl Group {
-    /// Returns the messages that Raft may see now: granted pre-votes wait until all have arrived.
+    /// Returns the messages that Raft may process now. Granted pre-votes are held back until all of
+    /// them have arrived.
     pub(crate) fn await_all_pre_votes(&mut self, message: Message) -> Vec<Message> {
         if self.catch_up == CatchUp::Done || !message.grants_pre_vote() {
             return vec![message];

@@ -1,14 +1,16 @@
-//! Backpressure from the executor to raft, without blocking the worker.
+//! Applies backpressure from the executor to Raft without blocking the worker.
 //!
-//! A follower writes its log faster than it applies it. So while the executor is behind, the worker
-//! takes no new entries: append messages wait unanswered, which slows their leaders down.
-//! Heartbeats and votes go on. Raft allows any message to be late.
+//! A follower can write its log faster than it can apply it. While the executor is behind, the
+//! worker therefore accepts no new entries: append messages wait unanswered, which slows down their
+//! leaders. Heartbeats and votes are still processed. This is safe because Raft allows any message
+//! to be delayed.
 //!
-//! Committed entries stay in the log meanwhile, as after a restart: progress of the executor starts
-//! no round, and a round for a heartbeat or a tick takes the fewest that raft allows.
+//! In the meantime, committed entries stay in the log, as they do after a restart. Progress by the
+//! executor does not start a round, and a round triggered by a heartbeat or a tick takes the fewest
+//! committed entries that Raft allows.
 //!
-//! A group that has applied all its entries is exempt: it is not the cause, and its leader may need
-//! this node for a majority.
+//! A group that has applied all its entries is exempt, because it is not causing the backlog and
+//! its leader may need this node for a majority.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -17,17 +19,18 @@ use flin_replica::Message;
 use flin_storage::ids::GroupId;
 use flin_storage::log::Entry;
 
-/// So many entries are a full backlog, however small they are.
+/// The number of entries that fills the backlog, no matter how small they are.
 pub(crate) const BACKLOG_ENTRIES_MAX: u64 = 1_024;
 
-/// A round takes no further append message after so many bytes, which limits its time and the size
-/// of its record.
+/// The number of bytes after which a round takes no more append messages. This bounds the round's
+/// duration and the size of its log record.
 const ROUND_BYTES: usize = 4 << 20;
 
-/// Append messages are dropped while so many bytes of them wait. Their leaders send them again.
+/// The number of bytes of waiting append messages at which new ones are dropped. Their leaders
+/// resend them.
 const DEFERRED_BYTES_MAX: usize = 64 << 20;
 
-/// The bytes of entries that the executor was given and has not applied.
+/// The bytes of entries that have been handed to the executor but not applied yet.
 pub(crate) struct ApplyBacklog {
     bytes_max: u64,
     bytes: AtomicU64,
@@ -42,38 +45,40 @@ impl ApplyBacklog {
         self.bytes.load(SeqCst) >= self.bytes_max
     }
 
-    /// What a task with `entries` counts. The parts of a divided task count as much as the whole.
+    /// Returns the bytes that a task with `entries` adds to the backlog. If the task is split, its
+    /// pieces add up to the same total.
     pub(crate) fn bytes_of(&self, entries: &[Entry]) -> u64 {
-        let least = self.bytes_max / BACKLOG_ENTRIES_MAX;
-        entries.iter().map(|entry| least.max(entry.data.len() as u64)).sum::<u64>().max(least)
+        let minimum = self.bytes_max / BACKLOG_ENTRIES_MAX;
+        entries.iter().map(|entry| minimum.max(entry.data.len() as u64)).sum::<u64>().max(minimum)
     }
 
     pub(crate) fn add(&self, entries: &[Entry]) {
         self.bytes.fetch_add(self.bytes_of(entries), SeqCst);
     }
 
-    /// Returns whether the backlog was full, so that the worker may wait for this.
+    /// Removes `bytes` from the backlog. Returns whether the backlog was full, in which case the
+    /// worker may be waiting for it to shrink.
     pub(crate) fn remove(&self, bytes: u64) -> bool {
         self.bytes.fetch_sub(bytes, SeqCst) >= self.bytes_max
     }
 }
 
-/// Append messages that raft has not seen yet, in the order of their arrival.
+/// The append messages that Raft has not seen yet, in arrival order.
 #[derive(Default)]
 pub(crate) struct DeferredAppends {
     messages: VecDeque<Message>,
     bytes: usize,
-    /// The bytes that were taken for the next round.
+    /// The number of bytes taken so far for the next round.
     round_bytes: usize,
 }
 
 impl DeferredAppends {
-    /// Whether a message waits for a group that `takes` it.
+    /// Returns whether a message is waiting for a group for which `takes` returns true.
     pub(crate) fn has_any(&self, takes: impl Fn(GroupId) -> bool) -> bool {
         self.messages.iter().any(|message| takes(message.group))
     }
 
-    /// Returns false if the message is dropped.
+    /// Queues a message. Returns false if the queue is full and the message is dropped.
     pub(crate) fn push(&mut self, message: Message) -> bool {
         let has_room = self.bytes < DEFERRED_BYTES_MAX;
         if has_room {
@@ -83,13 +88,14 @@ impl DeferredAppends {
         has_room
     }
 
-    /// The oldest message for a group that `takes` it, if the next round has room.
+    /// Removes the oldest message for a group for which `takes` returns true, unless the next round
+    /// is already full.
     pub(crate) fn pop(&mut self, takes: impl Fn(GroupId) -> bool) -> Option<Message> {
         if self.round_bytes >= ROUND_BYTES {
             return None;
         }
-        let at = self.messages.iter().position(|message| takes(message.group))?;
-        let message = self.messages.remove(at)?;
+        let position = self.messages.iter().position(|message| takes(message.group))?;
+        let message = self.messages.remove(position)?;
         self.bytes -= size_bytes(&message);
         self.round_bytes += size_bytes(&message);
         Some(message)

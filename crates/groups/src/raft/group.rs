@@ -1,5 +1,5 @@
-//! One raft group on this node, as the worker keeps it: the replica, and the requests that wait for
-//! it.
+//! The worker's state for one Raft group on this node: the replica and the requests that are
+//! waiting for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use crate::raft::recipient::Recipient;
 use crate::read::lease::Lease;
 use crate::routing::requests::RequestError;
 
-/// A raft group that has a replica on this node.
+/// A Raft group that has a replica on this node.
 pub(crate) struct Group {
     /// The replica's id.
     pub(crate) id: ReplicaId,
     pub(crate) replica: Replica,
-    /// The raft configuration as of `applied`.
+    /// The Raft configuration as of `applied`.
     pub(crate) configuration: Configuration,
     /// The replica that the placement prefers as leader.
     pub(crate) preferred_leader: Option<ReplicaId>,
@@ -37,70 +37,73 @@ pub(crate) struct Group {
     pub(crate) applied: LogIndex,
     /// The group's partitions as of `applied`.
     pub(crate) ownership: Ownership,
-    /// An entry at or after their last change.
+    /// An index at or after the last change to `ownership`.
     pub(crate) ownership_index: LogIndex,
-    /// The last step of a hand-over that this replica has proposed in its term.
+    /// The index of the last handover step that this replica proposed in its current term.
     pub(crate) proposed_step: LogIndex,
-    /// The last entry that it has given to the executor.
+    /// The index of the last entry handed to the executor.
     pub(crate) committed: LogIndex,
-    /// The last step that it has given to the executor.
+    /// The index of the last handover step handed to the executor.
     pub(crate) committed_step: LogIndex,
-    /// What `applied` was at the last two ticks, the earlier one first.
+    /// The value of `applied` at the last two ticks, oldest first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
-    /// The commit index at the last two looks, which are at least a tick apart.
+    /// The last two samples of the commit index, which are taken at least one tick apart.
     pub(crate) earlier_commits: [LogIndex; 2],
-    /// When a step of a transaction was last proposed.
+    /// When a transaction step was last proposed.
     pub(crate) last_transaction: Option<Timestamp>,
-    /// While the executor may make entries. Its `after` is the last of them that was proposed.
+    /// The executor's permit to create entries, if it has one. The permit's `after` tracks the last
+    /// of those entries that was proposed.
     pub(crate) permit: Option<Permit>,
-    /// The executor's entries that are not proposed yet.
+    /// The executor's entries that have not been proposed yet.
     pub(crate) proposals: Vec<Proposal>,
-    /// The last of them that was proposed, until it is committed.
+    /// The index of the last executor entry that was proposed, until it is committed.
     pub(crate) uncommitted: Option<LogIndex>,
-    /// Changes of the meta state that are not proposed yet.
+    /// The changes to the meta state that have not been proposed yet.
     pub(crate) changes: Vec<(Change, ChangeSender)>,
-    /// Batches of reads for which no read index was requested yet.
+    /// The batches of reads for which no read index has been requested yet.
     pub(crate) reads: Vec<ReadBatch>,
-    /// Read index requests that raft has not answered, by their context.
+    /// The read index requests that Raft has not answered yet, keyed by context.
     pub(crate) read_index_requests: BTreeMap<u64, ReadIndexRequest>,
-    /// Until when this replica, while it leads, may answer reads without a read index.
+    /// The lease during which this replica, as the leader, may serve reads without a read index.
     pub(crate) lease: Arc<Lease>,
-    /// How this replica, while it follows, finds out how stale it is.
+    /// The check with which this replica, as a follower, determines how stale it is.
     pub(crate) freshness_check: FreshnessCheck,
-    /// Who waits for changes that were proposed and are not committed yet.
+    /// The waiters for changes that have been proposed but not committed yet.
     pub(crate) pending: Pending<ChangeSender>,
-    /// Since when a proposal waits for its commit, by the monotonic clock.
+    /// The monotonic time since which a proposal has been waiting for its commit.
     pub(crate) pending_since_us: u64,
     pub(crate) catch_up: CatchUp,
-    /// The pre-votes that wait for those of the other voters, in the first election of a copy.
+    /// The pre-votes that are held back until all voters have granted one, during the first
+    /// election in a copied cluster.
     pub(crate) pre_votes: BTreeMap<ReplicaId, Message>,
-    /// While this replica leads: how far the group's job (a move of a replica) is, for the next
-    /// report.
+    /// The progress of the group's job (a replica move), for the next report. Set only on the
+    /// leader.
     pub(crate) job: Option<JobReport>,
-    /// The check that precedes the report of a finished job.
+    /// The leadership check that must succeed before a finished job is reported.
     pub(crate) leadership_check: Option<LeadershipCheck>,
-    /// While this replica leads: the proofs that damaged nodes wait for.
+    /// The quorum proofs that nodes with corrupted data are waiting for. Used only on the leader.
     pub(crate) quorum_proofs: Vec<QuorumProof>,
-    /// While this replica leads: the followers that need a snapshot, or that the job adds.
+    /// The followers that need a snapshot or that the job is adding. Used only on the leader.
     pub(crate) recipients: BTreeMap<ReplicaId, Recipient>,
 }
 
-/// A group that takes no part in rounds while other threads work on its state, see
+/// A group that is excluded from rounds while other threads work on its state. See
 /// [`crate::raft::suspension`].
 pub(crate) enum Suspended {
-    /// Its state is being replaced by a snapshot, or discarded to make room for one.
+    /// The group's state is being replaced by a snapshot, or discarded to free space for one.
     Installing(Box<Installation>),
-    /// Its replica was removed, and its state is being deleted.
+    /// The group's replica was removed, and its state is being deleted.
     Deleting(Receiver<()>),
 }
 
-/// A replica that waits for the installer.
+/// A replica that is waiting for the installer.
 pub(crate) struct Installation {
     pub(crate) hosted: Group,
-    /// What raft wants done once the snapshot is installed; `None` if the state is discarded.
+    /// The work that Raft wants done once the snapshot is installed, or `None` if the state is
+    /// being discarded.
     pub(crate) ready: Option<Ready>,
     pub(crate) installed: Receiver<GroupState>,
-    /// Tells the receiver of the snapshot when it is over.
+    /// The channel that notifies the snapshot's receiver when the installation has finished.
     pub(crate) done: Option<oneshot::Sender<()>>,
 }
 
@@ -110,16 +113,17 @@ pub(crate) struct Installation {
 pub(crate) struct LeadershipCheck {
     /// The context of the read index request.
     pub(crate) context: u64,
-    /// The worker's tick at which it was made.
+    /// The worker tick at which the request was made.
     pub(crate) since: u64,
     pub(crate) report: JobReport,
 }
 
-/// A [proof](super::quorum_proof) in progress. Dropping it tells the requester that it has failed.
+/// A [proof](super::quorum_proof) in progress. Dropping it tells the requester that the proof
+/// failed.
 pub(crate) struct QuorumProof {
-    /// The context of its read index request.
+    /// The context of the proof's read index request.
     pub(crate) context: u64,
-    /// The worker's tick at which it was requested.
+    /// The worker tick at which the proof was requested.
     pub(crate) since: u64,
     /// The read index, once a majority has confirmed it.
     pub(crate) index: Option<LogIndex>,
@@ -127,40 +131,41 @@ pub(crate) struct QuorumProof {
     pub(crate) proven: oneshot::Sender<()>,
 }
 
-/// Reads of one request, to be answered at one moment.
+/// The reads of one request, which must all see the same state.
 pub(crate) struct ReadBatch {
     pub(crate) reads: Reads,
-    /// The worker's tick at which it came.
+    /// The worker tick at which the batch arrived.
     pub(crate) since: u64,
 }
 
-/// A read index request, and the reads that wait for it. There are none if it only renews the
-/// lease.
+/// A read index request and the reads that are waiting for it. A request that only renews the lease
+/// has no reads.
 pub(crate) struct ReadIndexRequest {
     pub(crate) batches: Vec<ReadBatch>,
-    /// The worker's tick at which it was made.
+    /// The worker tick at which the request was made.
     pub(crate) since: u64,
-    /// From when on the lease counts that the answer grants. `None` if it grants none: this replica
-    /// follows, or the voters changed meanwhile.
+    /// The start time of the lease that the response grants. `None` if it grants no lease, because
+    /// this replica is a follower or the voters have changed since the request.
     pub(crate) lease_from_us: Option<u64>,
 }
 
-/// Whether this replica has caught up with its leader since the node started: it has applied an
-/// index that the leader confirmed shortly before. Until then its state may be arbitrarily old, and
-/// the node does not report itself ready.
+/// Whether this replica has caught up with its leader since the node started, meaning that it has
+/// applied an index that the leader confirmed recently. Until then, its state may be arbitrarily
+/// old, and the node does not report itself as ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
-    /// No read index was requested yet.
+    /// No read index has been requested yet.
     NotRequested,
-    /// A read index was requested with this context, at this tick of the worker.
+    /// A read index was requested with `context` at the worker tick `since`.
     Requested { context: u64, since: u64 },
-    /// This index has to be applied. It was requested at this tick.
+    /// The replica must apply `index`, which was requested at the tick `since`.
     UpTo { index: LogIndex, since: u64 },
-    /// It has caught up.
+    /// The replica has caught up.
     Done,
 }
 
-/// How a follower finds out how stale its state is, see [`crate::read::follower`].
+/// The state of the check with which a follower determines how stale it is. See
+/// [`crate::read::follower`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FreshnessCheck {
     /// No check is running.
@@ -168,7 +173,7 @@ pub(crate) enum FreshnessCheck {
     Idle,
     /// The leader was asked for a read index at `from_us`.
     Requested { context: u64, from_us: u64 },
-    /// Once `index` is applied, the state has everything that was committed by `from_us`.
+    /// Once `index` is applied, the state includes everything that was committed by `from_us`.
     Confirmed { index: LogIndex, from_us: u64 },
 }
 
@@ -208,12 +213,12 @@ impl Group {
         }
     }
 
-    /// Whether this replica leads the group, as far as it knows.
+    /// Returns whether this replica believes that it leads the group.
     pub(crate) fn is_leader(&self) -> bool {
         self.replica.leading()
     }
 
-    /// Whether a round would have something to do for this group.
+    /// Returns whether a round would have any work to do for this group.
     pub(crate) fn has_work(&self) -> bool {
         self.has_proposals()
             || self.permit.is_some() != self.allows_permit()
@@ -222,23 +227,25 @@ impl Group {
             || self.replica.has_ready()
     }
 
-    /// Whether the group waits for room in the executors' `backlog`
+    /// Returns whether the group is waiting for capacity in the executors' `backlog`
     /// ([`flow_control`](super::flow_control)).
     pub(crate) fn is_throttled(&self, backlog: &ApplyBacklog) -> bool {
         self.applied < self.committed && backlog.is_full()
     }
 
-    /// Whether entries that were committed at the last look but one are not applied yet.
+    /// Returns whether entries that were committed as of the older of the last two samples have not
+    /// been applied yet.
     pub(crate) fn is_behind(&self) -> bool {
         self.applied < self.earlier_commits[0] && !self.is_removed()
     }
 
-    /// Whether something that was proposed here waits for its commit.
+    /// Returns whether anything proposed on this node is waiting for its commit.
     pub(crate) fn awaits_commit(&self) -> bool {
         self.uncommitted.is_some() || !self.pending.is_empty()
     }
 
-    /// The state machine has reached `index`, by entries or by a snapshot.
+    /// Records that the state machine has reached `index`, either by applying entries or by
+    /// installing a snapshot.
     pub(crate) fn set_applied(&mut self, index: LogIndex) {
         self.applied = index;
         if matches!(self.catch_up, CatchUp::UpTo { index: target, .. } if index >= target) {
@@ -247,18 +254,18 @@ impl Group {
         self.update_freshness();
     }
 
-    /// The state machine has applied the configuration change at `index`.
+    /// Records that the state machine has applied the configuration change at `index`.
     pub(crate) fn apply_configuration(&mut self, index: LogIndex, configuration: Configuration) {
         self.replica.apply_configuration(index, &configuration);
         self.configuration = configuration;
-        // The majority that answered may not be one of the new voters.
+        // The majority that granted the lease may not be a majority of the new voters.
         self.lease.revoke();
         for request in self.read_index_requests.values_mut() {
             request.lease_from_us = None;
         }
     }
 
-    /// The state machine has applied a step of a hand-over at `index`, or a snapshot.
+    /// Records that the state machine has applied a handover step or a snapshot at `index`.
     pub(crate) fn set_ownership(&mut self, index: LogIndex, ownership: Ownership) {
         (self.ownership, self.ownership_index) = (ownership, index);
         if !is_active(Bug::ConfirmBeforeSync) {
@@ -266,39 +273,40 @@ impl Group {
         }
     }
 
-    /// What it counts as in the numbers of replicas and leaders that people see: its partitions, or
-    /// one for the meta group.
+    /// Returns how much this group contributes to the replica and leader counts that users see: its
+    /// number of partitions, or 1 for the meta group.
     pub(crate) fn weight(&self) -> usize {
         self.ownership.partitions.len() + usize::from(self.replica.group() == GroupId::META)
     }
 
-    /// Begins to transfer the leadership to another replica.
+    /// Starts transferring the leadership to another replica.
     pub(crate) fn transfer_leader(&mut self, to: ReplicaId) {
         self.lease.revoke();
         self.replica.transfer_leader(to);
     }
 
-    /// The preferred leader of a group that never had one need not wait for an election timeout. It
-    /// asks again at every tick, since the other replicas may not exist yet.
+    /// Starts an election if this replica is the preferred leader of a group that has never had a
+    /// leader, so that the group need not wait for an election timeout. Called on every tick,
+    /// because the other replicas may not exist yet.
     pub(crate) fn campaign_if_new(&mut self) {
         if self.preferred_leader == Some(self.id) && self.replica.term() == INITIAL_TERM {
             self.replica.campaign();
         }
     }
 
-    /// Whether the configuration no longer has this replica.
+    /// Returns whether this replica has been removed from the configuration.
     pub(crate) fn is_removed(&self) -> bool {
         !self.is_uninitialized() && !self.configuration.nodes.contains_key(&self.id)
     }
 
-    /// Whether this replica was just created and waits for its first snapshot; it has no
-    /// configuration before.
+    /// Returns whether this replica was just created and is waiting for its first snapshot. Until
+    /// then, it has no configuration.
     pub(crate) fn is_uninitialized(&self) -> bool {
         self.configuration.nodes.is_empty()
     }
 
-    /// The members of the group, for this node's reports; empty while a configuration change is not
-    /// settled.
+    /// Returns the group's members for this node's reports. The list is empty until any
+    /// configuration change has settled.
     pub(crate) fn members(&self, status: &Status) -> Vec<GroupMember> {
         if self.configuration.is_joint() || !status.configuration_settled {
             return Vec::new();
@@ -311,8 +319,8 @@ impl Group {
         self.configuration.nodes.iter().map(member).collect()
     }
 
-    /// Ends all requests because the replica is removed: with `not_done` what was not proposed, and
-    /// with [`RequestError::Unknown`] what was.
+    /// Fails all requests because the replica is being removed. Requests that were not proposed
+    /// fail with `not_done`, and proposed requests fail with [`RequestError::Unknown`].
     pub(crate) fn fail_requests(mut self, not_done: &RequestError) {
         self.lease.invalidate();
         for (_, answer) in self.changes {
@@ -327,7 +335,7 @@ impl Group {
         }
     }
 
-    /// The error for a request that only a leader can take.
+    /// Returns the error for a request that only the leader can handle.
     pub(crate) fn not_leader(&self) -> RequestError {
         let leader = self.replica.leader().filter(|leader| *leader != self.id);
         let leader = leader.and_then(|replica| self.configuration.nodes.get(&replica).copied());

@@ -1,9 +1,10 @@
-//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that
-//! shuts down or has a defect.
+//! Transfers leadership to other replicas: to the preferred leaders, and away from a node that is
+//! shutting down or has a defect.
 //!
-//! Leaders do more work than followers, so they have to be spread over the nodes. No central
-//! balancer does that (ADR-0004): the placement names a preferred leader for each group, such that
-//! they are spread evenly, and each leader transfers to it as soon as that replica can take over.
+//! Leaders do more work than followers, so they must be spread across the nodes. This is not done
+//! by a central balancer (docs/internals/placement.md). Instead, the placement names a preferred
+//! leader for each group, chosen so that leaders are spread evenly, and each leader transfers its
+//! leadership to the preferred replica as soon as that replica can take over.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,12 +16,13 @@ use tracing::info;
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 
-/// The most leaderships that are transferred to preferred leaders at a time, so that a node that
-/// has just started is not given all of its own at once.
+/// The maximum number of leaderships transferred to preferred leaders in one pass, so that a node
+/// that has just started does not receive all its leaderships at the same time.
 const TRANSFERS_PER_PASS: usize = 8;
 
 impl Worker {
-    /// Begins to transfer all leaderships away because this node shuts down, or ends that.
+    /// Starts transferring all leaderships away because this node is shutting down, or cancels that
+    /// if `undo` is set.
     pub(crate) fn step_down(&mut self, undo: bool) {
         self.stepping_down = !undo;
         if self.stepping_down {
@@ -30,24 +32,30 @@ impl Worker {
         self.report();
     }
 
-    /// Transfers every leadership for which there is another replica that can take over. They are
-    /// spread over the nodes that are at most a tick behind.
+    /// Transfers every leadership that another replica can take over. The leaderships are spread
+    /// across the nodes that are at most one tick behind.
     pub(crate) fn transfer_all_leaders(&mut self) {
         self.transfer_leaders_except_to(&BTreeSet::new());
     }
 
-    /// The same, but not to the `excluded` nodes.
+    /// Transfers every leadership that another replica can take over, but never to the `excluded`
+    /// nodes.
     pub(crate) fn transfer_leaders_except_to(&mut self, excluded: &BTreeSet<NodeId>) {
         let mut given = BTreeMap::<NodeId, usize>::new();
         let avoided = self.deps.cluster_view.avoided_leaders();
         let excluded = excluded | &self.leaving_peers;
+
         for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
             let status = hosted.replica.status();
+
+            // Prefer nodes that are not avoided, then nodes that are at most a tick behind, then
+            // nodes that have received the fewest leaderships in this pass.
             let rank = |(node, peer): &(NodeId, &PeerProgress)| {
                 let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
                 let fewest_given = Reverse(given.get(node).copied());
                 (!avoided.contains(node), closeness, fewest_given, peer.matched)
             };
+
             let targets = hosted.healthy_voters(&status);
             let to = targets.filter(|(node, _)| !excluded.contains(node)).max_by_key(rank);
             if let Some((node, peer)) = to
@@ -64,14 +72,16 @@ impl Worker {
     pub(crate) fn transfer_to_preferred(&mut self) {
         let mut transfers = 0;
         let is_misplaced = |hosted: &Group| {
-            hosted.is_leader() && hosted.preferred_leader.is_some_and(|it| it != hosted.id)
+            hosted.is_leader() && hosted.preferred_leader.is_some_and(|id| id != hosted.id)
         };
         if !self.groups.values().any(is_misplaced) {
             return;
         }
+
         let excluded = self.groups_losing_preferred_leader();
         let unfit = &(&self.lagging_nodes() | &self.deps.cluster_view.avoided_leaders())
             | &self.leaving_peers;
+
         for (group, hosted) in &mut self.groups {
             if transfers == TRANSFERS_PER_PASS {
                 return;
@@ -80,6 +90,7 @@ impl Worker {
             if !is_misplaced(hosted) || excluded.contains(group) || hosted.sends_snapshot() {
                 continue;
             }
+
             let status = hosted.replica.status();
             let can_lead = hosted
                 .healthy_voters(&status)
@@ -92,8 +103,8 @@ impl Worker {
         }
     }
 
-    /// The nodes that are more than a tick behind with the log of a group that is led here. Writes
-    /// would wait for such a leader.
+    /// Returns the nodes that are more than one tick behind on the log of a group that this node
+    /// leads. If such a node became a leader, writes would have to wait for it.
     fn lagging_nodes(&self) -> BTreeSet<NodeId> {
         let mut lagging = BTreeSet::new();
         for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
@@ -106,7 +117,7 @@ impl Worker {
         lagging
     }
 
-    /// The groups whose preferred leader is about to be removed.
+    /// Returns the groups whose preferred leader is about to be removed.
     fn groups_losing_preferred_leader(&self) -> BTreeSet<GroupId> {
         let Some(cluster) = &self.cluster else { return BTreeSet::new() };
         let jobs = cluster.jobs.iter().filter(|(group, job)| {
@@ -117,7 +128,8 @@ impl Worker {
 }
 
 impl Group {
-    /// The other voters that are up and caught up, each with its node. They can take over at once.
+    /// Returns the other voters that are up and caught up, each with its node. These voters can
+    /// take over immediately.
     pub(crate) fn healthy_voters<'a>(
         &self,
         status: &'a Status,

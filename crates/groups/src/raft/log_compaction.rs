@@ -1,12 +1,14 @@
-//! Keeps the shared log within its size limit: flushes the engine, then drops the oldest entries.
+//! Keeps the shared log within its size limit by flushing the engine and then dropping the oldest
+//! entries.
 //!
-//! After a crash the engine returns to its last flush, and the entries after that are applied
-//! again. So an entry may only be dropped once its effects are flushed. The flush runs on a thread
-//! of its own; the worker then gets the flushed indexes.
+//! After a crash, the engine reverts to its last flush and the later entries are applied again. An
+//! entry may therefore be dropped only once its effects have been flushed. The flush runs on its
+//! own thread, which then sends the flushed indexes to the worker.
 //!
-//! A follower that needs a dropped entry gets a snapshot, and one whose snapshot takes longer than
-//! entries are kept never catches up. So only the oldest quarter of the log is dropped, and the
-//! limit is higher than the budget while a follower needs that quarter ([`limit_bytes`]).
+//! A follower that needs a dropped entry receives a snapshot, and it never catches up if the
+//! snapshot takes longer than entries are retained. For that reason, only the oldest 25% of the log
+//! is dropped, and the limit is raised above the budget while a follower needs those entries
+//! ([`limit_bytes`]).
 
 use std::collections::BTreeMap;
 
@@ -23,27 +25,29 @@ use crate::error::Result;
 use crate::raft::worker::Worker;
 use crate::routing::cluster_view::DiskSpace;
 
-/// The most bytes of the log whose effects are not flushed: what a restart has to apply again.
+/// The maximum number of log bytes whose effects have not been flushed. This bounds how much a
+/// restart has to reapply.
 const UNFLUSHED_BYTES_MAX: u64 = 128 << 20;
 
-/// The memory for the position of one entry.
+/// The memory needed to index the position of one entry.
 const ENTRY_INDEX_BYTES: u64 = 24;
 
-/// A follower that needs the oldest entries.
+/// The state of a follower that needs the oldest entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lagging {
-    /// It may come back, as after a restart.
+    /// The follower is down but may come back, for example after a restart.
     Down,
-    /// It gets entries, or a snapshot, of a group with so much live data.
+    /// The follower is receiving entries or a snapshot for a group with `data_bytes` of live data.
     CatchingUp { data_bytes: u64 },
 }
 
-/// Flushes the engine if old entries or steps of hand-overs are applied and not durable, and
-/// returns the applied index of each group that is durable then, for
-/// [`Input::Durable`](crate::mailbox::Input::Durable); `None` while the log is within its budget.
+/// Flushes the engine if old entries or handover steps have been applied but are not durable yet.
+/// Returns each group's durable applied index for
+/// [`Input::Durable`](crate::mailbox::Input::Durable), or `None` if the log is within its budget.
 ///
 /// # Errors
-/// That of the engine. The node then has to stop, or its log would fill the disk.
+/// Returns any error from the engine. The node must then stop, because its log would otherwise fill
+/// the disk.
 pub fn flush(
     engine: &dyn Engine,
     log: &dyn Log,
@@ -54,20 +58,24 @@ pub fn flush(
         true => applied(group),
         false => GroupState::load_persisted(engine, group).map(|state| Some(state?.applied)),
     };
+
     for (group, old) in log.older_than(kept_bytes(budget_bytes).min(UNFLUSHED_BYTES_MAX)) {
         if persisted(group)? < applied(group)?.min(Some(old)) {
             engine.flush()?;
             break;
         }
     }
+
     for (group, state) in GroupState::load_separate(engine)? {
         if !is_ownership_durable(engine, group, &state.ownership)? {
             engine.flush()?;
         }
     }
+
     if log.size_bytes() <= budget_bytes {
         return Ok(None);
     }
+
     let mut durable = BTreeMap::new();
     for (group, record) in log.groups() {
         let GroupRecord::Hosted(_) = record else { continue };
@@ -76,8 +84,8 @@ pub fn flush(
     Ok(Some(durable))
 }
 
-/// Whether `group` would have this `ownership` after a power failure. Its replica is created and
-/// removed only then.
+/// Returns whether `group` would still have this `ownership` after a power failure. A replica is
+/// created or removed only when that is true.
 pub(crate) fn is_ownership_durable(
     engine: &dyn Engine,
     group: GroupId,
@@ -88,8 +96,8 @@ pub(crate) fn is_ownership_durable(
 }
 
 impl Worker {
-    /// If the log is over its limit, drops its oldest entries as far as they are `durable`, and
-    /// deletes the segments that only had such entries.
+    /// If the log is over its limit, drops the oldest entries that are `durable`, and deletes the
+    /// segments that contained only such entries.
     pub(crate) fn compact(&mut self, durable: &BTreeMap<GroupId, LogIndex>) -> Result<()> {
         let log = &self.deps.log;
         let budget = self.deps.log_budget_bytes;
@@ -97,23 +105,28 @@ impl Worker {
         let lagging = old.iter().filter_map(|(group, index)| self.lagging(*group, *index)).max();
         let disk = self.deps.cluster_view.disk(self.deps.cluster_view.node());
         let before = log.size_bytes();
+
+        // The index of entry positions must fit in memory, which caps how far the log can grow.
         let count = |group: &GroupId| log.last_index(*group).next().0 - log.first_index(*group).0;
         let entries: u64 = self.groups.keys().map(count).sum();
         let entries_max = self.deps.log_index_bytes_max / ENTRY_INDEX_BYTES;
         let indexable = (before / entries.max(1)).saturating_mul(entries_max).max(budget);
         let limit = limit_bytes(budget, lagging, before, disk).min(indexable);
+
+        // Speed up snapshots before the entries that their followers will need are dropped.
         if lagging > Some(Lagging::Down) && before > limit / 2 {
             self.snapshot_pace.hurry();
         }
         if before <= limit {
             return Ok(());
         }
+
         let old = if limit == budget { old } else { log.older_than(kept_bytes(limit)) };
         let edits = old.into_iter().filter_map(|(group, old)| {
             let index = old.min(*durable.get(&group)?);
             let is_hosted = self.groups.contains_key(&group) || self.retired.contains_key(&group);
-            let is_there = is_hosted && index >= log.first_index(group);
-            is_there.then_some(LogEdit::Compact { group, index })
+            let is_in_log = is_hosted && index >= log.first_index(group);
+            is_in_log.then_some(LogEdit::Compact { group, index })
         });
         log.write(&edits.collect::<Vec<_>>())?;
         log.reclaim_within(limit)?;
@@ -121,17 +134,20 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether a follower lacks the entry at `index` of a group that is led here.
+    /// Returns the state of the followers that lack the entry at `index`, if there are any and this
+    /// node leads the group.
     fn lagging(&self, group: GroupId, index: LogIndex) -> Option<Lagging> {
         let now_ms = self.deps.clock.monotonic_ms();
-        // A replica that installs a snapshot answers nothing, but its node reports.
+        // A replica sends no responses while it installs a snapshot, but its node still sends
+        // reports.
         let is_up = |peer: &PeerProgress| {
             let node = self.node_of(group, peer.replica);
             peer.active || node.is_some_and(|node| self.deps.cluster_view.is_alive(node, now_ms))
         };
+
         let hosted = self.groups.get(&group)?;
         let partitions = hosted.ownership.partitions.iter();
-        let data_bytes = partitions.map(|it| self.deps.cluster_view.estimated_bytes(*it)).sum();
+        let data_bytes = partitions.map(|id| self.deps.cluster_view.estimated_bytes(*id)).sum();
         let lagging = |peer: &PeerProgress| match is_up(peer) {
             true => Lagging::CatchingUp { data_bytes },
             false => Lagging::Down,
@@ -141,14 +157,14 @@ impl Worker {
     }
 }
 
-/// How large the log may be. Beyond its budget it takes at most a quarter of the space that other
-/// files leave.
+/// Returns the maximum size of the log. When the log exceeds its budget, it may use at most 25% of
+/// the space that other files leave free.
 fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: DiskSpace) -> u64 {
     let wanted = match lagging {
         None => budget,
         Some(Lagging::Down) => budget.saturating_mul(2),
-        // The time of a snapshot grows with the data, and so do the entries that are written
-        // meanwhile.
+        // A snapshot takes longer when there is more data, so more entries are written while it is
+        // being sent.
         Some(Lagging::CatchingUp { data_bytes }) => budget.saturating_mul(8).max(data_bytes),
     };
     let room = match disk {
@@ -159,7 +175,7 @@ fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: Disk
     wanted.min(room).max(budget)
 }
 
-/// What a compaction keeps of a log that is over `limit`.
+/// Returns how many bytes a compaction keeps of a log that has exceeded `limit`.
 fn kept_bytes(limit: u64) -> u64 {
     limit - compacted_bytes(limit)
 }

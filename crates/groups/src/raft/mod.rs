@@ -1,7 +1,8 @@
-//! The Raft thread: it proposes entries, persists and sends what the replicas have ready, and
-//! compacts the log.
+//! The Raft thread, which proposes entries, persists and sends the replicas' output, and compacts
+//! the log.
 //!
-//! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
+//! Start with [`worker`], which owns the replicas, and [`round`], which is one turn of the worker's
+//! loop.
 
 mod defects;
 mod first_election;

@@ -1,5 +1,5 @@
-//! Slows catching up and snapshots down while they slow down the writes of clients. Both are paced
-//! by the commits of one tick.
+//! Throttles follower catch-up and snapshots when they slow down client writes. Both are paced by
+//! the commit latency measured during each tick.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use flin_storage::ids::GroupId;
 
 use crate::raft::group::Group;
 
-/// What was proposed on this node and committed since the last tick.
+/// Statistics on the entries that this node proposed and that were committed since the last tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommitTimes {
     pub(crate) bytes: u64,
@@ -17,14 +17,14 @@ pub(crate) struct CommitTimes {
 }
 
 impl CommitTimes {
-    /// Counts entries of so many `bytes`, which were committed after `took_us`.
+    /// Records a commit of `bytes` bytes of entries that took `took_us`.
     pub(crate) fn add(&mut self, bytes: u64, took_us: u64) {
         self.bytes += bytes;
         self.commits += 1;
         self.total_us += took_us;
     }
 
-    /// `None` without commits.
+    /// Returns the mean commit latency, or `None` if there were no commits.
     pub(crate) fn mean_us(self) -> Option<f64> {
         (self.commits > 0).then(|| self.total_us as f64 / self.commits as f64)
     }
@@ -35,22 +35,26 @@ impl CommitTimes {
     }
 }
 
-/// Commits are slow if their mean time in a tick exceeds this.
+/// The mean commit latency in a tick above which commits count as slow.
 const SLOW_COMMIT_US: u64 = 10_000;
-/// The rate of old entries, in percent of that of new ones. At the maximum there is no limit.
+/// The bounds on the rate of old entries, as a percentage of the rate of new entries. At the
+/// maximum, the rate is unlimited.
 const PACE_PERCENT_MIN: u64 = 150;
 const PACE_PERCENT_MAX: u64 = 25_600;
-/// New entries count as at least so many bytes in a tick.
+/// The minimum number of bytes of new entries that is assumed for each tick.
 const WRITTEN_BYTES_MIN: u64 = 256 << 10;
-/// A group whose write has waited so long may need the follower for its majority, and has no limit.
+/// How long a group's write may wait before the group's limit is lifted, because the group may need
+/// the follower for its majority.
 const STALLED_US: u64 = 300_000;
 
-/// The limit of one node, which slows catching up down while writes of clients are slow (ADR 34).
+/// A node's rate limit for follower catch-up, which applies while client writes are slow
+/// (docs/internals/replication.md).
 ///
-/// A follower that was away takes old entries as fast as it can, which costs its leaders processor
-/// time, disk and network. So while commits are slow, old entries are sent only 1.5 times as fast
-/// as new ones are written: the follower still catches up, in about twice the time that it was
-/// away. While commits are fast, the limit grows until there is none.
+/// A follower that has been offline receives old entries as fast as it can, which costs its leaders
+/// CPU time, disk bandwidth and network bandwidth. While commits are slow, old entries are
+/// therefore sent only 1.5 times as fast as new entries are written. The follower still catches up,
+/// in about twice the time that it was offline. While commits are fast, the limit grows until it is
+/// lifted.
 pub(crate) struct CatchUpPace {
     pace_percent: u64,
 }
@@ -60,8 +64,8 @@ impl CatchUpPace {
         CatchUpPace { pace_percent: PACE_PERCENT_MAX }
     }
 
-    /// Lets a tick pass, and divides the next limit among the groups with a follower that catches
-    /// up.
+    /// Advances by one tick, and divides the next limit among the groups that have a follower
+    /// catching up.
     pub(crate) fn tick(
         &mut self,
         commits: CommitTimes,
@@ -77,9 +81,10 @@ impl CatchUpPace {
         }
     }
 
-    /// The bytes of old entries that all leaders may send until the next tick; `None` is no limit.
+    /// Returns the number of bytes of old entries that all leaders together may send before the
+    /// next tick, or `None` if there is no limit.
     fn next_limit(&mut self, commits: CommitTimes) -> Option<u64> {
-        self.pace_percent = if commits.mean_us().is_some_and(|it| it > SLOW_COMMIT_US as f64) {
+        self.pace_percent = if commits.mean_us().is_some_and(|mean| mean > SLOW_COMMIT_US as f64) {
             PACE_PERCENT_MIN
         } else {
             (self.pace_percent + self.pace_percent / 4).min(PACE_PERCENT_MAX)
@@ -89,47 +94,49 @@ impl CatchUpPace {
     }
 }
 
-/// Commits are slow if their mean time in a tick exceeds the usual one by this part, and by the
-/// margin. Clients that wait for each reply then still have over half their rate.
+/// Commits count as slow if their mean latency in a tick exceeds the usual latency by this fraction
+/// plus `MARGIN_US`. At that point, clients that wait for each reply still get more than half their
+/// usual throughput.
 const TOLERANCE: f64 = 0.75;
 const MARGIN_US: f64 = 300.0;
-/// The weight of one tick in the usual time.
+/// The weight of one tick in the moving average of the usual latency.
 const SMOOTHING: f64 = 0.02;
 const DECREASE: f64 = 0.8;
 const INCREASE: f64 = 1.1;
-/// Snapshots get at least this, so that a repair ends whatever the clients do.
+/// The minimum snapshot rate, which guarantees that a repair finishes regardless of client load.
 const BYTES_PER_SECOND_MIN: f64 = (32 << 20) as f64;
-/// A limit that has grown to this is lifted.
+/// The rate at which the limit is lifted entirely.
 const BYTES_PER_SECOND_MAX: f64 = (4_u64 << 30) as f64;
-/// For how many ticks the limit is lifted when the log is about to drop entries that a snapshot
-/// needs.
+/// The number of ticks for which the limit is lifted when the log is about to drop entries that a
+/// snapshot needs.
 const HURRY_TICKS: u32 = 30;
 
-/// The limit for all snapshots that one node sends (ADR 55).
+/// The rate limit for all snapshots that one node sends (docs/internals/replication.md).
 ///
-/// A snapshot takes all the disk, network and processor time that it can get, on both nodes. How
-/// much of that is free is not known, but what is missing shows in the time of commits. So the
-/// worker compares that time with the one before the transfers began. As in the congestion control
-/// of TCP, the limit falls by a factor while commits are slower, and grows again while they are
-/// not.
+/// An unthrottled snapshot uses all the disk bandwidth, network bandwidth and CPU time that it can
+/// get on both nodes. The spare capacity is unknown, but any shortage shows up as commit latency.
+/// The worker therefore compares the current latency with the latency before the transfers started.
+/// As in TCP congestion control, the limit decreases multiplicatively while commits are slower than
+/// usual, and grows again while they are not.
 #[derive(Default)]
 pub(crate) struct SnapshotPace {
     bytes_per_second: Option<f64>,
-    /// The mean time of commits while no snapshot is sent.
+    /// The mean commit latency while no snapshot is being sent.
     usual_commit_us: Option<f64>,
-    /// What the node had sent at the last tick.
+    /// The total number of snapshot bytes that the node had sent as of the last tick.
     sent_bytes: u64,
     hurry_ticks: u32,
 }
 
 impl SnapshotPace {
-    /// Lifts the limit for a few seconds: a snapshot that ends too late has to be sent again.
+    /// Lifts the limit for a few seconds, because a snapshot that finishes too late must be sent
+    /// again.
     pub(crate) fn hurry(&mut self) {
         self.hurry_ticks = HURRY_TICKS;
     }
 
-    /// Lets a `tick` pass, and returns the limit in bytes a second; 0 is none. The node has sent
-    /// `sent_bytes` of snapshots since its start.
+    /// Advances by one `tick`, and returns the limit in bytes per second, or 0 if there is no
+    /// limit. `sent_bytes` is the total number of snapshot bytes sent since the node started.
     pub(crate) fn tick(
         &mut self,
         tick: Duration,
@@ -146,6 +153,7 @@ impl SnapshotPace {
             let usual_us = self.usual_commit_us.get_or_insert(mean_us);
             *usual_us += SMOOTHING * (mean_us - *usual_us);
         }
+
         let is_slow = mean_us
             .zip(self.usual_commit_us)
             .is_some_and(|(mean_us, usual_us)| mean_us > usual_us * (1.0 + TOLERANCE) + MARGIN_US);
@@ -154,7 +162,9 @@ impl SnapshotPace {
             limit if is_slow => {
                 Some((limit.unwrap_or(rate).min(rate) * DECREASE).max(BYTES_PER_SECOND_MIN))
             }
-            limit => limit.map(|it| it * INCREASE).filter(|it| *it < BYTES_PER_SECOND_MAX),
+            limit => {
+                limit.map(|limit| limit * INCREASE).filter(|limit| *limit < BYTES_PER_SECOND_MAX)
+            }
         };
         self.bytes_per_second.map_or(0, |limit| limit as u64)
     }
@@ -178,14 +188,15 @@ mod tests {
     const TICK: Duration = Duration::from_millis(100);
     const UNLIMITED: u64 = 500 << 20;
 
-    /// A node whose commits have taken 2 ms so far.
+    /// Returns the pace of a node whose commits have taken 2 ms so far.
     fn pace() -> SnapshotPace {
         let mut pace = SnapshotPace::default();
         assert_eq!(pace.tick(TICK, CommitTimes::one(0, 2_000), false, 0), 0);
         pace
     }
 
-    /// Sends for some seconds, with commits whose time depends on the rate. Returns the last rate.
+    /// Simulates sending for 10 seconds, with a commit latency that depends on the rate. Returns
+    /// the final rate.
     fn send(pace: &mut SnapshotPace, commit_us: impl Fn(u64) -> Option<u64>) -> u64 {
         (0..100).fold(UNLIMITED, |rate, _| {
             let commits = commit_us(rate).map(|took_us| CommitTimes::one(0, took_us));

@@ -1,21 +1,24 @@
-//! The writes a leader has proposed and whose fate it does not know yet.
+//! Tracks the writes that a leader has proposed and whose outcome it does not know yet.
 //!
-//! An entry is named by index *and* term. Whatever commits at an index decides every proposal at or
-//! below it: the same term means this very entry, any other that it was replaced and never happens.
-//! It also decides the later proposals of earlier terms, since the terms in a log never fall.
+//! An entry is identified by its index *and* its term. The entry that commits at an index decides
+//! every proposal at or below that index. If the term matches, the proposal is that very entry.
+//! Otherwise, the proposal was replaced and will never take effect. The committed entry also
+//! decides proposals from earlier terms at higher indexes, because the terms in a log never
+//! decrease.
 
 use std::collections::BTreeMap;
 
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, Term};
 
-/// Why the outcome of a proposal stays unknown.
+/// The reasons why a proposal's outcome can remain unknown.
 pub(crate) const UNKNOWN_AFTER_REMOVAL: &str =
     "this node's replica was removed before it knew the outcome";
 pub(crate) const UNKNOWN_AFTER_SNAPSHOT: &str =
     "the leader changed, and a snapshot hides whether this write took effect";
 
-/// Who waits for an entry: one waiter per run of writes coalesced into it.
+/// The waiters for each proposed entry. An entry has one waiter for each batch of writes that was
+/// coalesced into it.
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
     waiting: BTreeMap<(LogIndex, Term), Vec<W>>,
@@ -27,22 +30,24 @@ impl<W> Default for Pending<W> {
     }
 }
 
-/// What a committed entry says about the proposals it decides.
+/// The proposals whose outcome a committed entry decides.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decided<W> {
-    /// Waiters of the entry itself.
+    /// The waiters for the committed entry itself.
     pub(crate) committed: Vec<W>,
-    /// Waiters of entries that will never be: surely not done.
+    /// The waiters for entries that will never be committed. Their writes are guaranteed not to
+    /// have taken effect.
     pub(crate) replaced: Vec<W>,
 }
 
 impl<W> Pending<W> {
-    /// Remembers who waits for the entry proposed at `index` in `term`.
+    /// Registers the waiters for the entry proposed at `index` in `term`.
     pub(crate) fn insert(&mut self, index: LogIndex, term: Term, waiters: Vec<W>) {
         self.waiting.entry((index, term)).or_default().extend(waiters);
     }
 
-    /// The proposals decided by the entry of `term` that committed at `index`.
+    /// Removes and returns the proposals that are decided by the entry of `term` committed at
+    /// `index`.
     pub(crate) fn decide(&mut self, index: LogIndex, term: Term) -> Decided<W> {
         let mut decided = Decided { committed: Vec::new(), replaced: Vec::new() };
         while let Some(entry) = self.waiting.first_entry() {
@@ -59,27 +64,29 @@ impl<W> Pending<W> {
         decided
     }
 
-    /// Every proposal at or below `index`, decided by a snapshot that does not tell how.
+    /// Removes and returns every proposal at or below `index`. A snapshot covers these proposals
+    /// but does not reveal their outcome.
     pub(crate) fn skip(&mut self, index: LogIndex) -> Vec<W> {
         let later = self.waiting.split_off(&(index.next(), Term(0)));
         std::mem::replace(&mut self.waiting, later).into_values().flatten().collect()
     }
 
-    /// Those of `term` after `index`, which were not proposed after all.
+    /// Removes and returns the waiters for entries of `term` after `index`, which were never
+    /// proposed after all.
     pub(crate) fn withdraw(&mut self, index: LogIndex, term: Term) -> Vec<W> {
         let mut later = self.waiting.split_off(&(index.next(), Term(0)));
         let mut withdrawn = Vec::new();
-        later.retain(|(_, own), waiters| {
-            if *own == term {
+        later.retain(|(_, entry_term), waiters| {
+            if *entry_term == term {
                 withdrawn.append(waiters);
             }
-            *own != term
+            *entry_term != term
         });
         self.waiting.append(&mut later);
         withdrawn
     }
 
-    /// Whether nobody waits.
+    /// Returns whether there are no waiters.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

@@ -1,9 +1,9 @@
-//! Turns what waits for a group into raft proposals and read index requests.
+//! Turns a group's waiting entries and reads into Raft proposals and read index requests.
 //!
 //! A round costs about the same whether it has one entry or a hundred: messages, a log record and
-//! an fdatasync on every replica. So all entries that wait when a round begins are proposed
-//! together, and all reads share one read index request. Batches grow with the load, and a single
-//! request waits for no other.
+//! an fdatasync on every replica. All entries that are waiting when a round starts are therefore
+//! proposed together, and all reads share one read index request. Batches grow with the load, and a
+//! lone request never waits for others to arrive.
 
 use flin_replica::ProposeError;
 use flin_storage::ids::{GroupId, Timestamp};
@@ -14,26 +14,26 @@ use crate::executor::task::{Permit, Task};
 use crate::raft::group::{CatchUp, Group, ReadBatch, ReadIndexRequest};
 use crate::routing::requests::RequestError;
 
-/// Read index requests without an answer expire after this many ticks. Raft drops them silently,
-/// for example when the leader changes.
+/// The number of ticks after which an unanswered read index request expires. Raft drops such
+/// requests silently, for example when the leader changes.
 pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
 
-/// A replica that takes longer to apply a read index is behind again by then, and requests another
-/// one.
+/// The number of ticks within which a replica must apply a read index to count as caught up. A
+/// slower replica has fallen behind again by then, and requests a new read index.
 const CAUGHT_UP_TICKS_MAX: u64 = 20;
 
-/// For this time after a step of a transaction, a leader announces commits at once, because
+/// How long after a transaction step a leader announces commits immediately. It does so because
 /// coordinators read from followers.
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
 impl Group {
-    /// Whether an executor may make the next entries.
+    /// Returns whether an executor may create the next entries.
     pub(crate) fn allows_permit(&self) -> bool {
         self.replica.takes_proposals() && self.replica.group() != GroupId::META
     }
 
-    /// Permits the executor to make entries, unless it has a permit or must not. `id` is that of
-    /// the new one.
+    /// Grants the executor a permit with the given `id`, unless it already has a permit or is not
+    /// allowed to create entries.
     pub(crate) fn grant_permit(&mut self, id: u64) -> Option<Task> {
         if self.permit.is_some() || !self.allows_permit() {
             return None;
@@ -47,9 +47,9 @@ impl Group {
     /// expects.
     pub(crate) fn check_permit(&mut self) -> Option<Task> {
         let Permit { term, after, .. } = self.permit?;
-        let holds = self.allows_permit()
+        let is_valid = self.allows_permit()
             && (term, after) == (self.replica.term(), self.replica.last_index());
-        if holds { None } else { self.revoke_permit() }
+        if is_valid { None } else { self.revoke_permit() }
     }
 
     pub(crate) fn revoke_permit(&mut self) -> Option<Task> {
@@ -59,8 +59,8 @@ impl Group {
         Some(Task::Revoke { group: self.replica.group(), proposed, error: self.not_leader() })
     }
 
-    /// Takes an entry of the executor. An entry with a revoked permit is dropped; the revocation
-    /// tells the executor so.
+    /// Queues an entry from the executor. An entry whose permit has been revoked is dropped, which
+    /// the executor learns from the revocation.
     pub(crate) fn take_proposal(&mut self, proposal: Proposal) {
         if let Some(permit) = self.permit.filter(|permit| permit.id == proposal.permit) {
             let expected = self.proposals.last().map_or(permit.after, |last| last.index).next();
@@ -69,13 +69,13 @@ impl Group {
         }
     }
 
-    /// Whether entries can be proposed. While earlier ones are not committed they gather, as in
-    /// Nagle's algorithm (RFC 896).
+    /// Returns whether there are entries that can be proposed. While earlier entries are
+    /// uncommitted, new entries accumulate, as in Nagle's algorithm (RFC 896).
     pub(crate) fn has_proposals(&self) -> bool {
         !self.proposals.is_empty() && self.uncommitted.is_none()
     }
 
-    /// Proposes the executor's entries, whose permit must be valid. If Raft refuses them, the
+    /// Proposes the executor's entries, whose permit must be valid. If Raft rejects them, the
     /// permit is revoked.
     pub(crate) fn propose_entries(&mut self, now: Timestamp) -> Option<Task> {
         self.choose_eager_commit(now);
@@ -96,16 +96,18 @@ impl Group {
         }
         let is_recent =
             self.last_transaction.is_some_and(|last| now.0.abs_diff(last.0) < EAGER_COMMIT_MS);
-        // A `Finish` entry follows a `Prepare` at once, and its message announces the commit.
+        // A `Finish` entry follows a `Prepare` immediately, and its message announces the commit
+        // anyway.
         let is_followed = steps.next_back() == Some(TransactionStep::Prepare);
         self.replica.set_eager_commit(is_recent && !is_followed);
     }
 
-    /// Proposes the waiting changes of the meta state, one entry each.
+    /// Proposes the waiting changes to the meta state, each in its own entry.
     pub(crate) fn propose_changes(&mut self) {
-        // Frozen partitions wait until every node knows of their hand-over, and some nodes learn it
-        // from a follower.
+        // Announce commits immediately. Frozen partitions wait until every node knows about their
+        // handover, and some nodes learn about it from a follower.
         self.replica.set_eager_commit(true);
+
         for (change, answer) in std::mem::take(&mut self.changes) {
             let error = match self.replica.propose(change.encode()) {
                 Ok(index) => {
@@ -113,7 +115,8 @@ impl Group {
                     continue;
                 }
                 Err(ProposeError::NotLeader { .. }) => self.not_leader(),
-                // Another replica is about to lead; a retry finds out which.
+                // Another replica is about to become the leader, and a retry will find out which
+                // one.
                 Err(ProposeError::Transferring) => RequestError::NotLeader { leader: None },
                 Err(busy) => {
                     RequestError::TryLater(format!("the meta group is overloaded: {busy}"))
@@ -123,8 +126,8 @@ impl Group {
         }
     }
 
-    /// Requests one read index for all waiting reads, of which there may be none. The answer also
-    /// renews the lease, counted from `now_us`.
+    /// Requests one read index for all waiting reads, if any. The response also renews the lease,
+    /// starting from `now_us`.
     pub(crate) fn request_read_index(&mut self, context: u64, tick: u64, now_us: u64) {
         if !self.is_leader() {
             let error = self.not_leader();
@@ -133,6 +136,7 @@ impl Group {
             }
             return;
         }
+
         match self.replica.read_index(context) {
             Ok(()) => {
                 let batches = std::mem::take(&mut self.reads);
@@ -140,14 +144,14 @@ impl Group {
                 let request = ReadIndexRequest { batches, since: tick, lease_from_us };
                 self.read_index_requests.insert(context, request);
             }
-            // A new leader has to commit an entry of its term first. The reads stay for the next
-            // round.
+            // A new leader must first commit an entry in its own term. The reads stay queued for
+            // the next round.
             Err(error) => debug!(replica = %self.id, %error, "reads wait"),
         }
     }
 
-    /// Requests the read index that this replica has to apply before the node is ready, unless that
-    /// has happened. The leader may be on another node.
+    /// Requests the read index that this replica must apply before the node is ready, unless it has
+    /// caught up or a request is still pending. The leader may be on another node.
     pub(crate) fn request_catch_up(&mut self, context: u64, tick: u64) {
         let is_due = match self.catch_up {
             CatchUp::NotRequested => true,
@@ -160,13 +164,15 @@ impl Group {
         }
     }
 
-    /// Fails the reads whose read index request got no answer in time, so that the router retries
-    /// them.
+    /// Fails the reads whose read index request was not answered in time, so that the router
+    /// retries them.
     pub(crate) fn expire_reads(&mut self, tick: u64) {
         let is_expired = |since: u64| tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX;
         let mut expired: Vec<ReadBatch> =
             self.reads.extract_if(.., |batch| is_expired(batch.since)).collect();
-        for request in self.read_index_requests.values_mut().filter(|it| is_expired(it.since)) {
+        for request in
+            self.read_index_requests.values_mut().filter(|request| is_expired(request.since))
+        {
             expired.append(&mut request.batches);
         }
         self.read_index_requests.retain(|_, request| !is_expired(request.since));

@@ -1,7 +1,8 @@
-//! Proves that a group can do without some nodes, which then may give up their data.
+//! Proves that a group can do without certain nodes, so that those nodes may discard their data.
 //!
-//! A read index shows that this replica still leads, and so knows every committed entry. The proof
-//! then waits until a majority without those nodes has acknowledged the entries up to that index.
+//! A read index shows that this replica is still the leader and therefore knows every committed
+//! entry. The proof then waits until a majority that excludes those nodes has acknowledged the
+//! entries up to that index.
 
 use std::collections::BTreeSet;
 
@@ -42,18 +43,18 @@ impl Worker {
         }
     }
 
-    /// Completes the proofs that hold now, and drops the overdue ones. Called at every tick.
+    /// Completes the proofs that have succeeded, and drops the overdue ones. Called on every tick.
     pub(crate) fn drive_quorum_proofs(&mut self) {
         let election_ticks = u64::from(self.deps.timing.election_ticks);
         for hosted in self.groups.values_mut().filter(|hosted| !hosted.quorum_proofs.is_empty()) {
-            // This node will be the source of the new copy.
+            // This node's data must be intact, because it will be the source of the new copy.
             let defects = self.deps.cluster_view.defects.own();
             let is_intact = defects.damage.is_empty() && !defects.differs;
             let status = hosted.replica.status();
 
             for proof in std::mem::take(&mut hosted.quorum_proofs) {
-                // After an election timeout, a follower is active only if it has sent a message
-                // since the request.
+                // Wait for one election timeout. After that, a follower counts as active only if it
+                // has sent a message since the request.
                 let age = self.tick - proof.since;
                 let index =
                     proof.index.filter(|index| age > election_ticks && hosted.applied >= *index);
@@ -73,14 +74,14 @@ impl Worker {
     }
 }
 
-/// The active followers that have acknowledged the entries up to `index`.
+/// Returns the active followers that have acknowledged the entries up to `index`.
 fn followers_with(status: &Status, index: LogIndex) -> BTreeSet<ReplicaId> {
     let holders = status.peers.iter().filter(|peer| peer.active && peer.matched >= index);
     holders.map(|peer| peer.replica).collect()
 }
 
-/// Whether the `holders` that are not on the nodes `without` are a majority of the voters. In a
-/// joint configuration they must be a majority of both the old and the new voters.
+/// Returns whether the `holders`, excluding those on the nodes in `without`, form a majority of the
+/// voters. In a joint configuration, they must be a majority of both the old and the new voters.
 fn is_majority(
     configuration: &Configuration,
     holders: &BTreeSet<ReplicaId>,
@@ -101,7 +102,8 @@ fn is_majority(
 mod tests {
     use super::*;
 
-    /// Each replica is on the node with the same number. Node 1 wants to give up its data.
+    /// Returns whether the proof holds when node 1 wants to discard its data. Each replica is on
+    /// the node with the same id.
     fn holds(voters: &[u64], outgoing: &[u64], holders: &[u64]) -> bool {
         let replicas = |ids: &[u64]| ids.iter().copied().map(ReplicaId).collect();
         let configuration = Configuration {

@@ -1,5 +1,5 @@
-//! What a leader knows of a follower that it brings up to date: the transfer of its snapshot, and
-//! whether it makes progress.
+//! A leader's state for a follower that it is bringing up to date: the snapshot transfer, and
+//! whether the follower is making progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,32 +11,33 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::snapshot::{MeterReading, Transfer, TransferId, TransferMeter};
 
-/// The pause before the second attempt. It doubles with each further one, up to the maximum.
+/// The delay before the second attempt. It doubles with each further attempt, up to the maximum.
 const RETRY_DELAY_MS: u64 = 250;
 const RETRY_DELAY_MS_MAX: u64 = 16_000;
-/// After so many attempts, one makes progress only beyond the point that an earlier one has
-/// reached.
+/// The number of attempts for which any transferred data counts as progress. Later attempts make
+/// progress only once they get further than every earlier attempt.
 const FRESH_ATTEMPTS_MAX: u32 = 2;
-/// Rates are measured over this time.
+/// The window over which rates are measured.
 const RATE_WINDOW_MS: u64 = 3_000;
-/// A receiver is slow if it takes less than this, and the sender mostly waits for it.
+/// The rate below which a receiver counts as slow, provided that the sender spends most of its time
+/// waiting for it.
 const SLOW_BYTES_PER_SECOND: u64 = 4 << 20;
 
-/// A follower that needs a snapshot, or that a move adds.
+/// A follower that needs a snapshot, or that a move is adding.
 #[derive(Default)]
 pub(crate) struct Recipient {
     pub(super) node: NodeId,
-    /// The term of the leader.
+    /// The leader's term.
     pub(super) term: Term,
     attempt: Attempt,
-    /// The transfers that were begun.
+    /// The number of transfers that have been started.
     attempts: u32,
     last_error: Option<String>,
-    /// The follower's log at the last look.
+    /// The follower's matched index at the last check.
     matched: LogIndex,
-    /// The most that any attempt has delivered.
+    /// The largest number of bytes that any attempt has delivered.
     best_bytes: u64,
-    /// When it last came nearer to its end, by the monotonic clock.
+    /// The monotonic time at which the follower last made progress.
     progress_ms: u64,
 }
 
@@ -44,7 +45,7 @@ pub(crate) struct Recipient {
 enum Attempt {
     #[default]
     None,
-    /// Raft wants a snapshot sent, from this time on.
+    /// Raft wants a snapshot to be sent, no earlier than `at_ms`.
     Due {
         message: Message,
         at_ms: u64,
@@ -55,9 +56,9 @@ enum Attempt {
 struct Running {
     id: TransferId,
     meter: Arc<TransferMeter>,
-    /// The meter at the last look.
+    /// The meter reading at the last check.
     last: MeterReading,
-    /// When the window for the next rate has begun, and the meter then.
+    /// The start time of the current rate window, and the meter reading at that time.
     window: (u64, MeterReading),
     bytes_per_second: u64,
     is_slow: bool,
@@ -69,8 +70,8 @@ impl Recipient {
         Recipient { node, term, progress_ms: now_ms, ..Recipient::default() }
     }
 
-    /// Raft wants a snapshot sent to the follower, which has its log up to `matched`. That cancels
-    /// the transfer before.
+    /// Schedules the snapshot that Raft wants sent to the follower, whose log matches up to
+    /// `matched`. This cancels any previous transfer.
     pub(super) fn request(&mut self, message: Message, matched: LogIndex, now_ms: u64) {
         let delay_ms = self.attempts.checked_sub(1).map_or(0, |failed| {
             RETRY_DELAY_MS.saturating_mul(2_u64.saturating_pow(failed)).min(RETRY_DELAY_MS_MAX)
@@ -83,12 +84,13 @@ impl Recipient {
             (Attempt::Due { message, at_ms: now_ms + delay_ms }, matched);
     }
 
-    /// Begins the transfer that is due, if one is.
+    /// Starts the scheduled transfer if it is due.
     pub(super) fn begin_due(&mut self, id: TransferId, now_ms: u64) -> Option<Transfer> {
         let Attempt::Due { message, at_ms } = &self.attempt else { return None };
         if now_ms < *at_ms {
             return None;
         }
+
         let meter = Arc::default();
         let cancel = CancellationToken::new();
         let transfer = Transfer { id, node: self.node, message: message.clone(), meter, cancel };
@@ -105,19 +107,20 @@ impl Recipient {
         Some(transfer)
     }
 
-    /// Whether a transfer runs or is due.
+    /// Returns whether a transfer is running or scheduled.
     pub(super) fn has_transfer(&self) -> bool {
         !matches!(self.attempt, Attempt::None)
     }
 
-    /// The transfer that runs, if one does.
+    /// Returns the id of the running transfer, if any.
     pub(super) fn running_id(&self) -> Option<TransferId> {
         let Attempt::Running(running) = &self.attempt else { return None };
         Some(running.id)
     }
 
-    /// Whether the transfer is of no use, because the follower can go on with the log from `first`
-    /// on. One whose frames have all arrived is left to end by itself.
+    /// Returns whether the transfer has become unnecessary, because the follower can continue from
+    /// the log, which starts at `first`. A transfer whose frames have all arrived is left to finish
+    /// on its own.
     pub(super) fn is_overtaken(&self, peer: &PeerProgress, first: LogIndex) -> bool {
         let is_open = match &self.attempt {
             Attempt::None => false,
@@ -128,33 +131,35 @@ impl Recipient {
         is_open && (has_advanced || !peer.in_snapshot)
     }
 
-    /// Ends the transfer, and cancels it if it still runs.
+    /// Ends the transfer, cancelling it if it is still running.
     pub(super) fn end(&mut self, error: Option<String>) {
         (self.attempt, self.last_error) = (Attempt::None, error);
     }
 
-    /// Looks at the progress since the last call. `peer` is `None` until the follower is a member.
+    /// Checks for progress since the last call. `peer` is `None` until the follower is a member.
     pub(super) fn observe(&mut self, peer: Option<&PeerProgress>, now_ms: u64) {
         let has_progress = match &mut self.attempt {
             Attempt::Running(running) => {
                 let before = running.observe(now_ms);
                 let MeterReading { taken_bytes, is_queued, .. } = running.last;
                 let is_fresh = self.attempts <= FRESH_ATTEMPTS_MAX;
-                let mark = if is_fresh { before.taken_bytes } else { self.best_bytes };
+                let threshold = if is_fresh { before.taken_bytes } else { self.best_bytes };
                 self.best_bytes = self.best_bytes.max(taken_bytes);
-                taken_bytes > mark || (is_queued && is_fresh)
+                taken_bytes > threshold || (is_queued && is_fresh)
             }
             Attempt::Due { .. } => false,
             Attempt::None => peer.is_some_and(|peer| {
                 !peer.caught_up && std::mem::replace(&mut self.matched, peer.matched) < peer.matched
             }),
         };
+
         if has_progress {
             self.progress_ms = now_ms;
         }
     }
 
-    /// What the peers are told. The group has `group_bytes` of live data.
+    /// Builds the transfer report for the peers. `group_bytes` is the size of the group's live
+    /// data.
     pub(super) fn report(
         &self,
         peer: Option<&PeerProgress>,
@@ -170,6 +175,7 @@ impl Recipient {
             && self.last_error.is_none()
             && peer.is_some_and(|peer| peer.matched.0 > 0);
         let sent_bytes = running.map_or(0, |running| running.last.data_bytes.min(group_bytes));
+
         TransferReport {
             node: self.node.0,
             bytes_done: if has_state { group_bytes } else { sent_bytes },
@@ -195,21 +201,23 @@ impl Recipient {
 }
 
 impl Running {
-    /// Reads the meter, and returns the reading before.
+    /// Reads the meter and returns the previous reading.
     fn observe(&mut self, now_ms: u64) -> MeterReading {
         let now = self.meter.read();
-        let (since_ms, then) = self.window;
+        let (since_ms, at_start) = self.window;
         let elapsed_ms = now_ms.saturating_sub(since_ms).max(1);
-        let is_whole = elapsed_ms >= RATE_WINDOW_MS;
-        if is_whole || self.bytes_per_second == 0 {
-            self.bytes_per_second = (now.taken_bytes - then.taken_bytes) * 1_000 / elapsed_ms;
+        let is_window_over = elapsed_ms >= RATE_WINDOW_MS;
+
+        if is_window_over || self.bytes_per_second == 0 {
+            self.bytes_per_second = (now.taken_bytes - at_start.taken_bytes) * 1_000 / elapsed_ms;
         }
-        if is_whole {
-            let has_waited = now.waited - then.waited > Duration::from_millis(elapsed_ms / 2);
+        if is_window_over {
+            let has_waited = now.waited - at_start.waited > Duration::from_millis(elapsed_ms / 2);
             self.is_slow =
                 has_waited && (1..SLOW_BYTES_PER_SECOND).contains(&self.bytes_per_second);
             self.window = (now_ms, now);
         }
+
         std::mem::replace(&mut self.last, now)
     }
 }

@@ -1,29 +1,29 @@
-//! A round: persists, sends and applies what the Raft groups of a node have ready.
+//! A round persists, sends and applies the pending output of a node's Raft groups.
 //!
 //! # The problem
 //!
-//! Raft does no input or output itself. After each step it has a [`Ready`]: entries and votes to
-//! persist, messages to send, and entries that are committed. Raft is safe only if a node persists
-//! before it answers (Raft paper, figure 2). An acknowledgement says "this entry is on my disk",
-//! and a vote says "I voted for nobody else in this term". A node that forgets either in a crash
-//! can lose a committed write, or help to elect two leaders.
+//! Raft performs no I/O itself. After each step it produces a [`Ready`], which contains entries and
+//! votes to persist, messages to send, and entries that are committed. Raft is safe only if a node
+//! persists its state before it responds (Raft paper, figure 2). An acknowledgement means "this
+//! entry is on my disk", and a vote means "I have not voted for anyone else in this term". A node
+//! that forgets either promise in a crash can lose a committed write or help elect two leaders.
 //!
-//! A sync is also the slowest part of a write. So all groups of a node share one sync, and other
+//! The sync is also the slowest part of a write, so all groups on a node share one sync, and other
 //! work overlaps with it.
 //!
 //! # The order of a round
 //!
 //! 1. The worker proposes the executor's entries, and requests a read index for the waiting reads.
-//! 2. It sends the messages that promise nothing. A leader thus replicates its entries while it
-//!    writes them itself (Ongaro's thesis, 10.2.1). Entries that were committed earlier go to the
-//!    executor, which applies them during the sync.
-//! 3. It writes what all groups have to persist as one log record, with one fdatasync.
-//! 4. It sends acknowledgements and votes, and gives the executor the entries that the sync has
-//!    committed.
+//! 2. It sends the messages that make no durability promise. A leader thus replicates its entries
+//!    while it is writing them to its own disk (Ongaro's thesis, 10.2.1). Entries that were already
+//!    committed go to the executor, which applies them during the sync.
+//! 3. It writes everything that the groups need to persist as one log record, with one fdatasync.
+//! 4. It sends acknowledgements and votes, and hands the executor the entries that were committed
+//!    as a result of the sync.
 //!
 //! # An example
 //!
-//! A leader replicates entry 8. The numbers are the steps above.
+//! A leader replicates entry 8. The numbers refer to the steps above.
 //!
 //! ```text
 //!  executor          leader's worker                  follower's worker
@@ -36,16 +36,17 @@
 //!   reply
 //! ```
 //!
-//! The two syncs run at the same time, so the client waits for one sync and one round trip. Entries
-//! that the executor makes meanwhile are [proposed together](super::proposals) after the commit.
+//! The two syncs run concurrently, so the client waits for one sync and one round trip. Entries
+//! that the executor creates in the meantime are [proposed together](super::proposals) after the
+//! commit.
 //!
 //! # The invariant
 //!
-//! **No message that promises durability leaves before [`Log::sync`](flin_storage::log::Log::sync)
+//! **No message that promises durability is sent before [`Log::sync`](flin_storage::log::Log::sync)
 //! has returned.** This holds because no other module sends Raft messages.
 //!
-//! A round does not run commands, and does not install snapshots. The [executor](crate::executor)
-//! and the [installer](crate::installer) do that.
+//! A round neither runs commands nor installs snapshots. Those are the jobs of the
+//! [executor](crate::executor) and the [installer](crate::installer).
 
 use flin_mutant::{Bug, is_active};
 use flin_replica::{Message, Ready, RoleChange};
@@ -59,46 +60,55 @@ use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 
-/// A round takes no further group once it has so many bytes of entries. With one more group it
-/// still fits into a record of the log.
+/// The number of entry bytes after which a round takes no more groups. The round still fits in one
+/// log record even if the last group takes it over this limit.
 const ROUND_BYTES: usize = 128 << 20;
-/// The record is a copy of the entries. So on a node with little memory, a round is already full
-/// at so many times the memory for large writes.
+/// The round's size limit as a multiple of the memory budget for large writes. The log record is a
+/// copy of the entries, so a node with little memory needs smaller rounds.
 const WRITE_BUDGETS_PER_ROUND: u64 = 4;
 
 impl Worker {
-    /// Does one round for all dirty groups.
+    /// Runs one round for all dirty groups.
     pub(crate) fn round(&mut self) -> Result<()> {
         if self.dirty.is_empty() {
             return Ok(());
         }
+
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
         let mut bytes = 0;
         let bytes_max = round_bytes_max(self.deps.write_bytes_max);
+
         for group in dirty {
-            // A staged snapshot counts as ignored unless this round takes it.
+            // Never postpone a group with a staged snapshot, which counts as ignored unless this
+            // round takes it.
             if bytes >= bytes_max && !self.staged.contains_key(&group) {
                 self.dirty.insert(group);
                 continue;
             }
+
             self.submit_requests(group)?;
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             hosted.replica.throttle_committed(hosted.is_throttled(&self.progress.backlog));
             let ready =
                 hosted.replica.ready().map_err(|source| Fatal::Replica { group, source })?;
             let Some(mut ready) = ready else { continue };
+
             if ready.role_changed.is_some() {
                 hosted.lease.revoke();
             }
+
             self.queue_messages(group, std::mem::take(&mut ready.messages));
             if ready.snapshot.is_some() {
                 self.begin_install(group, ready)?;
                 continue;
             }
+
             bytes += ready.edits.iter().map(appended_bytes).sum::<usize>();
             readies.push((group, ready));
         }
+
+        // Send messages and hand over committed entries first, so that both overlap with the sync.
         self.flush_messages();
         for (group, ready) in &mut readies {
             self.apply_early(*group, ready)?;
@@ -106,21 +116,23 @@ impl Worker {
         self.finish_round(readies)
     }
 
-    /// Gives the executor the committed entries that need not wait for the sync. That is safe,
+    /// Hands the executor the committed entries that do not have to wait for the sync. This is safe
     /// because Raft reports an entry as committed only if it is already on this node's disk.
     fn apply_early(&mut self, group: GroupId, ready: &mut Ready) -> Result<()> {
         let are_commands = ready.committed.iter().all(|entry| entry.kind == EntryKind::Command);
         if ready.committed.is_empty() || !are_commands || ready.role_changed.is_some() {
             return Ok(());
         }
-        // This follower has learned of the commit together with new entries. No client waits for
-        // it, so the executor can apply later.
-        let follows = self.groups.get(&group).is_some_and(|hosted| !hosted.is_leader());
-        let may_wait = follows && ready.must_sync && group != GroupId::META;
+
+        // If a follower learned of the commit along with new entries, no client is waiting for it,
+        // so the executor can apply the entries later.
+        let is_follower = self.groups.get(&group).is_some_and(|hosted| !hosted.is_leader());
+        let may_wait = is_follower && ready.must_sync && group != GroupId::META;
         self.apply_committed(group, std::mem::take(&mut ready.committed), may_wait)
     }
 
-    /// Persists what groups have ready with one record, and carries out what had to wait for that.
+    /// Persists the groups' pending edits in one log record, then performs the work that had to
+    /// wait for the write.
     pub(crate) fn finish_round(&mut self, mut readies: Vec<(GroupId, Ready)>) -> Result<()> {
         let edits: Vec<_> =
             readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
@@ -128,6 +140,7 @@ impl Worker {
             self.wake_executors();
             self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
         }
+
         let mut elected = Vec::new();
         for (group, ready) in readies {
             if ready.role_changed.is_some() && self.groups.get(&group).is_some_and(Group::is_leader)
@@ -137,7 +150,9 @@ impl Worker {
             self.finish_ready(group, ready)?;
         }
         self.flush_messages();
-        // Nodes without a replica hold their requests until they learn of the new leader.
+
+        // Nodes without a replica hold back their requests until they learn of the new leader, so
+        // report it immediately.
         if !elected.is_empty() {
             self.report_elected(&elected);
         }
@@ -150,9 +165,12 @@ impl Worker {
         let context = self.next_context();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let has_reads = !hosted.reads.is_empty();
+
+        // Start measuring the commit latency, unless an earlier proposal is still waiting.
         if !hosted.awaits_commit() && (hosted.has_proposals() || !hosted.changes.is_empty()) {
             hosted.pending_since_us = self.deps.clock.monotonic_us();
         }
+
         let mut revoked = hosted.check_permit();
         if hosted.has_proposals() {
             revoked = hosted.propose_entries(self.deps.clock.now());
@@ -160,9 +178,11 @@ impl Worker {
         for task in revoked.into_iter().chain(hosted.grant_permit(context)) {
             self.shared.executors.push(group, task)?;
         }
+
         if !hosted.changes.is_empty() {
             hosted.propose_changes();
         }
+
         if has_reads && is_active(Bug::ReadWithoutQuorum) {
             let batches = hosted.reads.drain(..).map(|batch| batch.reads).collect();
             let read = Task::Read { group, index: LogIndex(0), batches, is_leader: true };
@@ -185,17 +205,19 @@ impl Worker {
         Ok(())
     }
 
-    /// Tells raft that its `Ready` is persisted, and carries out the part of it that had to wait
-    /// for that.
+    /// Tells Raft that its `Ready` has been persisted, and performs the parts of it that had to
+    /// wait for the write.
     fn finish_ready(&mut self, group: GroupId, mut ready: Ready) -> Result<()> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let mut committed = std::mem::take(&mut ready.committed);
         let read_states = std::mem::take(&mut ready.reads);
         let mut messages = std::mem::take(&mut ready.messages_after_sync);
+
         let advanced = hosted.replica.advance(ready.number);
         let advanced = advanced.map_err(|source| Fatal::Replica { group, source })?;
         messages.extend(advanced.messages);
         committed.extend(advanced.committed);
+
         if let Some(change) = ready.role_changed {
             self.on_role_change(group, change);
         }
@@ -206,13 +228,14 @@ impl Worker {
         for read in read_states {
             self.on_read_index(group, read.context, read.index)?;
         }
-        // Raft may have more, such as the next page of committed entries.
+
+        // Raft may have more work, such as the next page of committed entries.
         self.schedule(group);
         Ok(())
     }
 
-    /// Hands committed entries to the executor, with the changes that wait for them. If another
-    /// leader has replaced the entry of a change, the change has had no effect, and fails.
+    /// Hands committed entries to the executor, along with the waiters for their changes. If
+    /// another leader replaced a change's entry, the change had no effect and fails.
     fn apply_committed(
         &mut self,
         group: GroupId,
@@ -220,6 +243,7 @@ impl Worker {
         may_wait: bool,
     ) -> Result<()> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
+
         let mut waiters = Vec::new();
         if !hosted.pending.is_empty() {
             for entry in &entries {
@@ -233,6 +257,8 @@ impl Worker {
                 }
             }
         }
+
+        // Measure the commit latency if this node proposed any of the entries.
         let committed = entries.last().map(|entry| entry.index);
         let has_own = hosted.uncommitted.take_if(|last| Some(*last) <= committed).is_some();
         if has_own || !waiters.is_empty() {
@@ -243,11 +269,14 @@ impl Worker {
             self.commit_times.add(bytes, took_us);
             self.deps.metrics.commit_seconds.observe(took_us as f64 / 1e6);
         }
+
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
         self.progress.backlog.add(&entries);
         let step = entries.iter().rfind(|entry| is_step(group, entry)).map(|entry| entry.index);
         hosted.committed = committed.unwrap_or(hosted.committed);
         hosted.committed_step = step.unwrap_or(hosted.committed_step);
+
+        // Wake the executor without delay for a handover step or a full backlog.
         let task = Task::Commit { group, entries, waiters };
         match may_wait && step.is_none() && !self.progress.backlog.is_full() {
             true => self.shared.executors.push_lazily(group, task, self.deps.clock.monotonic_ms()),
@@ -255,28 +284,32 @@ impl Worker {
         }
     }
 
-    /// A majority has confirmed the read index `index`, which was requested with `context`.
+    /// Handles a majority's confirmation of the read index `index`, which was requested with
+    /// `context`.
     ///
-    /// The worker requests one to serve reads and renew the lease, to confirm its leadership before
-    /// it reports a finished move or proves a quorum, to catch up after the start, and to find out
-    /// how stale a follower is.
+    /// The worker requests a read index for several purposes: to serve reads and renew the lease,
+    /// to confirm its leadership before it reports a finished move or proves a quorum, to catch up
+    /// after startup, and to determine how stale a follower is.
     fn on_read_index(&mut self, group: GroupId, context: u64, index: LogIndex) -> Result<()> {
         self.on_leadership_confirmed(group, context);
         self.on_proof_index(group, context, index);
+
         let lease_us = self.lease_us();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
-        if let CatchUp::Requested { context: own, since } = hosted.catch_up
-            && own == context
+        if let CatchUp::Requested { context: requested, since } = hosted.catch_up
+            && requested == context
         {
             let is_applied = hosted.applied >= index;
             hosted.catch_up =
                 if is_applied { CatchUp::Done } else { CatchUp::UpTo { index, since } };
         }
         hosted.on_freshness_index(context, index);
+
         let Some(request) = hosted.read_index_requests.remove(&context) else { return Ok(()) };
         if let Some(from_us) = request.lease_from_us.filter(|_| hosted.replica.may_lease()) {
             hosted.lease.grant(from_us.saturating_add(lease_us));
         }
+
         if request.batches.is_empty() {
             return Ok(());
         }
@@ -289,7 +322,7 @@ impl Worker {
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         (hosted.job, hosted.leadership_check, hosted.proposed_step) = (None, None, LogIndex(0));
-        // Raft drops the read index requests of its old role without an answer.
+        // Raft drops the read index requests from its previous role without answering them.
         hosted.expire_reads(u64::MAX);
         hosted.quorum_proofs.clear();
         hosted.end_old_transfers();
@@ -321,7 +354,8 @@ impl Worker {
     }
 }
 
-/// The bytes of entries at which a round is full. Never zero, so that each round takes a group.
+/// Returns the number of entry bytes at which a round is full. The result is never zero, so that
+/// every round takes at least one group.
 fn round_bytes_max(write_bytes_max: u64) -> usize {
     let bytes = write_bytes_max.saturating_mul(WRITE_BUDGETS_PER_ROUND);
     usize::try_from(bytes).unwrap_or(usize::MAX).clamp(1, ROUND_BYTES)
@@ -341,7 +375,8 @@ mod tests {
 
     #[test]
     fn full_round_and_one_more_group_fit_into_a_record_with_any_memory() {
-        // A group has at most one entry with the largest request, after a few MiB of other entries.
+        // In the worst case, a group has a few MiB of other entries followed by one entry with the
+        // largest possible request.
         let group_bytes = PREPARE_BYTES_MAX * 3 / 2;
         assert!(round_bytes_max(u64::MAX) + group_bytes <= RECORD_BYTES_MAX);
     }

@@ -1,9 +1,9 @@
-//! Suspends a group while the [installer](crate::installer) replaces its state, or the executor
-//! deletes that.
+//! Suspends a group while the [installer](crate::installer) replaces its state or the executor
+//! deletes it.
 //!
-//! Both may wait for the disk for longer than an election timeout, so the worker goes on with the
-//! other groups. A suspended group gets no ticks, its messages are dropped, and no new replica of
-//! it is created on this node.
+//! Either operation may wait on the disk for longer than an election timeout, so the worker
+//! continues with the other groups in the meantime. A suspended group receives no ticks, its
+//! messages are dropped, and no new replica of it is created on this node.
 
 use std::mem;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
@@ -25,9 +25,9 @@ use crate::routing::requests::RequestError;
 use crate::snapshot::SnapshotContent;
 
 impl Worker {
-    /// Gives raft the message of a snapshot whose content is staged in the engine. Raft may ignore
-    /// it, for example when the log has caught up meanwhile. The group gets no other snapshot
-    /// before `done`.
+    /// Passes Raft the message for a snapshot whose content is staged in the engine. Raft may
+    /// ignore the snapshot, for example if the log has caught up in the meantime. The group
+    /// receives no other snapshot until `done` is signaled.
     pub(crate) fn step_snapshot(
         &mut self,
         message: Message,
@@ -51,6 +51,8 @@ impl Worker {
             self.dirty.insert(group);
             self.round()?;
         }
+
+        // If Raft accepted the snapshot, the group is suspended. Otherwise, release the partitions.
         if let Some(Suspended::Installing(installation)) = self.suspended.get_mut(&group) {
             installation.done = Some(done);
         } else {
@@ -61,28 +63,30 @@ impl Worker {
         Ok(())
     }
 
-    /// Begins to replace a group's state by the staged snapshot, first in the engine and then in
-    /// the log. After a crash between the two the engine is ahead of the log, which
-    /// [`flin_replica::repair_log`] mends at start.
+    /// Starts replacing a group's state with the staged snapshot, first in the engine and then in
+    /// the log. A crash between the two leaves the engine ahead of the log, which
+    /// [`flin_replica::repair_log`] fixes at startup.
     pub(crate) fn begin_install(&mut self, group: GroupId, ready: Ready) -> Result<()> {
         let partitions = self.staged.remove(&group).ok_or(Fatal::SnapshotNotStaged { group })?;
         self.begin_replacement(group, NewState::Snapshot(partitions), Some(ready), None)
     }
 
-    /// Discards the data of a replica that lacks the snapshot which `message` announces. A majority
-    /// without this replica has committed that snapshot, so it has everything that these data have.
-    /// The log and the vote stay.
+    /// Discards the data of a replica that needs the snapshot announced by `message`. A majority
+    /// that excludes this replica has committed the snapshot, so the snapshot contains everything
+    /// in the discarded data. The log and the vote are kept.
     pub(crate) fn make_room(&mut self, message: &Message, done: oneshot::Sender<()>) -> Result<()> {
         let group = message.group;
         let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);
         let hosted = self.groups.get(&group).filter(|_| is_allowed);
-        let Some(needed) = hosted.and_then(|it| it.replica.lacked_snapshot(message)) else {
+        let Some(needed) = hosted.and_then(|hosted| hosted.replica.lacked_snapshot(message)) else {
             return Ok(());
         };
+
         let state = GroupState::load(&*self.deps.engine, group)?;
         if !state.is_some_and(|state| state.is_separate && state.needed_snapshot.is_none()) {
             return Ok(());
         }
+
         warn!(
             %group,
             "discarding the outdated data of a replica: the disk has no room for a snapshot beside \
@@ -107,14 +111,14 @@ impl Worker {
         self.shared.executors.push(group, Task::Replace(Replacement { group, by, done: finished }))
     }
 
-    /// Begins to delete the state of a group whose replica was removed.
+    /// Starts deleting the state of a group whose replica was removed.
     pub(crate) fn begin_deletion(&mut self, group: GroupId) -> Result<()> {
         let (done, deleted) = sync_channel(1);
         self.suspended.insert(group, Suspended::Deleting(deleted));
         self.shared.executors.push(group, Task::RemoveGroup { group, done })
     }
 
-    /// Ends the suspension of the groups whose state is replaced or deleted.
+    /// Resumes the suspended groups whose state has been replaced or deleted.
     pub(crate) fn resume_groups(&mut self) -> Result<()> {
         let before = self.suspended.len();
         for (group, suspended) in mem::take(&mut self.suspended) {
@@ -135,7 +139,7 @@ impl Worker {
         if let Some(ready) = ready {
             self.finish_install(hosted, ready, state)?;
         } else {
-            // Its data are discarded. It starts as it would at the next start of the node.
+            // The replica's data was discarded, so restart it as the node would at startup.
             let restarted = start_replica(&self.deps, hosted.replica.group(), hosted.id, &state)?;
             hosted.fail_requests(&RequestError::NotLeader { leader: None });
             self.host(restarted, state)?;
@@ -154,14 +158,18 @@ impl Worker {
                 format!("the staged snapshot is of {}, raft took {}", state.applied, head.index);
             return Err(Fatal::Entry { group, index: head.index, what });
         }
+
         info!(%group, index = %state.applied, "installed a snapshot");
         self.deps.metrics.snapshots_installed.inc();
         hosted.set_applied(state.applied);
         hosted.configuration = state.configuration.clone();
         hosted.set_ownership(state.applied, state.ownership.clone());
+
+        // The snapshot does not reveal whether the proposals that it covers took effect.
         for answer in hosted.pending.skip(state.applied) {
             let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_SNAPSHOT.into())));
         }
+
         self.host(hosted, state)?;
         self.finish_round(vec![(group, ready)])
     }

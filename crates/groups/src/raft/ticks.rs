@@ -1,4 +1,5 @@
-//! What the worker does at every raft tick (10 times a second), and what it does at every few.
+//! The worker's periodic work, which runs on every Raft tick (10 times a second) or every few
+//! ticks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,25 +22,28 @@ use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;
 use crate::routing::requests::RequestError;
 
-/// Ticks between two reports to the peers, and between two checks of placement and preferred
-/// leaders.
+/// The number of ticks between reports to the peers, and between checks of the placement and the
+/// preferred leaders.
 const REPORT_TICKS: u64 = 10;
-/// Ticks between two sweeps for expired keys and due timers, and between two that also measure.
+/// The number of ticks between sweeps for expired keys and due timers, and between the sweeps that
+/// also measure sizes.
 const SWEEP_TICKS: u64 = 5;
 const UPKEEP_TICKS: u64 = 2 * SWEEP_TICKS;
-/// The most ticks for which deleted partitions keep their space.
+/// The maximum number of ticks before the space of deleted partitions is reclaimed.
 const RECLAIM_TICKS: u64 = 300;
-/// A replica is behind if it takes longer than this to apply a committed entry. Followers gather
-/// entries for less time.
+/// How long a replica may take to apply a committed entry before it counts as behind. This is
+/// longer than the time for which followers let entries accumulate.
 const BEHIND_TIME: Duration = Duration::from_millis(100);
-/// An executor counts as stuck once a request has run for so long that its client has given up.
+/// How long a request may run before its executor counts as stuck. By then, the client has given
+/// up.
 const EXECUTION_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Worker {
-    /// Lets one raft tick pass in all groups, and does what is due.
+    /// Advances all groups by one Raft tick, and runs the periodic work that is due.
     pub(crate) fn tick(&mut self) -> Result<()> {
         self.tick += 1;
-        // One context is enough for all groups: each replica has its own requests.
+
+        // All groups can share one context, because each replica tracks its own requests.
         let context = self.next_context();
         let ticks = BEHIND_TIME.div_duration_f64(self.deps.timing.tick).ceil() as u64;
         let notes_commits = self.tick.is_multiple_of(ticks.max(1));
@@ -52,31 +56,38 @@ impl Worker {
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
             hosted.campaign_if_new();
+
+            // Retry a committed handover step that the executor may have had to defer.
             if hosted.applied < hosted.committed_step {
                 let group = hosted.replica.group();
                 self.shared.executors.try_push(group, Task::Resume { group });
             }
         }
+
         let commits = std::mem::take(&mut self.commit_times);
         self.catch_up_pace.tick(commits, &mut self.groups, self.deps.clock.monotonic_us());
         self.renew_leases();
         self.refresh_followers();
+
         for group in self.groups.keys() {
             self.publish_leader(*group);
         }
         let busy = self.groups.iter().filter(|(_, hosted)| hosted.has_work());
         self.dirty.extend(busy.map(|(group, _)| *group));
         self.publish_readiness();
+
         self.drive_handovers();
         self.drive_moves();
         self.drive_quorum_proofs();
         self.drive_transfers();
         self.pace_snapshots(commits);
+
         self.check_executors();
         self.check_defects();
         if self.stepping_down {
             self.transfer_all_leaders();
         }
+
         if self.tick.is_multiple_of(REPORT_TICKS) || !self.unborn.is_empty() {
             self.sync_placement()?;
         }
@@ -84,13 +95,15 @@ impl Worker {
             let now_ms = self.deps.clock.monotonic_ms();
             self.traffic().for_each(|traffic| traffic.measure(now_ms));
         }
-        // A hand-over begins once the leaders of its groups have reported them as healthy.
+
+        // A handover starts only once the leaders of both groups have reported them as healthy.
         self.report_due |= self.has_handovers();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
         let was_behind = self.is_behind;
         self.is_behind = self.groups.values().any(Group::is_behind);
         self.report_due |= self.is_behind && !was_behind;
+
         if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
             self.report_due = false;
             if !self.stepping_down {
@@ -98,6 +111,7 @@ impl Worker {
             }
             self.report();
         }
+
         if self.tick.is_multiple_of(SWEEP_TICKS) {
             self.request_sweeps();
         }
@@ -107,8 +121,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Freeing the space of deleted partitions can cost a compaction, so the replicas that leave
-    /// during a rebalance share one.
+    /// Asks the installer to free the space of deleted partitions. That can cost a compaction, so
+    /// the replicas that leave during a rebalance share a single reclaim.
     fn request_reclaim(&self) {
         let is_moving = self.cluster.as_ref().is_some_and(|cluster| !cluster.jobs.is_empty());
         let is_due = !is_moving || self.reported_short || self.tick.is_multiple_of(RECLAIM_TICKS);
@@ -137,9 +151,9 @@ impl Worker {
         }
     }
 
-    /// An executor that is stuck, as on a failing disk, stops no heartbeats. So after two election
-    /// timeouts the node gives its leaderships away, and the requests that wait here look for the
-    /// next leader.
+    /// Detects executors that are stuck, for example on a failing disk. A stuck executor does not
+    /// stop heartbeats, so after two election timeouts the node transfers its leaderships away, and
+    /// the requests waiting here are rerouted to the next leader.
     fn check_executors(&mut self) {
         let mut is_stuck = false;
         let queues = self.shared.executors.queues();
@@ -153,12 +167,15 @@ impl Worker {
                 }
                 _ => 0,
             };
-            // A request that takes long would do so at the next leader, too.
+
+            // Allow more time for a long-running request, which would be just as slow on the next
+            // leader.
             let ticks_max = if queue.is_executing() {
                 EXECUTION_TIME_MAX.div_duration_f64(self.deps.timing.tick).ceil() as u32
             } else {
                 2 * self.deps.timing.election_ticks
             };
+
             if watch.stalled_ticks == ticks_max {
                 warn!("the engine takes no writes: transferring all leaderships to other nodes");
             }
@@ -167,18 +184,20 @@ impl Worker {
                 is_stuck = true;
             }
         }
+
         if is_stuck {
             self.transfer_all_leaders();
         }
     }
 
-    /// How long a lease of this node lasts: no longer than the election timeout of any node allows.
+    /// Returns the length of this node's leases, which is no longer than any node's election
+    /// timeout allows.
     pub(crate) fn lease_us(&self) -> u64 {
         let own = if self.deps.lease_reads { lease::length_us(self.deps.timing) } else { 0 };
         self.deps.cluster_view.shortest_lease_us().map_or(own, |shortest| shortest.min(own))
     }
 
-    /// Requests a read index in each group whose lease is in use and ends soon.
+    /// Requests a read index in each group whose lease is in use and about to expire.
     fn renew_leases(&mut self) {
         let context = self.next_context();
         let now_us = self.deps.clock.boot_us();
@@ -190,23 +209,25 @@ impl Worker {
         }
     }
 
-    /// Publishes which node leads a group, as far as the replica here knows.
+    /// Publishes which node leads a group, as far as the local replica knows.
     pub(crate) fn publish_leader(&self, group: GroupId) {
         let Some(hosted) = self.groups.get(&group) else { return };
         let leader = hosted.replica.leader().and_then(|replica| self.node_of(group, replica));
         self.deps.cluster_view.update_leader(group, hosted.replica.term(), leader);
     }
 
-    /// Publishes whether this node is ready, which Kubernetes asks, or why not.
+    /// Publishes whether this node is ready and, if not, why. Kubernetes queries this status.
     fn publish_readiness(&self) {
-        // A replica that waits for its first snapshot has no vote, and no client misses it.
+        // Ignore replicas that are waiting for their first snapshot. They have no vote, and no
+        // client depends on them.
         let is_behind = |hosted: &&Group| {
             !hosted.is_removed() && !hosted.is_uninitialized() && hosted.catch_up != CatchUp::Done
         };
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
-        let behind = hosted().filter(is_behind).map(|it| it.weight().max(1)).sum::<usize>()
+        let behind = hosted().filter(is_behind).map(|group| group.weight().max(1)).sum::<usize>()
             + self.unborn.values().sum::<usize>();
         let replicas = hosted().map(Group::weight).sum();
+
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),
             Some(state) if !state.formed => Some("the cluster is still forming".to_owned()),
@@ -217,18 +238,19 @@ impl Worker {
             Some(_) if self.stepping_down => Some("leaderships are being handed over".to_owned()),
             Some(_) => None,
         };
+
         self.deps.cluster_view.set_ready(reason);
         self.deps.cluster_view.set_replicas(replicas);
     }
 
-    /// Reports to the peers, and to this node's own view, which groups this node leads and how they
-    /// are.
+    /// Reports the groups that this node leads, and their status, to the peers and to this node's
+    /// own view.
     pub(crate) fn report(&self) {
         self.report_elected(&[]);
     }
 
-    /// The same, right after this node was elected in some groups. Their followers have not
-    /// answered yet, so these groups keep their last known health until the next tick.
+    /// Sends the report right after this node has been elected in some groups. Their followers have
+    /// not responded yet, so these groups keep their last known health until the next tick.
     pub(crate) fn report_elected(&self, elected: &[GroupId]) {
         let cluster_view = &self.deps.cluster_view;
         let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());
@@ -242,12 +264,14 @@ impl Worker {
                 led
             })
             .collect();
+
         let metrics = &self.deps.metrics;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
-        let leaders: usize = hosted().filter(|it| it.is_leader()).map(Group::weight).sum();
+        let leaders: usize = hosted().filter(|group| group.is_leader()).map(Group::weight).sum();
         metrics.leaders.set(leaders as i64);
         metrics.replicas.set(hosted().map(Group::weight).sum::<usize>() as i64);
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
+
         let disk = cluster_view.disk(cluster_view.node());
         let report = LeaderReport {
             node_id: cluster_view.node().0,
@@ -279,14 +303,16 @@ impl Worker {
         let healthy =
             hosted.healthy_voters(&status).filter(|(node, _)| view.is_alive(*node, now_ms));
         let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
+
         let partitions: Vec<_> =
-            hosted.ownership.partitions.iter().map(|it| self.load(*it)).collect();
+            hosted.ownership.partitions.iter().map(|id| self.load(*id)).collect();
         let outcome = |Outcome { id, is_taken }| {
             Some(HandoverOutcome { handover: id.0, is_taken }).filter(|_| id.0 > 0)
         };
         let bytes = partitions.iter().map(|load| load.bytes).sum();
         let reads = partitions.iter().map(|load| load.reads_per_second);
         let writes = partitions.iter().map(|load| load.writes_per_second);
+
         LedGroup {
             group: u32::from(group.0),
             term: status.term.0,
@@ -306,7 +332,7 @@ impl Worker {
         }
     }
 
-    /// The traffic of each partition of the cluster, in order.
+    /// Returns the traffic counters of every partition in the cluster, in partition order.
     fn traffic(&self) -> impl Iterator<Item = &Traffic> {
         let partitions = self.cluster.as_ref().map_or(0, |state| state.partitions);
         (0..partitions).map(|partition| &self.shared.partitions.of(PartitionId(partition)).traffic)
@@ -318,7 +344,8 @@ impl Worker {
         joint_per_second.truncate(used.map_or(0, |last| last + 1));
 
         let now_ms = self.deps.clock.monotonic_ms();
-        let required = (0..).zip(self.traffic()).filter(|(_, one)| one.requires_tie(now_ms));
+        let required =
+            (0..).zip(self.traffic()).filter(|(_, traffic)| traffic.requires_tie(now_ms));
         let required_partitions = required.map(|(partition, _)| partition).collect();
 
         let loads = || led.iter().flat_map(|group| &group.partitions);

@@ -1,4 +1,4 @@
-//! How a partition is used on this node, for the reports to other nodes.
+//! Measures how each partition is used on this node, for the reports to other nodes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -10,26 +10,28 @@ use flin_storage::mutex::lock;
 
 use crate::job::Job;
 
-/// For so long the reports say that a script needs a tie, so that a lost report does no harm.
+/// How long reports keep stating that a script needs a tie, so that a lost report does no harm.
 const REQUIRED_MS: u64 = 10_000;
 
-/// The sampling interval of the requests that vote for the dominant name.
+/// One in this many requests is sampled to vote for the dominant name.
 const REQUESTS_PER_VOTE: u32 = 64;
-/// A name is dominant once it leads by this number of votes. Its lead is limited to twice that, so
-/// that another name can soon take its place.
+/// The lead in votes at which a name becomes dominant. The lead is capped at twice this value, so
+/// that another name can take over quickly.
 const DOMINANT_LEAD: u8 = 8;
 const NAME_BYTES_MAX: usize = 80;
 
-/// The operations of one partition. It has a cache line of its own, because every read changes it.
+/// The operation counters of one partition. They get their own cache line, because every read
+/// updates them.
 #[derive(Default)]
 #[repr(align(64))]
 pub(crate) struct Traffic {
     reads: Meter,
     writes: Meter,
     requests: AtomicU32,
-    /// Unlike the operations, joint work also counts on nodes that do not lead the partition.
+    /// The requests that use this partition together with others. Unlike reads and writes, these
+    /// are also counted on nodes that do not lead the partition.
     joint: Meter,
-    /// When the counts began, by the monotonic clock.
+    /// The monotonic time at which the current counts started.
     since_ms: AtomicU64,
     required_until_ms: AtomicU64,
     candidate: Mutex<Candidate>,
@@ -41,7 +43,7 @@ struct Meter {
     per_second: AtomicU32,
 }
 
-/// The state of Boyer and Moore's majority vote.
+/// The state of the Boyer-Moore majority vote algorithm.
 #[derive(Default)]
 struct Candidate {
     name: Bytes,
@@ -49,8 +51,8 @@ struct Candidate {
 }
 
 impl Traffic {
-    /// Counts the reads of keys. Scans are left out, so that an open console does not make a
-    /// partition look busy.
+    /// Counts reads of keys. Scans are excluded, so that an open console does not make a partition
+    /// look busy.
     pub(crate) fn count_reads(&self, reads: &[Read]) {
         let count = reads.iter().filter(|read| !read.keys().is_empty()).count();
         self.add_reads(count as u64);
@@ -68,7 +70,8 @@ impl Traffic {
         self.joint.count.fetch_add(count, Relaxed);
     }
 
-    /// Records that a script cannot finish unless this partition is in one group with its others.
+    /// Records that a script cannot finish unless this partition is in the same Raft group as the
+    /// script's other partitions.
     pub(crate) fn require_tie(&self, now_ms: u64) {
         self.required_until_ms.store(now_ms + REQUIRED_MS, Relaxed);
     }
@@ -77,7 +80,7 @@ impl Traffic {
         now_ms < self.required_until_ms.load(Relaxed)
     }
 
-    /// Samples the first key of a request, which is in this partition.
+    /// Samples the first key of a request. The key belongs to this partition.
     pub(crate) fn sample(&self, job: &dyn Job, position: usize) {
         if !self.requests.fetch_add(1, Relaxed).is_multiple_of(REQUESTS_PER_VOTE) {
             return;
@@ -101,13 +104,14 @@ impl Traffic {
         }
     }
 
-    /// The key, hash tag or family prefix that most recent requests have used, if there is one.
+    /// Returns the key, hash tag or family prefix that the majority of recent requests used, if
+    /// there is one.
     pub(crate) fn dominant_name(&self) -> Option<Bytes> {
         let candidate = lock(&self.candidate);
         (candidate.lead >= DOMINANT_LEAD).then(|| candidate.name.clone())
     }
 
-    /// Turns what was counted since the last call into rates.
+    /// Converts the counts since the last call into rates.
     pub(crate) fn measure(&self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.since_ms.swap(now_ms, Relaxed)).max(1);
         for meter in [&self.reads, &self.writes, &self.joint] {
@@ -116,12 +120,13 @@ impl Traffic {
         }
     }
 
-    /// The reads and the writes per second, as measured last.
+    /// Returns the most recently measured reads and writes per second.
     pub(crate) fn rates(&self) -> (u32, u32) {
         (self.reads.per_second.load(Relaxed), self.writes.per_second.load(Relaxed))
     }
 
-    /// The joint requests per second, as measured last.
+    /// Returns the most recently measured rate of requests that use this partition together with
+    /// others.
     pub(crate) fn joint_rate(&self) -> u32 {
         self.joint.per_second.load(Relaxed)
     }

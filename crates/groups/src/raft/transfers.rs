@@ -1,16 +1,17 @@
-//! Begins and ends the transfers of snapshots for the groups that are led here.
+//! Starts and ends snapshot transfers for the groups that this node leads.
 //!
-//! Raft asks for a snapshot with a message, and sends that follower nothing else until it has a
-//! report. A transfer can take an hour, and a leadership can end after a second. Raft forgets the
-//! transfer then, but the network does not. If the node is elected again, two transfers replace
-//! each other at the receiver, and each failure makes raft begin a third. So:
+//! Raft requests a snapshot by emitting a message, and sends that follower nothing else until the
+//! outcome is reported. A transfer can take an hour, while a leadership can end after a second.
+//! Raft then forgets the transfer, but the network keeps sending it. If the node is re-elected, two
+//! transfers displace each other at the receiver, and each failure makes Raft start a third. These
+//! rules prevent that:
 //!
-//! - **A follower has one transfer at a time, which belongs to a term.** It is cancelled when the
-//!   term ends, when raft asks for another, and when the follower leaves the group or can go on
-//!   with the log.
-//! - **A report names its transfer.** That of any other is ignored.
-//! - **Attempts follow each other with a growing delay**, until the follower has caught up. That
-//!   includes a snapshot that arrived and was ignored.
+//! - **A follower has at most one transfer at a time, and the transfer belongs to a term.** It is
+//!   cancelled when the term ends, when Raft requests another transfer, and when the follower
+//!   leaves the group or can catch up from the log.
+//! - **A report identifies its transfer.** Reports about any other transfer are ignored.
+//! - **The delay between attempts grows** until the follower has caught up. A snapshot that arrived
+//!   but was ignored also counts as an attempt.
 
 use flin_meta::Placement;
 use flin_mutant::{Bug, is_active};
@@ -25,12 +26,13 @@ use crate::raft::worker::Worker;
 use crate::snapshot::TransferId;
 
 impl Worker {
-    /// Takes raft's `message` that announces a snapshot to a replica on `node`.
+    /// Handles Raft's `message` announcing a snapshot to a replica on `node`.
     pub(crate) fn request_transfer(&mut self, node: NodeId, message: Message) {
         let group = message.group;
         let now_ms = self.deps.clock.monotonic_ms();
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         hosted.end_old_transfers();
+
         let status = hosted.replica.status();
         let peer = peer_of(&status, message.to).filter(|_| message.term() == Some(status.term));
         let Some(peer) = peer else { return };
@@ -42,7 +44,8 @@ impl Worker {
         self.report_due = true;
     }
 
-    /// Tells raft how a transfer has ended, if that is still the one of its follower.
+    /// Reports the outcome of a transfer to Raft, provided that it is still the follower's current
+    /// transfer.
     pub(crate) fn end_transfer(
         &mut self,
         group: GroupId,
@@ -52,20 +55,25 @@ impl Worker {
         if result.is_ok() {
             self.deps.metrics.snapshots_sent.inc();
         }
+
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         hosted.end_old_transfers();
-        let is_meant =
-            |it: &Recipient| it.running_id() == Some(id) || is_active(Bug::KeepOldTransfers);
-        let Some((to, recipient)) = hosted.recipients.iter_mut().find(|(_, it)| is_meant(it))
+
+        let is_meant = |recipient: &Recipient| {
+            recipient.running_id() == Some(id) || is_active(Bug::KeepOldTransfers)
+        };
+        let Some((to, recipient)) =
+            hosted.recipients.iter_mut().find(|(_, candidate)| is_meant(candidate))
         else {
             return;
         };
+
         hosted.replica.report_snapshot(*to, result.is_ok());
         recipient.end(result.err());
         self.dirty.insert(group);
     }
 
-    /// Looks after the followers that need a snapshot, or that a move adds. It is called at every
+    /// Manages the followers that need a snapshot or that a replica move is adding. Called on every
     /// tick.
     pub(crate) fn drive_transfers(&mut self) {
         let now_ms = self.deps.clock.monotonic_ms();
@@ -101,18 +109,19 @@ impl Worker {
 }
 
 impl Group {
-    /// Cancels the transfers of an earlier leadership.
+    /// Cancels transfers that were started during an earlier leadership.
     pub(crate) fn end_old_transfers(&mut self) {
         let term = self.is_leader().then(|| self.replica.term());
         self.recipients.retain(|_, recipient| Some(recipient.term) == term);
     }
 
-    /// Whether a snapshot is on its way, which a change of the leader would begin again.
+    /// Returns whether a snapshot is being sent. A leader change would restart the transfer.
     pub(crate) fn sends_snapshot(&self) -> bool {
         self.recipients.values().any(|recipient| recipient.running_id().is_some())
     }
 
-    /// For the report to the peers. The group has `bytes` of live data.
+    /// Describes the transfers for the report to the peers. `bytes` is the size of the group's live
+    /// data.
     pub(crate) fn transfer_reports(
         &self,
         status: &Status,
@@ -120,10 +129,13 @@ impl Group {
         now_ms: u64,
     ) -> Vec<TransferReport> {
         let recipients = self.recipients.iter();
-        recipients.map(|(to, it)| it.report(peer_of(status, *to), bytes, now_ms)).collect()
+        recipients
+            .map(|(to, recipient)| recipient.report(peer_of(status, *to), bytes, now_ms))
+            .collect()
     }
 
-    /// Keeps the replica that the job has `added`, and the members that are up and still behind.
+    /// Tracks the replica that the job has `added` and the members that are up but still behind,
+    /// and drops all other recipients.
     fn update_recipients(
         &mut self,
         added: Option<Placement>,
@@ -136,6 +148,7 @@ impl Group {
             let new = || Recipient::new(node, status.term, now_ms);
             self.recipients.entry(replica).or_insert_with(new);
         }
+
         self.recipients.retain(|to, recipient| {
             let peer = peer_of(&status, *to);
             recipient.observe(peer, now_ms);
@@ -147,8 +160,8 @@ impl Group {
         });
     }
 
-    /// Cancels the transfers whose followers can go on with the log, which has the entries from
-    /// `first` on.
+    /// Cancels the transfers whose followers can catch up from the log, which starts at index
+    /// `first`.
     fn end_overtaken_transfers(&mut self, first: LogIndex) {
         let status = self.replica.status();
         for (to, recipient) in &mut self.recipients {

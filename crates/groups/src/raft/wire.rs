@@ -1,10 +1,10 @@
-//! Converts raft messages to and from their Protocol Buffers type.
+//! Converts Raft messages to and from their Protocol Buffers representation.
 
 use flin_proto::peer::RaftMessage;
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, ReplicaId};
 
-/// The Protocol Buffers type of a raft message.
+/// Converts a Raft message to its Protocol Buffers representation.
 pub fn wire(message: Message) -> RaftMessage {
     RaftMessage {
         group: u32::from(message.group.0),
@@ -14,7 +14,7 @@ pub fn wire(message: Message) -> RaftMessage {
     }
 }
 
-/// The inverse of [`wire`]; `None` if the group's number is out of range.
+/// Performs the inverse of [`wire`]. Returns `None` if the group id is out of range.
 pub fn unwire(wire: RaftMessage) -> Option<Message> {
     Some(Message {
         group: GroupId(u16::try_from(wire.group).ok()?),

@@ -1,26 +1,24 @@
-//! The raft worker: the one thread that owns all raft replicas of a node, and the log that they
-//! share.
+//! The Raft worker: the single thread that owns all of a node's Raft replicas and their shared log.
 //!
-//! Raft is a state machine: it takes messages, proposals and clock ticks, and says what to write to
-//! disk, what to send and what is committed. A node has hundreds of raft groups and one disk. So
-//! one thread steps all of them, and writes what they want written with one record and one
-//! fdatasync (as TiKV's raftstore does with its batch system). The more groups are busy, the more
-//! of them share a sync.
+//! Raft is a state machine: it consumes messages, proposals and clock ticks, and reports what to
+//! write to disk, what to send and what has been committed. A node has hundreds of Raft groups but
+//! only one disk, so one thread steps all the groups and persists their writes with a single record
+//! and a single fdatasync (like the batch system in TiKV's raftstore). The more groups are busy,
+//! the more of them share each sync.
 //!
-//! The worker is an event loop. Each turn of it
-//! 1. takes inputs from the [mailbox](crate::mailbox): raft messages of peers, and reads;
-//! 2. takes over from the [executors](crate::executor) how far they have got, and their new
-//!    entries;
-//! 3. lets one raft tick pass, if one is due ([`ticks`](crate::raft::ticks));
-//! 4. persists, sends and hands over to the executor what all groups have ready
-//!    ([`round`](crate::raft::round)).
+//! The worker is an event loop. On each turn, it:
+//! 1. takes inputs from the [mailbox](crate::mailbox): Raft messages from peers, and reads;
+//! 2. collects the progress and the new entries of the [executors](crate::executor);
+//! 3. advances Raft by one tick, if a tick is due ([`ticks`](crate::raft::ticks));
+//! 4. processes the output of all groups: it persists state, sends messages and passes committed
+//!    entries to the executor ([`round`](crate::raft::round)).
 //!
-//! Nobody else touches a [`Replica`](flin_replica::Replica) or writes the log while the worker
-//! runs, so none of this needs a lock. The price: whatever blocks the worker blocks all groups, and
-//! after an election timeout the node loses its leaderships. So it waits for the log's disk, and
-//! leaves everything else to others. While the executor is busy, only new entries
-//! ([`flow_control`](crate::raft::flow_control)) or one group
-//! ([`suspension`](crate::raft::suspension)) wait for it.
+//! No other thread touches a [`Replica`](flin_replica::Replica) or writes the log while the worker
+//! runs, so none of this needs a lock. The drawback is that anything that blocks the worker blocks
+//! all groups, and after an election timeout the node loses its leaderships. The worker therefore
+//! waits only for the log's disk and delegates all other work. A busy executor delays only new
+//! entries ([`flow_control`](crate::raft::flow_control)) or a single group
+//! ([`suspension`](crate::raft::suspension)).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,50 +40,53 @@ use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotPace};
 use crate::routing::requests::RequestError;
 use crate::snapshot::TransferId;
 
-/// All raft groups of a node, and the thread's state.
+/// The state of the worker thread, including all of the node's Raft groups.
 pub(crate) struct Worker {
     pub(crate) deps: Dependencies,
     pub(crate) progress: Arc<ExecutorProgress>,
-    /// What the worker shares with the other threads.
+    /// The state that the worker shares with other threads.
     pub(crate) shared: Groups,
-    /// One for each executor.
+    /// The stall detection state of each executor.
     pub(crate) executor_watches: Vec<ExecutorWatch>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// Groups that wait for the installer or the executor; they are not in `groups` meanwhile.
+    /// Groups that are waiting for the installer or the executor. They are removed from `groups` in
+    /// the meantime.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
-    /// Replicas of dissolved groups, each with the tick at which it is removed. Until then backups
-    /// can read its log.
+    /// Replicas of dissolved groups, each with the tick at which it will be removed. Until then,
+    /// backups can still read the replica's log.
     pub(crate) retired: BTreeMap<GroupId, (ReplicaId, u64)>,
-    /// The partitions of the snapshots that raft may take.
+    /// The partitions in each staged snapshot that Raft may accept.
     pub(crate) staged: BTreeMap<GroupId, BTreeSet<PartitionId>>,
-    /// The new groups whose replicas cannot be created yet, each with the number of its partitions.
+    /// New groups whose replicas cannot be created yet, each with its partition count.
     pub(crate) unborn: BTreeMap<GroupId, usize>,
-    /// What this node's reports confirm.
+    /// The handover freezes that this node confirms in its reports.
     pub(crate) confirmations: Vec<FreezeConfirmation>,
-    /// When each open hand-over is overdue, by the monotonic clock.
+    /// The deadline of each open handover, on the monotonic clock.
     pub(crate) handover_deadlines: BTreeMap<HandoverId, u64>,
     deferred: DeferredAppends,
     pub(crate) commit_times: CommitTimes,
     pub(crate) catch_up_pace: CatchUpPace,
     pub(crate) snapshot_pace: SnapshotPace,
     pub(crate) next_transfer: TransferId,
-    /// Groups that may have requests or a raft `Ready` for the next round.
+    /// Groups that may have requests or a Raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
-    /// Groups that wait until there is room in the executors' backlog.
+    /// Groups that are waiting for capacity in the executors' backlog.
     pub(crate) throttled: BTreeSet<GroupId>,
-    /// The meta group's state: members, placement, jobs. `None` until this node has heard of it.
+    /// The meta group's state (members, placement and jobs), or `None` until this node has received
+    /// it.
     pub(crate) cluster: Option<Arc<ClusterState>>,
-    /// Peers that are shutting down and transfer their leaderships away.
+    /// Peers that are shutting down and transferring their leaderships away.
     pub(crate) leaving_peers: BTreeSet<NodeId>,
-    /// Whether this node transfers its leaderships away.
+    /// Whether this node is transferring its leaderships away.
     pub(crate) stepping_down: bool,
-    /// Raft messages that are sent together at the next flush, by receiving node.
+    /// Raft messages to send together at the next flush, grouped by destination node.
     pub(crate) outgoing: BTreeMap<NodeId, Vec<Message>>,
-    /// Raft ticks since the start.
+    /// The number of Raft ticks since startup.
     pub(crate) tick: u64,
-    /// When the next tick is due, in milliseconds of the monotonic clock.
+    /// The time at which the next tick is due, in milliseconds on the monotonic clock.
     next_tick_ms: u64,
-    /// Whether to send a report to the peers at the next tick, and not only once a second.
+    /// Whether to send a report to the peers at the next tick instead of waiting for the regular
+    /// report, which is sent once a second.
     pub(crate) report_due: bool,
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
@@ -95,12 +96,12 @@ pub(crate) struct Worker {
     pub(crate) is_stopped: bool,
 }
 
-/// Whether an executor makes progress.
+/// Tracks whether an executor is making progress.
 #[derive(Clone, Default)]
 pub(crate) struct ExecutorWatch {
-    /// The turns that it had finished at the last tick.
+    /// The number of turns that the executor had completed as of the last tick.
     pub(crate) turns: u64,
-    /// The ticks since it was needed and has finished none.
+    /// The number of ticks for which the executor has had work but has not completed a turn.
     pub(crate) stalled_ticks: u32,
 }
 
@@ -113,6 +114,7 @@ impl Worker {
     ) -> Self {
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
+
         Worker {
             next_transfer: TransferId(deps.seed),
             deps,
@@ -146,20 +148,23 @@ impl Worker {
         }
     }
 
-    /// One turn of the event loop: inputs, what was applied, a tick if one is due, and a round.
+    /// Runs one turn of the event loop: handles inputs, collects the executors' progress, ticks if
+    /// a tick is due, and runs a round.
     pub(crate) fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<()> {
         inputs.into_iter().try_for_each(|input| self.handle(input))?;
         self.take_progress();
         self.take_proposals();
         self.resume_groups()?;
         self.step_appends()?;
+
         let now_ms = self.deps.clock.monotonic_ms();
         if now_ms >= self.next_tick_ms {
-            // One tick per turn: a burst of ticks after a pause would make healthy leaders step
-            // down.
+            // Tick at most once per turn, because a burst of ticks after a pause would make healthy
+            // leaders step down.
             self.next_tick_ms = now_ms + tick_ms(self.deps.timing);
             self.tick()?;
         }
+
         self.deferred.end_round();
         self.round()?;
         if self.has_handovers() {
@@ -177,15 +182,15 @@ impl Worker {
         self.shared.executors.wake(self.deps.clock.monotonic_ms());
     }
 
-    /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is
-    /// work.
+    /// Returns the time on the monotonic clock at which the next turn is due unless an input
+    /// arrives first. Returns 0 while there is work to do.
     pub(crate) fn due_ms(&self) -> u64 {
         let takes_appends = self.deferred.has_any(appendable(&self.groups, &self.progress.backlog));
         if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
-    /// A new context for a read index request, or id of a permit. Contexts ascend, so that an
-    /// answer belongs to one request only.
+    /// Returns a new context for a read index request, or a new permit id. Contexts always
+    /// increase, so a response matches only one request.
     pub(crate) fn next_context(&mut self) -> u64 {
         self.last_context += 1;
         self.last_context
@@ -206,7 +211,7 @@ impl Worker {
                 Ok(hosted) => hosted.changes.push((change, answer)),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            // Every turn takes over what was applied.
+            // The progress itself is collected on every turn.
             Input::Progress => self.release_throttled(),
             Input::Staged { message, content, done } => {
                 self.step_snapshot(message, &content, done)?
@@ -234,6 +239,7 @@ impl Worker {
         let partitions = self.shared.partitions.clone();
         let group = partitions.group_of(reads.partition).filter(|group| !self.leaves_reads(*group));
         let group = group.ok_or(RequestError::NotLeader { leader: None });
+
         match group.and_then(|group| self.require_leader(group)) {
             Ok(hosted) => {
                 partitions.of(reads.partition).traffic.count_reads(&reads.reads);
@@ -251,16 +257,19 @@ impl Worker {
             let messages = hosted.await_all_pre_votes(message);
             return messages.into_iter().try_for_each(|message| self.step(message));
         }
+
         if !message.is_append() {
             return self.step(message);
         }
+
         if !self.deferred.push(message) {
             self.deps.metrics.messages_dropped.inc();
         }
         self.step_appends()
     }
 
-    /// Gives raft the append messages that the next round and the executor have room for.
+    /// Passes deferred append messages to Raft for as long as the next round and the executor have
+    /// capacity for them.
     fn step_appends(&mut self) -> Result<()> {
         while let Some(message) =
             self.deferred.pop(appendable(&self.groups, &self.progress.backlog))
@@ -270,7 +279,7 @@ impl Worker {
         Ok(())
     }
 
-    /// All replicas of this node, also those that install a snapshot.
+    /// Returns all replicas on this node, including those that are installing a snapshot.
     pub(crate) fn replicas(&self) -> impl Iterator<Item = (&GroupId, &Group)> {
         let installing = self.suspended.iter().filter_map(|(group, suspended)| match suspended {
             Suspended::Installing(installation) => Some((group, &installation.hosted)),
@@ -279,12 +288,13 @@ impl Worker {
         self.groups.iter().chain(installing)
     }
 
-    /// Gives raft a message of a peer. Messages that raft may not see are dropped, as if they had
-    /// been lost.
+    /// Passes a peer's message to Raft. Messages that Raft must not see are dropped, as if they had
+    /// been lost in transit.
     fn step(&mut self, message: Message) -> Result<()> {
         let group = message.group;
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         self.dirty.insert(group);
+
         match hosted.replica.step(message) {
             Ok(()) => {}
             Err(error @ StepError::LostLog { .. }) => {
@@ -298,14 +308,15 @@ impl Worker {
         Ok(())
     }
 
-    /// The node of a replica of a group that has a replica here. One that waits for its first
-    /// snapshot has no configuration yet; then the meta state knows where the leader is.
+    /// Returns the node that hosts `replica`, provided that `group` also has a replica on this
+    /// node. A local replica that is waiting for its first snapshot has no configuration yet, so
+    /// the meta state is used to find its leader.
     pub(crate) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         let known = self.groups.get(&group)?.configuration.nodes.get(&replica).copied();
         known.or_else(|| self.cluster.as_ref()?.node_of(group, replica))
     }
 
-    /// The group, marked dirty, if its leader is on this node.
+    /// Returns the group and marks it dirty if this node leads it.
     fn require_leader(&mut self, group: GroupId) -> Result<&mut Group, RequestError> {
         let Some(hosted) = self.groups.get_mut(&group) else {
             let leader = self.deps.cluster_view.leadership(group).leader;
@@ -329,7 +340,8 @@ impl Worker {
         }
     }
 
-    /// Gives a round to a group that has work, at once or when the executors have room.
+    /// Schedules a round for a group that has work, either immediately or once the executors have
+    /// capacity.
     pub(crate) fn schedule(&mut self, group: GroupId) {
         let Some(hosted) = self.groups.get(&group).filter(|hosted| hosted.has_work()) else {
             return;
@@ -340,23 +352,24 @@ impl Worker {
         };
     }
 
-    /// Gives a round to the throttled groups that need not wait any longer.
+    /// Schedules a round for the throttled groups that do not need to wait any longer.
     fn release_throttled(&mut self) {
         self.throttled.retain(|group| {
             let Some(hosted) = self.groups.get(group) else { return false };
-            let waits = hosted.is_throttled(&self.progress.backlog);
-            if !waits {
+            let must_wait = hosted.is_throttled(&self.progress.backlog);
+            if !must_wait {
                 self.dirty.insert(*group);
             }
-            waits
+            must_wait
         });
     }
 
-    /// Tells raft what the executor has applied since the last turn.
+    /// Tells Raft which entries the executor has applied since the last turn.
     fn take_progress(&mut self) {
         let progress = self.progress.take();
-        let mut has_stepped = false;
+        let mut has_new_ownership = false;
         let has_progress = !progress.is_empty();
+
         for (group, GroupProgress { applied, configurations, ownership }) in progress {
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             for (index, configuration) in configurations {
@@ -366,20 +379,22 @@ impl Worker {
             hosted.replica.applied(applied);
             if let Some((index, ownership)) = ownership {
                 hosted.set_ownership(index, ownership);
-                has_stepped |= hosted.is_leader();
+                has_new_ownership |= hosted.is_leader();
             }
             self.schedule(group);
         }
+
         if has_progress {
             self.release_throttled();
         }
-        // Partitions wait until the other nodes know.
-        if has_stepped {
+        // The affected partitions are blocked until the other nodes learn of the ownership change.
+        if has_new_ownership {
             self.report();
         }
     }
 
-    /// Raft then probes the replicas of `node` instead of sending ahead.
+    /// Reports `node` as unreachable, so that Raft probes its replicas instead of pipelining
+    /// entries to them.
     fn report_unreachable(&mut self, node: NodeId) {
         for (group, hosted) in &mut self.groups {
             if let Some(replica) = hosted.configuration.replica_on(node)
@@ -399,19 +414,20 @@ impl Worker {
         self.sync_placement()
     }
 
-    /// Removes the replicas that the meta state no longer places on this node, and creates those
-    /// that it places here.
+    /// Removes the replicas that the meta state does not place on this node any more, and creates
+    /// the missing ones that it does place here.
     ///
-    /// Called again from time to time, since not everything is possible at once: a replica is
-    /// removed only when its group no longer needs it ([`removal`](crate::membership::removal)),
-    /// and a node has at most one replica of a group, so the next one is created after that.
+    /// This is called periodically because some changes have to wait. A replica is removed only
+    /// once its group can do without it ([`removal`](crate::membership::removal)), and a node hosts
+    /// at most one replica per group, so a successor can only be created after that removal.
     pub(crate) fn sync_placement(&mut self) -> Result<()> {
         self.remove_stale_replicas()?;
         self.add_missing_replicas()
     }
 }
 
-/// However the worker ends, nobody on this node may read under a lease from then on.
+/// Invalidates all leases, so that this node serves no lease reads after the worker stops for any
+/// reason.
 impl Drop for Worker {
     fn drop(&mut self) {
         self.replicas().for_each(|(_, hosted)| hosted.lease.invalidate());
@@ -424,7 +440,8 @@ fn tick_ms(timing: Timing) -> u64 {
     u64::try_from(timing.tick.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Tells which groups take append messages now ([`flow_control`](super::flow_control)).
+/// Returns a predicate that tells whether a group currently accepts append messages
+/// ([`flow_control`](super::flow_control)).
 fn appendable(
     groups: &BTreeMap<GroupId, Group>,
     backlog: &ApplyBacklog,

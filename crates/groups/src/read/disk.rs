@@ -1,9 +1,9 @@
-//! Decides on which thread a read waits for the disk.
+//! Decides which thread waits for the disk during a read.
 //!
-//! A change of thread costs more than a read from the page cache or from a fast local disk. So
-//! reads that miss stay on their event loop while they are quick. Once they are slow, the loop
-//! would wait while the disk could serve many at once. Records are then loaded by *readers*, and
-//! all other reads leave the loop with a permit.
+//! Switching threads costs more than reading from the page cache or a fast local disk, so cache
+//! misses are served on the event loop as long as they are fast. Once they become slow, the loop
+//! would wait for one read at a time although the disk could serve many concurrently. Records are
+//! then loaded by *reader* threads, and all other reads acquire a permit and leave the loop.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,43 +21,46 @@ use crate::clock::{Clock, yield_now};
 use crate::dependencies::Dependencies;
 use crate::prefetch::Prefetch;
 
-/// A read is quick if it takes less for each key. What it takes beyond that is a debt, which
-/// quicker reads pay off.
+/// The time allowed per key for a read to count as quick. Any excess accumulates as a debt, which
+/// faster reads pay off.
 const QUICK_US: u64 = 100;
-/// After so many requests in a row that need no load, the next ones are not checked for that, until
-/// the disk is read again.
+/// After this many consecutive requests that need nothing loaded, further requests skip the check
+/// until the disk is read again.
 const HITS_MAX: u64 = 10_000;
-/// The disk is slow above half of this debt.
+/// The maximum debt. The disk counts as slow while the debt exceeds half of this value.
 const DEBT_US_MAX: u64 = 40_000;
-/// How many threads load records at a time.
+/// The maximum number of threads that load records concurrently.
 const READERS: usize = 16;
 
-/// The disk of a node, as its reads see it.
+/// The read path's view of the node's disk.
 pub(crate) struct Disk {
     engine: Arc<dyn Engine>,
     clock: Arc<dyn Clock>,
     pub(crate) blocking: Blocking,
     debt_us: AtomicU64,
-    /// The requests that were checked since the disk was last read.
+    /// The number of requests that were checked since the disk was last read.
     hits: AtomicU64,
     readers: Mutex<Readers>,
-    /// One for each read that has left its loop.
+    /// Limits the number of reads that have left their event loop. Each such read holds one permit.
     permits: Semaphore,
 }
 
-/// A reader goes on with the next load that waits, so under load it sleeps only for the disk.
+/// The pool of reader threads. A reader continues with the next queued load, so under load it only
+/// sleeps while waiting for the disk.
 #[derive(Default)]
 struct Readers {
     running: usize,
-    /// Whether one of those has yet to take its first load.
+    /// Whether one of the running readers has yet to take its first load.
     is_starting: bool,
-    /// The keys, how many of them are missing, and who waits for them.
+    /// The queued loads. Each has its keys, the number of keys that are not cached, and a channel
+    /// to notify the waiting request.
     loads: VecDeque<(Prefetch, usize, oneshot::Sender<()>)>,
 }
 
 impl Disk {
-    /// A value may have the greatest size allowed, and is in memory twice before it counts as an
-    /// unsent reply. So there are as many permits as `answer_bytes_max` has room for.
+    /// Creates the disk state with as many permits as fit into `answer_bytes_max`. Each read may
+    /// return a value of the maximum size, which is in memory twice before it is counted as an
+    /// unsent reply.
     pub(crate) fn new(deps: &Dependencies) -> Self {
         let engine = deps.engine.clone();
         let clock = deps.clock.clone();
@@ -72,25 +75,29 @@ impl Disk {
         self.debt_us.load(Relaxed) <= DEBT_US_MAX / 2
     }
 
-    /// Whether requests should have their records [loaded](Disk::preload_on_reader) before they
-    /// run.
+    /// Returns whether requests should have their records [loaded](Disk::preload_on_reader) before
+    /// they run.
     pub(super) fn needs_readers(&self) -> bool {
         !self.is_quick() && self.hits.load(Relaxed) < HITS_MAX
     }
 
-    /// Calls `read`, which looks up so many `keys`, and learns from its time.
+    /// Calls `read`, which looks up the given number of `keys`, and updates the debt based on how
+    /// long it took.
     pub(super) fn timed<T>(&self, keys: usize, read: impl FnOnce() -> T) -> T {
         if self.hits.load(Relaxed) > 0 {
             self.hits.store(0, Relaxed);
         }
+
         let began_us = self.clock.monotonic_us();
         let result = read();
+
         let debt_us = self.debt_us.load(Relaxed);
         let allowed_us = keys as u64 * QUICK_US;
-        // Readers also wait for the processor. A few of them that wait long must not keep the loops
-        // from a quick disk.
+        // Readers also wait for the CPU. Cap the time that counts, so that a few delayed readers
+        // cannot keep the event loops from using a fast disk.
         let counted_us_max = if self.is_quick() { u64::MAX } else { 2 * allowed_us };
         let took_us = (self.clock.monotonic_us() - began_us).min(counted_us_max);
+
         let new_us = (debt_us + took_us).saturating_sub(allowed_us).min(DEBT_US_MAX);
         if new_us != debt_us {
             self.debt_us.store(new_us, Relaxed);
@@ -98,29 +105,31 @@ impl Disk {
         result
     }
 
-    /// Loads so many `missing` records among `keys` into the cache, on this thread. An error is
-    /// left to the reads themselves.
+    /// Loads the uncached records among `keys` into the cache on this thread. `missing` is the
+    /// number of those records. Errors are ignored because the reads themselves will report them.
     pub(super) fn preload(&self, keys: &Prefetch, missing: usize) {
         let _ = self.timed(missing, || self.engine.preload(&mut keys.preloaded()));
     }
 
-    /// The same on the thread of a reader, if some are missing.
+    /// Loads the uncached records among `keys`, if there are any, on a reader thread.
     pub(crate) async fn preload_on_reader(self: &Arc<Self>, keys: Prefetch) {
         let missing = keys.preloaded().filter(|key| self.engine.peek(key).is_none()).count();
         if missing == 0 {
             self.hits.fetch_add(1, Relaxed);
             return;
         }
+
         let (loaded, is_loaded) = oneshot::channel();
         lock(&self.readers).loads.push_back((keys, missing, loaded));
-        // The running readers may take it while the loop serves its other clients.
+        // Yield first, because a running reader may pick up the load while the loop serves its
+        // other clients.
         yield_now().await;
         self.start_reader();
         let _ = is_loaded.await;
     }
 
-    /// Starts one if a load waits, and none is starting. While the processors are busy that takes
-    /// long, and the running ones take the loads meanwhile.
+    /// Starts a reader if a load is queued and no other reader is starting. Starting a thread is
+    /// slow while the CPUs are busy, and the running readers take the loads in the meantime.
     fn start_reader(self: &Arc<Self>) {
         let mut readers = lock(&self.readers);
         if !readers.loads.is_empty() && !readers.is_starting && readers.running < READERS {
@@ -139,15 +148,16 @@ impl Disk {
             readers.running -= usize::from(load.is_none());
             load
         };
+
         while let Some((keys, missing, loaded)) = next() {
             self.start_reader();
-            // A reader that ended here would count as running for good.
+            // Catch panics, because a reader that died here would count as running forever.
             let _ = catch_unwind(AssertUnwindSafe(|| self.preload(&keys, missing)));
             let _ = loaded.send(());
         }
     }
 
-    /// Calls `read`, which may take long, while another thread goes on with the event loop.
+    /// Calls `read`, which may be slow, while another thread takes over the event loop.
     pub(crate) async fn leave_loop<T>(&self, read: impl FnOnce() -> T) -> T {
         let _permit = self.permits.acquire().await;
         self.blocking.run(read)

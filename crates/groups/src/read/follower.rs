@@ -1,14 +1,14 @@
-//! Reads from followers, for clients that accept a reply of at most [`STALENESS_MAX`] ago.
+//! Follower reads for clients that accept replies up to [`STALENESS_MAX`] out of date.
 //!
-//! Adding replicas spreads reads only if followers answer them without the leader. They may, if
-//! they know how stale they are. A follower finds that out with a read index request: the leader
-//! answers, after a majority has confirmed it, with the index that is committed. Once the follower
-//! has applied that index, its state has every write that was acknowledged before it *asked*
-//! ([`freshness`](crate::read::freshness)).
+//! Adding replicas spreads the read load only if followers can answer without the leader, and they
+//! can do so if they know how stale they are. A follower finds out with a read index request: the
+//! leader has a majority confirm its leadership and then responds with its commit index. Once the
+//! follower has applied that index, its state contains every write that was acknowledged before it
+//! *sent* the request ([`freshness`](crate::read::freshness)).
 //!
-//! One such check per group serves all readers, and there are none while nobody reads. A follower
-//! without a leader, or too far behind it, becomes too stale after [`STALENESS_MAX`]; then its
-//! readers go to the leader (ADR-0019).
+//! One such check per group serves all readers, and no checks run while there are no reads. A
+//! follower that has no leader, or lags too far behind it, becomes too stale after
+//! [`STALENESS_MAX`]. Its reads then go to the leader (docs/internals/replication.md).
 //!
 //! [`STALENESS_MAX`]: crate::STALENESS_MAX
 
@@ -19,21 +19,21 @@ use crate::raft::group::{FreshnessCheck, Group, ReadBatch, ReadIndexRequest};
 use crate::raft::worker::Worker;
 use crate::read::freshness::oldest_allowed_us;
 
-/// How a follower answers a read.
+/// The ways in which a follower can handle a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReadPath {
-    /// From what it has applied.
+    /// Answer from the applied state.
     Local,
-    /// After the freshness check that is running.
+    /// Answer after the running freshness check completes.
     AwaitCheck { context: u64 },
-    /// After a new freshness check.
+    /// Start a new freshness check and answer after it completes.
     StartCheck,
-    /// Not at all: the client asks the leader.
+    /// Do not answer. The client has to ask the leader.
     Leader,
 }
 
-/// How a read is answered that needs everything that was committed by `oldest_allowed_us`.
-/// `is_fresh` tells whether the follower is known to have that.
+/// Decides how to handle a read that must see everything committed by `oldest_allowed_us`.
+/// `is_fresh` is true if the follower is known to have applied all of that.
 fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> ReadPath {
     match check {
         _ if is_fresh => ReadPath::Local,
@@ -41,16 +41,17 @@ fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> R
         FreshnessCheck::Requested { context, from_us } if from_us >= oldest_allowed_us => {
             ReadPath::AwaitCheck { context }
         }
-        // The machine was suspended since the check began.
+        // The host has been suspended since the check began.
         FreshnessCheck::Requested { .. } => ReadPath::Leader,
-        // The executor is behind, by an unknown time.
+        // The executor is lagging by an unknown amount of time.
         FreshnessCheck::Confirmed { .. } => ReadPath::Leader,
     }
 }
 
 impl Worker {
-    /// Answers reads from this node's replica of their partition if it follows. They are dropped if
-    /// it leads or is too stale; the caller then asks the leader.
+    /// Answers reads from this node's replica of their partition if that replica is a follower. If
+    /// it is the leader or is too stale, the reads are dropped and the caller asks the leader
+    /// instead.
     pub(crate) fn read_replica(&mut self, reads: Reads) {
         let Some(group) = self.shared.partitions.group_of(reads.partition) else { return };
         let context = self.next_context();
@@ -59,6 +60,7 @@ impl Worker {
         let Some(hosted) = self.groups.get_mut(&group).filter(|hosted| !hosted.is_leader()) else {
             return;
         };
+
         let is_fresh = hosted.lease.freshness.is_fresh(now_us);
         let check = hosted.running_freshness_check();
         let context = match read_path(is_fresh, check, oldest_allowed_us(now_us)) {
@@ -76,16 +78,17 @@ impl Worker {
             }
             ReadPath::Leader => return,
         };
+
         if let Some(request) = hosted.read_index_requests.get_mut(&context) {
             request.batches.push(ReadBatch { reads, since: tick });
         }
     }
 
-    /// Starts a freshness check in every group that is read here, is led elsewhere, and will soon
+    /// Starts a freshness check in every group whose local follower is serving reads and will soon
     /// be too stale.
     pub(crate) fn refresh_followers(&mut self) {
         let now_us = self.deps.clock.boot_us();
-        // One context is enough for all groups: each replica has its own requests.
+        // All groups can share one context, because each replica tracks its own requests.
         let context = self.next_context();
         for (group, hosted) in &mut self.groups {
             let is_idle =
@@ -99,7 +102,7 @@ impl Worker {
 }
 
 impl Group {
-    /// The freshness check, unless its read index request has expired.
+    /// Returns the state of the freshness check, or `Idle` if its read index request has expired.
     fn running_freshness_check(&self) -> FreshnessCheck {
         match self.freshness_check {
             FreshnessCheck::Requested { context, .. }
@@ -111,7 +114,7 @@ impl Group {
         }
     }
 
-    /// Asks the leader, if one is known, for a read index.
+    /// Requests a read index from the leader, if a leader is known.
     fn start_freshness_check(&mut self, context: u64, tick: u64, now_us: u64) {
         if self.replica.read_index(context).is_ok() {
             self.freshness_check = FreshnessCheck::Requested { context, from_us: now_us };
@@ -121,8 +124,8 @@ impl Group {
         }
     }
 
-    /// The leader has answered the request `context`; ignored unless that is the one of the
-    /// freshness check.
+    /// Handles the leader's response to the read index request `context`. The response is ignored
+    /// unless that request belongs to the freshness check.
     pub(crate) fn on_freshness_index(&mut self, context: u64, index: LogIndex) {
         if let FreshnessCheck::Requested { context: own, from_us } = self.freshness_check
             && own == context
@@ -132,8 +135,8 @@ impl Group {
         }
     }
 
-    /// Ends the freshness check if its index is applied, and publishes the result to readers on all
-    /// threads.
+    /// Completes the freshness check if its index has been applied, and publishes the result to
+    /// readers on all threads.
     pub(crate) fn update_freshness(&mut self) {
         if let FreshnessCheck::Confirmed { index, from_us } = self.freshness_check
             && index <= self.applied

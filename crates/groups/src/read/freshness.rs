@@ -1,43 +1,46 @@
-//! How stale a follower's state is, published by the worker to readers on any thread.
+//! Tracks how stale a follower's state is. The worker publishes this information to readers on any
+//! thread.
 //!
-//! The worker finds it out (see [`crate::read::follower`]). Times count from *before* the leader
-//! was asked, on a clock that goes on while the machine is suspended, so a slow answer makes a
-//! follower look staler than it is and never fresher.
+//! See [`crate::read::follower`] for how the worker determines the staleness. Times are taken
+//! *before* the request is sent to the leader, on a clock that keeps running while the host is
+//! suspended. A slow response can therefore make a follower look staler than it is, but never
+//! fresher.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How stale a reply of a follower may be: it has every write that was acknowledged longer ago than
-/// this. It is long enough for followers to answer while a new leader is elected.
+/// The maximum staleness of a follower's reply. The reply reflects every write that was
+/// acknowledged longer ago than this. The limit is long enough for followers to keep answering
+/// while a new leader is elected.
 pub const STALENESS_MAX: Duration = Duration::from_secs(3);
 
-/// While somebody reads, the next freshness check begins this long after the last one.
+/// The interval between freshness checks while a follower is serving reads.
 const REFRESH_AFTER_US: u64 = 500_000;
 
-/// A follower that is read at `now_us` needs everything that was committed by the returned time,
-/// both by [`crate::clock::Clock::boot_us`].
+/// Returns the time up to which a follower must have applied all commits to serve a read at
+/// `now_us`. Both times are measured by [`crate::clock::Clock::boot_us`].
 pub(crate) fn oldest_allowed_us(now_us: u64) -> u64 {
     let staleness_us = u64::try_from(STALENESS_MAX.as_micros()).unwrap_or(u64::MAX);
-    // Zero means unknown, even if the machine has just started.
+    // Zero means unknown, so it must never qualify, even if the host has just booted.
     now_us.saturating_sub(staleness_us).max(1)
 }
 
-/// How fresh one follower is known to be.
+/// The known freshness of one follower.
 #[derive(Default)]
 pub(crate) struct Freshness {
-    /// Everything that was committed by this time is applied; 0 if nothing is known.
+    /// The time up to which all commits are known to be applied, or 0 if unknown.
     complete_us: AtomicU64,
-    /// Whether somebody has read since the worker last looked.
+    /// Whether there has been a read since the worker last checked.
     is_used: AtomicBool,
 }
 
 impl Freshness {
-    /// Everything that was committed by `time_us` is applied.
+    /// Records that everything committed by `time_us` has been applied.
     pub(crate) fn confirm(&self, time_us: u64) {
         self.complete_us.fetch_max(time_us, Ordering::Release);
     }
 
-    /// Allows no reads until the next [`Freshness::confirm`].
+    /// Disallows reads until the next [`Freshness::confirm`].
     pub(crate) fn reset(&self) {
         self.complete_us.store(0, Ordering::Release);
     }
@@ -48,12 +51,13 @@ impl Freshness {
         }
     }
 
-    /// Whether a read at `now_us` may be answered by this follower.
+    /// Returns whether this follower may answer a read at `now_us`.
     pub(crate) fn is_fresh(&self, now_us: u64) -> bool {
         self.complete_us.load(Ordering::Acquire) >= oldest_allowed_us(now_us)
     }
 
-    /// Whether somebody has read since the last call, and the last freshness check is old.
+    /// Returns whether the last freshness check is old and there has been a read since the last
+    /// call.
     pub(crate) fn needs_refresh(&self, now_us: u64) -> bool {
         let age_us = now_us.saturating_sub(self.complete_us.load(Ordering::Acquire));
         age_us >= REFRESH_AFTER_US && self.is_used.swap(false, Ordering::AcqRel)

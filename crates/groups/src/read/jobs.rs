@@ -1,11 +1,14 @@
-//! Runs requests that only read on the thread of their connection, each on the rows of one moment.
+//! Runs read-only requests on their connection's thread, each against a point-in-time view of the
+//! rows.
 //!
 //! A request first *opens* the partitions of its keys, which checks that this replica may answer,
-//! and only then takes its view of the engine. Afterwards it checks that nothing was revoked
-//! meanwhile. The view is one record if that suffices, and else a snapshot. On an event loop it has
-//! the disk only while [that is quick](super::disk), and ends after some milliseconds of work.
+//! and only then takes its view of the engine. Afterwards, it checks that its access was not
+//! revoked in the meantime. The view is a single record if that is enough, and a snapshot
+//! otherwise. On an event loop, the view accesses the disk only while [the disk is
+//! quick](super::disk), and gives up after a few milliseconds of work.
 //!
-//! The requests of a job run one after the other, so none sees an older state than the one before.
+//! The requests of a batch run sequentially, so a request never sees an older state than the
+//! previous one did.
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -26,47 +29,48 @@ use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
-/// A step ends after about so long. The executor and other clients may wait for the same event
-/// loop.
+/// The approximate time limit of a step. The executor and other clients may be waiting for the same
+/// event loop.
 const STEP_US: u64 = 2_000;
 
-/// Why this node's replica may answer.
+/// The reason why this node's replica may answer reads.
 pub(crate) enum ReadAccess {
-    /// It leads, and has the lease.
+    /// The replica is the leader and holds the lease.
     Lease,
-    /// It follows, and is recent enough for stale reads.
+    /// The replica is a follower and is fresh enough for stale reads.
     Fresh,
-    /// It is at the positions that its leader has told.
+    /// The replica is at the positions that its leader reported.
     Positions(BTreeMap<PartitionId, Position>),
-    /// It has answered another read since the requests came, and has not changed its role.
+    /// The replica has answered another read since the requests arrived, and its role has not
+    /// changed since.
     Confirmed(Role),
 }
 
-/// Where a step runs.
+/// The thread on which a step runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Thread {
-    /// Others wait for it.
+    /// The event loop, where the step blocks other tasks.
     EventLoop,
-    /// It has [left the loop](super::disk::Disk::leave_loop).
+    /// A thread that has [left the loop](super::disk::Disk::leave_loop).
     Own,
 }
 
-/// How many requests of a job were answered, and why no more.
+/// The number of requests in a batch that a step answered, and the reason why it stopped.
 #[derive(Clone, Copy)]
 pub(crate) enum ReadsDone {
-    /// None: the access is not given.
+    /// No request was answered because the replica does not have the required access.
     NotAllowed,
-    /// All, or as many as have room for their replies and fit into the time of a step.
+    /// All requests were answered, or as many as fit into the step's limits on reply size and time.
     Paused(usize),
-    /// None: the first one would hold up the event loop.
+    /// No request was answered because the first one would block the event loop.
     Slow,
-    /// The next one meets a lock or an expired key, or has lost the access.
+    /// The next request ran into a lock or an expired key, or lost its access.
     Stopped(usize),
-    /// The next one takes too long.
+    /// The next request takes too long.
     Declined(usize),
 }
 
-/// Why a request was not answered.
+/// The reason why a request was not answered.
 enum Miss {
     NotAllowed,
     Slow,
@@ -80,26 +84,27 @@ impl From<Abort> for Miss {
     }
 }
 
-/// What the requests of one step share.
+/// The state shared by the requests of one step.
 ///
-/// All have arrived before it begins. So the clocks of that moment are right for each of them: a
-/// lease that covers the moment proves that no other leader had acknowledged a write by then.
+/// All requests arrived before the step began, so the clock readings taken at its start are valid
+/// for each of them. A lease that covers that moment proves that no other leader had acknowledged a
+/// write by then.
 struct Step<'p> {
     reader: &'p LocalReader,
     access: &'p ReadAccess,
     thread: Thread,
     now: Timestamp,
     boot_us: u64,
-    /// A record with nothing but the time of the partition that is read.
+    /// A partition record that is blank except for the time of the partition being read.
     unlocked: PartitionState,
 }
 
-/// One request while it runs.
+/// The state of a single request while it runs.
 struct Reading<'a, 'p> {
     job: &'a mut dyn Job,
     position: usize,
     step: &'a mut Step<'p>,
-    /// The partitions of its keys, in ascending order.
+    /// The partitions of the request's keys, in ascending order.
     open: &'a [OpenPartition<'a>],
 }
 
@@ -116,7 +121,7 @@ impl ReadsDone {
 }
 
 impl Partitions {
-    /// Runs some of the first `count` requests of `job`, on the thread that suits them.
+    /// Runs up to `count` requests from the start of `job`, on whichever thread suits them.
     pub(crate) async fn read(
         &self,
         job: &mut dyn Job,
@@ -128,6 +133,7 @@ impl Partitions {
             let keys = Prefetch::of(job, count.min(KEYS_MAX));
             Box::pin(disk.preload_on_reader(keys)).await;
         }
+
         match self.read_on(Thread::EventLoop, job, count, access) {
             ReadsDone::Slow => {
                 Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, job, count, access))).await
@@ -136,7 +142,7 @@ impl Partitions {
         }
     }
 
-    /// One step on this `thread`.
+    /// Runs one step on the current thread, whose kind is given by `thread`.
     pub(crate) fn read_on(
         &self,
         thread: Thread,
@@ -145,12 +151,14 @@ impl Partitions {
         access: &ReadAccess,
     ) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
+
         let mut keys = count;
         if count == 1 {
             keys = 0;
             job.each_key(0, &mut |_, _| keys += 1);
         }
-        // Most jobs have a single key, which is not worth the buffers.
+        // Most batches have a single key, and prefetching one key is not worth allocating the
+        // buffers.
         if keys > 1 {
             let keys = Prefetch::of(job, count.min(KEYS_MAX));
             let missing = keys.run(&*reader.engine);
@@ -189,14 +197,14 @@ impl Partitions {
         end
     }
 
-    /// Runs one request, and returns the bytes of its reply.
+    /// Runs one request and returns the size of its reply in bytes.
     fn read_request(
         &self,
         step: &mut Step<'_>,
         job: &mut dyn Job,
         position: usize,
     ) -> Result<usize, Miss> {
-        // Partitions are opened in ascending order, so that two readers never wait for each other.
+        // Open the partitions in ascending order, so that two readers cannot deadlock.
         let mut keys = 0;
         let first = job.partition(position);
         let mut others = Vec::new();
@@ -204,6 +212,7 @@ impl Partitions {
             others.extend((partition != first).then_some(partition));
             keys += 1;
         });
+
         let open = |partition| self.open_for(step, partition).ok_or(Miss::NotAllowed);
         let (one, many);
         let open = if others.is_empty() {
@@ -221,13 +230,16 @@ impl Partitions {
         let mut reading = Reading { job, position, step, open };
         let bytes = reading.on_cheapest_view(keys)?;
 
-        let is_valid = |it: &OpenPartition<'_>| it.is_valid() && self.is_at(it.partition, access);
+        // Discard the result if the access was lost while the request was running.
+        let is_valid =
+            |opened: &OpenPartition<'_>| opened.is_valid() && self.is_at(opened.partition, access);
         if !open.iter().all(is_valid) || self.differs() {
             return Err(Miss::NotAllowed);
         }
-        // Polls without a key would make an idle partition look busy.
+
+        // Do not count keyless polls, which would make an idle partition look busy.
         if keys > 0 && matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
-            open.iter().for_each(|it| self.of(it.partition).traffic.add_reads(1));
+            open.iter().for_each(|opened| self.of(opened.partition).traffic.add_reads(1));
             self.of(first).traffic.sample(job, position);
         }
         Ok(bytes)
@@ -242,7 +254,8 @@ impl Partitions {
         })
     }
 
-    /// Whether `partition` is at its position, if `access` names positions.
+    /// Returns whether `partition` is at the position that `access` requires. Returns true if
+    /// `access` is not based on positions.
     fn is_at(&self, partition: PartitionId, access: &ReadAccess) -> bool {
         let ReadAccess::Positions(positions) = access else { return true };
         positions.get(&partition).is_some_and(|position| {
@@ -253,7 +266,8 @@ impl Partitions {
 }
 
 impl Reading<'_, '_> {
-    /// Runs a request that names so many `keys`.
+    /// Runs the request on the cheapest view that can serve it. `keys` is the number of keys that
+    /// it names.
     fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, Miss> {
         let Step { reader, thread, .. } = *self.step;
         if keys == 1
@@ -267,22 +281,24 @@ impl Reading<'_, '_> {
         let mut run = |view: &dyn Reader| {
             let short = ShortReader::new(view);
             let view = if thread == Thread::Own { view } else { &short };
-            self.run(view, usize::MAX).map(|it| result = Some(it))
+            self.run(view, usize::MAX).map(|outcome| result = Some(outcome))
         };
+
         let is_complete = match thread {
             Thread::EventLoop if keys > KEYS_MAX => false,
             Thread::EventLoop if !disk.is_quick() => engine.with_memory(&mut run).unwrap_or(false),
             _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
         };
+
         match result.filter(|_| is_complete) {
             Some(result) => result.map_err(Miss::from),
             None if thread != Thread::Own => Err(Miss::Slow),
-            // If the engine fails, the executor stops the node.
+            // Retry in the executor, which stops the node if the engine is failing.
             None => Err(Miss::NeedsExecutor),
         }
     }
 
-    /// Runs the request on `view`, which is consistent for so many `reads_max`.
+    /// Runs the request on `view`, which is consistent for at most `reads_max` reads.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
         let Reading { position, open, .. } = *self;
         let Step { reader, now, ref mut unlocked, .. } = *self.step;
@@ -290,10 +306,14 @@ impl Reading<'_, '_> {
         let mut refusal = None::<RequestError>;
         let mut bytes = 0;
         let mut stored = None;
+
         let mut read = |rows: &dyn Reader, partition: PartitionId, read: &Read| {
-            let Some(open) = open.iter().find(|it| it.partition == partition) else {
+            let Some(open) = open.iter().find(|opened| opened.partition == partition) else {
                 return Ok(None);
             };
+
+            // Without the cached time, the partition's record has to be read too, which counts as a
+            // second read.
             let last_time = open.time_if_unlocked().filter(|_| !needs_record(read));
             reads += if last_time.is_some() { 1 } else { 2 };
             if reads > reads_max {
@@ -304,7 +324,7 @@ impl Reading<'_, '_> {
                 unlocked.last_time = last_time;
                 Some(&*unlocked)
             } else {
-                if stored.as_ref().is_none_or(|(of, _)| *of != partition) {
+                if stored.as_ref().is_none_or(|(loaded, _)| *loaded != partition) {
                     stored = PartitionState::load(rows, partition)?.map(|state| (partition, state));
                 }
                 stored.as_ref().map(|(_, state)| state)
@@ -316,11 +336,15 @@ impl Reading<'_, '_> {
             Ok(match reply {
                 Some(reply) if reply.value_bytes() >= LARGE_BYTES => {
                     let tracked = reader.unsent_replies.track_replies(vec![reply]);
-                    tracked.map_err(|error| refusal = Some(error)).ok().and_then(|mut it| it.pop())
+                    tracked
+                        .map_err(|error| refusal = Some(error))
+                        .ok()
+                        .and_then(|mut replies| replies.pop())
                 }
                 reply => reply,
             })
         };
+
         let partitioner = self.job.partitioner();
         let result = run_on_snapshot(view, &partitioner, now, &mut read, |transaction| {
             self.job.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
@@ -336,13 +360,14 @@ impl Reading<'_, '_> {
     }
 }
 
-/// Whether `read` is about the partition's record.
+/// Returns whether `read` needs the partition's record.
 fn needs_record(read: &Read) -> bool {
     matches!(read, Read::Transaction(_))
         || !(read.names_its_keys() || matches!(read, Read::Await { .. }))
 }
 
-/// The reply to a read; `None` if it has to wait for a lock, or a key has to expire first.
+/// Returns the reply to a read, or `None` if the read has to wait for a lock or a key has to be
+/// expired first.
 fn read_unlocked(
     rows: &dyn Reader,
     partition: PartitionId,

@@ -1,4 +1,4 @@
-//! What reads on the threads of connections need, and their views of the engine.
+//! The dependencies and engine views of reads that run on connection threads.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -15,29 +15,32 @@ use crate::read::disk::Disk;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 
-/// A read of more keys would hold up an event loop for long.
+/// The maximum number of keys in a read on an event loop. A larger read would block the loop for
+/// too long.
 pub(super) const KEYS_MAX: usize = 256;
 
-/// So would one of more bytes. Each row counts as some more, so that this is several milliseconds
-/// of any work.
+/// The maximum number of bytes that a read on an event loop may process. Each row is charged an
+/// extra `ROW_BYTES`, so that the limit corresponds to several milliseconds of work regardless of
+/// row size.
 const LOOP_BYTES_MAX: usize = 2 << 20;
 const ROW_BYTES: usize = 192;
 
-/// What reads on any thread need.
+/// The dependencies of reads, usable from any thread.
 pub(crate) struct LocalReader {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The bytes of values that were read and not sent to clients yet.
+    /// The total size of the values that have been read but not yet sent to clients.
     pub(crate) unsent_replies: InFlightBytes,
     pub(crate) disk: Arc<Disk>,
-    /// Whether keys are evicted. A leader spares those that were read, so it has to see the reads.
+    /// Whether eviction is enabled. The leader avoids evicting keys that were read, so it has to
+    /// see all reads.
     pub(crate) evicts: bool,
     /// Counts the linearizable reads that followers answer.
     pub(crate) follower_reads: Counter,
 }
 
-/// Reads single records, which needs no snapshot. They come from memory, or from a quick disk.
+/// Reads individual records without a snapshot, either from memory or from a quick disk.
 pub(super) struct RecordReader<'a>(pub(super) &'a LocalReader);
 
 impl Reader for RecordReader<'_> {
@@ -59,7 +62,7 @@ impl Reader for RecordReader<'_> {
     }
 }
 
-/// Reads from a view, and fails once that has taken too long for an event loop.
+/// Wraps a view and fails once it has read more data than an event loop has time for.
 pub(super) struct ShortReader<'a> {
     view: &'a dyn Reader,
     bytes: Cell<usize>,

@@ -1,5 +1,5 @@
-//! Reads that need no round trip: from a leader under its [`lease`], and from a [`follower`] that
-//! is fresh enough.
+//! Reads that need no network round trip: on a leader that holds its [`lease`], and on a
+//! [`follower`] that is fresh enough.
 
 pub(crate) mod disk;
 pub(crate) mod follower;

@@ -1,4 +1,5 @@
-//! The reads of one partition as a job of one request, so that they are answered like any other.
+//! Wraps one partition's read operations in a single-request batch, so that they take the same path
+//! as any other read.
 
 use bytes::Bytes;
 use flin_data::operation::{RUN_REPLY_BYTES, Read, Refusal};
@@ -12,7 +13,7 @@ use crate::read::local::KEYS_MAX;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, RequestError};
 
-/// Reads of a few keys, or of the partition's record, at one moment.
+/// Point-in-time reads of a few keys or of the partition's record.
 pub(crate) struct ReadOperations<'a> {
     partition: PartitionId,
     reads: &'a [Read],
@@ -21,7 +22,8 @@ pub(crate) struct ReadOperations<'a> {
 }
 
 impl<'a> ReadOperations<'a> {
-    /// `None` if they would keep the thread of a connection for long, such as a scan.
+    /// Returns `None` if the reads would occupy a connection's thread for too long, as a scan
+    /// would.
     pub(crate) fn new(partition: PartitionId, reads: &'a [Read]) -> Option<Self> {
         let is_short = |read: &Read| {
             read.names_its_keys()
@@ -35,7 +37,7 @@ impl<'a> ReadOperations<'a> {
         (keys <= KEYS_MAX && reads.iter().all(is_short)).then_some(job)
     }
 
-    /// The replies, if `progress` says that the last run counts.
+    /// Returns the replies if `progress` shows that the last run was valid.
     pub(crate) fn into_result(self, progress: JobProgress) -> Option<BatchResult> {
         self.result.filter(|_| progress.done == 1)
     }
@@ -46,7 +48,8 @@ impl Job for ReadOperations<'_> {
         1
     }
 
-    /// No key is hashed, since each read is told its partition.
+    /// Returns a placeholder. No key is hashed, because each read is given its partition
+    /// explicitly.
     fn partitioner(&self) -> Partitioner {
         Partitioner::new(1)
     }
@@ -81,7 +84,7 @@ impl Job for ReadOperations<'_> {
 }
 
 impl Partitions {
-    /// Answers `reads` if this node has the lease of their group. Blocks at most for a quick disk.
+    /// Answers `reads` if this node holds their group's lease. Blocks only on a disk that is quick.
     pub(crate) fn read_under_lease(
         &self,
         partition: PartitionId,

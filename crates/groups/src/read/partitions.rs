@@ -1,5 +1,5 @@
-//! The partitions of a node as all its threads see them: which replica serves each, and reads under
-//! that replica's lease.
+//! A view of the node's partitions that all threads share. It records which replica serves each
+//! partition, and supports reads under that replica's lease.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
@@ -18,48 +18,50 @@ use crate::read::local::LocalReader;
 use crate::read::position::Position;
 use crate::routing::requests::RequestError;
 
-/// All partitions that a cluster can have.
+/// The local state of every partition that a cluster can have.
 pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
-    /// Set when the groups are opened.
+    /// The dependencies of reads, which are set when the groups are opened.
     reader: OnceLock<LocalReader>,
 }
 
-/// What threads other than its executor know of one partition.
+/// The state of one partition that is visible to threads other than its executor.
 #[derive(Default)]
 pub(crate) struct LocalPartition {
-    /// The replica that serves it here. A read holds the lock, so none is running once the
-    /// partition is released.
+    /// The local replica that serves the partition. Reads hold the lock, so no read is still
+    /// running once the partition has been released.
     replica: RwLock<Option<(GroupId, Arc<Lease>)>>,
-    /// How far the engine is; `None` while that changes.
+    /// The partition's position in the engine, or `None` while it is changing.
     position: Mutex<Option<Position>>,
     /// See [`PartitionState::last_time`].
     last_time: AtomicU64,
-    /// Whether transactions have locked keys. Readers then need the whole record of the partition.
+    /// Whether transactions have locked any keys. If so, readers need the full partition record.
     has_locks: AtomicBool,
-    /// How often running reads have become invalid: `has_locks` has become true, or `last_time` has
-    /// gone back.
+    /// The number of times that running reads have been invalidated, either because `has_locks`
+    /// became true or because `last_time` moved backwards.
     invalidations: AtomicU64,
-    /// Whether the table of transactions has entries.
+    /// Whether the transaction table has any entries.
     has_transactions: AtomicBool,
-    /// What is served while this node leads.
+    /// The traffic that the partition serves while this node is its leader.
     pub(crate) traffic: Traffic,
 }
 
 impl LocalPartition {
-    /// Lets the replica of `group` serve the partition, which the engine has in this `state`.
+    /// Makes the replica of `group` serve the partition. `state` is the partition's current state
+    /// in the engine.
     pub(crate) fn serve(&self, group: GroupId, lease: &Arc<Lease>, state: &PartitionState) {
         self.publish(state);
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) =
             Some((group, lease.clone()));
     }
 
-    /// Ends that.
+    /// Stops serving the partition.
     pub(crate) fn release(&self) {
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// Tells readers of a state, before a reply that rests on it leaves.
+    /// Publishes `state` to readers. Must be called before sending any reply that depends on that
+    /// state.
     pub(crate) fn publish(&self, state: &PartitionState) {
         self.last_time.store(state.last_time.0, Ordering::Release);
         self.has_locks.store(holds_readers(state), Ordering::Release);
@@ -67,26 +69,26 @@ impl LocalPartition {
         *lock(&self.position) = Some(Position::of(state));
     }
 
-    /// Tells readers of a state that the engine is about to get. Locks that it releases still
-    /// count.
+    /// Announces a state that is about to be written to the engine. Locks that the new state
+    /// releases remain in effect for readers.
     pub(crate) fn announce(&self, state: &PartitionState) {
         *lock(&self.position) = None;
-        // A reader with the time from before a reset would take the keys that follow it for
-        // expired.
+        // A reader that still has the time from before a reset would consider keys written after
+        // the reset to be expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
-        // A reader that saw no locks could miss this transaction, and find a write that follows it.
+        // A reader that saw no locks could miss this transaction but see a write that follows it.
         let locks = holds_readers(state) && !self.has_locks.swap(true, Ordering::AcqRel);
         if is_reset || locks {
             self.invalidations.fetch_add(1, Ordering::AcqRel);
         }
     }
 
-    /// How far the engine is; `None` while that changes.
+    /// Returns the partition's position in the engine, or `None` while it is changing.
     pub(super) fn current_position(&self) -> Option<Position> {
         *lock(&self.position)
     }
 
-    /// Numbers that change whenever running reads become invalid.
+    /// Returns counters that change whenever running reads are invalidated.
     fn changes(&self, lease: &Lease) -> (u64, u64) {
         (lease.revocations(), self.invalidations.load(Ordering::Acquire))
     }
@@ -97,35 +99,35 @@ impl LocalPartition {
 }
 
 impl Partitions {
-    /// No replicas, and no engine to read from yet.
+    /// Creates the partitions without any replicas or an engine to read from.
     pub(crate) fn new() -> Self {
         let partitions = (0..PARTITIONS_MAX).map(|_| LocalPartition::default()).collect();
         Partitions { partitions, reader: OnceLock::new() }
     }
 
-    /// Sets what to read from.
+    /// Sets the engine and the other dependencies of reads.
     pub(crate) fn set_reader(&self, reader: LocalReader) {
-        // A node opens its groups once.
+        // A node opens its groups only once.
         let _ = self.reader.set(reader);
     }
 
-    /// The node's clock, once the groups are open.
+    /// Returns the node's clock, which is available once the groups are open.
     pub(crate) fn clock(&self) -> Result<&dyn Clock, RequestError> {
         let clock = self.reader.get().map(|reader| &*reader.clock);
         clock.ok_or_else(|| RequestError::TryLater("the node is starting".into()))
     }
 
-    /// Whether a replica of this node has computed another result than its leader.
+    /// Returns whether a replica on this node has computed a different result from its leader.
     pub(crate) fn differs(&self) -> bool {
         self.reader.get().is_some_and(|reader| reader.cluster_view.defects.differs())
     }
 
-    /// How far the time of `partition` is ahead of `now`.
+    /// Returns how far the time of `partition` is ahead of `now`.
     pub(crate) fn time_ahead_ms(&self, partition: PartitionId, now: Timestamp) -> u64 {
         self.last_time(partition).0.saturating_sub(now.0)
     }
 
-    /// The time of the last entry that was applied to `partition`.
+    /// Returns the time of the last entry that was applied to `partition`.
     pub(crate) fn last_time(&self, partition: PartitionId) -> Timestamp {
         Timestamp(self.of(partition).last_time.load(Ordering::Acquire))
     }
@@ -134,31 +136,34 @@ impl Partitions {
         &self.partitions[usize::from(partition.0)]
     }
 
-    /// The group whose replica serves `partition` on this node.
+    /// Returns the group whose replica serves `partition` on this node.
     pub(crate) fn group_of(&self, partition: PartitionId) -> Option<GroupId> {
         Some(self.partitions.get(usize::from(partition.0))?.replica().as_ref()?.0)
     }
 
-    /// The transactions of `partition` on this node; `None` if it has none.
+    /// Returns the transaction table of `partition` on this node, or `None` if the partition has no
+    /// transactions.
     pub(crate) fn transactions(&self, partition: PartitionId) -> Option<TransactionTable> {
         let has_any = self.of(partition).has_transactions.load(Ordering::Acquire);
         let reader = self.reader.get().filter(|_| has_any)?;
         Some(PartitionState::load(&*reader.engine, partition).ok()??.transactions)
     }
 
-    /// The role that the replica of `partition` has now.
+    /// Returns the current role of the replica that serves `partition`.
     pub(crate) fn role(&self, partition: PartitionId) -> Option<Role> {
         let replica = self.partitions.get(usize::from(partition.0))?.replica();
         replica.as_ref().map(|(group, lease)| Role::of(*group, lease))
     }
 
-    /// Whether this node has a replica of `partition` that may answer reads in its leader's place.
+    /// Returns whether this node has a replica of `partition` that may answer reads on behalf of
+    /// its leader.
     pub(crate) fn may_have_position(&self, partition: PartitionId) -> bool {
         self.reader.get().is_some_and(|reader| !reader.evicts) && self.group_of(partition).is_some()
     }
 
-    /// The position of each partition in the question, or nil unless this node has the lease of its
-    /// group. All are of one moment, so that the reads of a pipeline keep their order.
+    /// Returns the position of each partition in `question`, or nil for a partition whose lease
+    /// this node does not hold. All positions are from the same instant, so that the reads of a
+    /// pipeline stay in order.
     pub(crate) fn answer_positions(&self, question: &PositionsQuestion) -> Vec<Reply> {
         let position = |partition: u32, reads: u32| {
             let partition = PartitionId(u16::try_from(partition).ok()?);
@@ -167,11 +172,13 @@ impl Partitions {
             open.local.traffic.add_reads(reads.into());
             open.local.current_position().filter(|_| open.is_valid() && !self.differs())
         };
+
         let asked = || question.partitions.iter().zip(&question.reads);
         let first: Vec<_> =
             asked().map(|(partition, reads)| position(*partition, *reads)).collect();
 
-        // What has not changed between two looks was so when the first one ended.
+        // Read the positions again. Any position that has not changed was current at the end of the
+        // first pass.
         let unchanged = |((partition, _), first): ((&u32, _), Option<Position>)| {
             let is_unchanged = question.partitions.len() == 1 || position(*partition, 0) == first;
             first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply)
@@ -179,7 +186,7 @@ impl Partitions {
         asked().zip(first).map(unchanged).collect()
     }
 
-    /// Begins to read from a partition, if its group and lease are `allowed` to.
+    /// Opens a partition for reading if `is_allowed` accepts its group and lease.
     pub(super) fn open(
         &self,
         partition: PartitionId,
@@ -198,13 +205,13 @@ impl Partitions {
         Some(OpenPartition { partition, local, replica, changes, last_time, has_locks })
     }
 
-    /// What reads use, once the groups are open.
+    /// Returns the dependencies of reads, which are available once the groups are open.
     pub(crate) fn reader(&self) -> Option<&LocalReader> {
         self.reader.get()
     }
 }
 
-/// Changes whenever a replica begins or ceases to lead.
+/// A token that changes whenever a replica gains or loses leadership.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Role {
     group: GroupId,
@@ -217,7 +224,7 @@ impl Role {
     }
 }
 
-/// A partition while it is read. Its replica is not released meanwhile.
+/// A partition that is being read. Its replica cannot be released while this value exists.
 pub(super) struct OpenPartition<'a> {
     pub(super) partition: PartitionId,
     local: &'a LocalPartition,
@@ -228,32 +235,36 @@ pub(super) struct OpenPartition<'a> {
 }
 
 impl OpenPartition<'_> {
-    /// All that reads of keys use of the partition's record; `None` while it has locks, which only
-    /// the whole record tells.
+    /// Returns the partition's time, which is the only part of its record that key reads need.
+    /// Returns `None` while the partition has locks, because checking those requires the full
+    /// record.
     pub(super) fn time_if_unlocked(&self) -> Option<Timestamp> {
         (!self.has_locks).then_some(self.last_time)
     }
 
-    /// Whether what was read since it was opened may be returned.
+    /// Returns whether the data read since the partition was opened may be returned to the client.
     pub(super) fn is_valid(&self) -> bool {
         fence(Ordering::Acquire);
         self.replica.as_ref().is_some_and(|(_, lease)| self.local.changes(lease) == self.changes)
     }
 }
 
-/// Whether a follower is recent enough for stale reads. Asking keeps it so.
+/// Returns whether a follower is fresh enough for stale reads. The call counts as a read, so it
+/// keeps the follower fresh.
 pub(super) fn is_fresh(lease: &Lease, now_us: u64) -> bool {
     lease.freshness.mark_used();
     lease.freshness.is_fresh(now_us)
 }
 
-/// Asking counts as a read, so the lease is renewed.
+/// Returns whether the lease is valid. The call counts as a read, so it causes the lease to be
+/// renewed.
 pub(crate) fn is_leased(lease: &Lease, now_us: u64) -> bool {
     lease.mark_used();
     lease.is_valid(now_us)
 }
 
-/// Whether a reader has to look at the record: it may have locks, or a role that refuses clients.
+/// Returns whether readers have to check the partition's record, because the partition has locks or
+/// a role that rejects clients.
 fn holds_readers(state: &PartitionState) -> bool {
     state.transactions.has_locks() || state.role.refusal().is_some()
 }

@@ -1,11 +1,11 @@
-//! How far a replica of a partition is, in a form that replicas on different nodes can compare.
+//! The progress of a partition's replica, in a form that can be compared across nodes.
 
 use flin_data::keys::PartitionState;
 use flin_data::operation::Reply;
 
-/// Two replicas at the same position have the same rows. The index alone does not say that, because
-/// it is used again after a recovery from a lost quorum; so the term and the partition's time
-/// follow it.
+/// A replica's applied index, term and partition time. Two replicas at the same position have the
+/// same rows. The index alone does not guarantee that, because indexes are reused after recovery
+/// from a lost quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position([u64; 3]);
 

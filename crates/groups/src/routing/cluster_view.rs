@@ -1,10 +1,10 @@
-//! What this node knows of the cluster: its members, and who leads which group. Shared by all
-//! threads.
+//! This node's view of the cluster: its members and the leader of each group. The view is shared by
+//! all threads.
 //!
-//! There are three sources: the meta state, the replicas on this node, and the reports that leaders
-//! send to all peers. Reports may be late and contradict each other, so a leader of a higher term
-//! replaces one of a lower. What requests need is published as an immutable [`Topology`], which
-//! readers take without waiting for each other.
+//! It combines three sources: the meta state, the replicas on this node, and the reports that
+//! leaders send to all peers. Reports can arrive late and contradict each other, so a leader with a
+//! higher term replaces one with a lower term. The information that requests need is published as
+//! an immutable [`Topology`], which readers can obtain without blocking each other.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -26,24 +26,25 @@ use super::observed::{Observed, ReportedTransfers};
 use crate::membership::build::Build;
 use crate::routing::requests::Topology;
 
-/// What a node knows of the cluster. There is one for each node, which lives as long as it.
+/// A node's view of the cluster. Each node has one view for its entire lifetime.
 pub struct ClusterView {
-    /// What is wrong with this node.
+    /// The defects of this node.
     pub defects: OwnDefects,
-    /// The load of the cluster during the last minute.
+    /// The cluster's load over the last minute.
     pub(crate) history: Mutex<History>,
     node: NodeId,
     observed: RwLock<Observed>,
     topology: RwLock<Arc<Topology>>,
     topology_changed: Notify,
-    /// The same as in `topology`, for the worker, which asks for every write.
+    /// Whether any node is low on disk space. It is updated together with `topology`, and is kept
+    /// separately because the worker checks it for every write.
     space_is_short: AtomicBool,
     cluster: watch::Sender<Option<Arc<ClusterState>>>,
     report: watch::Sender<LeaderReport>,
 }
 
 impl ClusterView {
-    /// What `node` knows before it has heard anything.
+    /// Creates the initial view of `node`, before it has received any information.
     pub fn new(node: NodeId) -> Arc<Self> {
         let topology = Topology {
             node,
@@ -67,46 +68,48 @@ impl ClusterView {
         })
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The name of a node, for messages; its id if it is not a member.
+    /// Returns a node's name for use in messages, or its id if the node is not a member.
     pub fn name_of(&self, node: NodeId) -> String {
         let cluster = self.cluster.borrow();
         let member = cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
         member.map_or_else(|| node.to_string(), |member| member.name.clone())
     }
 
-    /// This node's reports, the last one and all that follow, to be sent to the peers.
+    /// Subscribes to this node's reports, starting with the latest one, so that they can be sent to
+    /// the peers.
     pub fn reports(&self) -> watch::Receiver<LeaderReport> {
         self.report.subscribe()
     }
 
-    /// Publishes this node's report, here and to the peers.
+    /// Applies this node's report locally and publishes it to the peers.
     pub fn report(&self, report: LeaderReport, now_ms: u64) {
         self.apply_report(&report, now_ms);
         self.report.send_replace(report);
     }
 
-    /// The cluster as this node knows it now. Cheap.
+    /// Returns the current topology as known to this node. This call is cheap.
     pub fn topology(&self) -> Arc<Topology> {
         self.topology.read().expect(POISON).clone()
     }
 
-    /// Resolves once the topology has changed after this call, even before the first poll.
+    /// Returns a future that resolves once the topology changes after this call, even if the change
+    /// happens before the first poll.
     pub(crate) fn topology_changed(&self) -> impl Future<Output = ()> {
         self.topology_changed.notified()
     }
 
-    /// The meta state, the current one and all that follow.
+    /// Subscribes to the meta state, starting with the current one.
     pub fn cluster(&self) -> watch::Receiver<Option<Arc<ClusterState>>> {
         self.cluster.subscribe()
     }
 
-    /// Publishes a meta state; returns false, and changes nothing, if one of the same or a later
-    /// revision is known.
+    /// Publishes a meta state. Returns false and changes nothing if the same or a later revision is
+    /// already known.
     pub fn set_cluster(&self, state: Arc<ClusterState>) -> bool {
         let is_new = self.cluster.send_if_modified(|current| {
             let is_new = current.as_ref().is_none_or(|known| known.revision < state.revision);
@@ -115,6 +118,7 @@ impl ClusterView {
             }
             is_new
         });
+
         if is_new {
             let mut observed = self.observed.write().expect(POISON);
             observed.groups.retain(|group, _| !state.is_dissolved(*group));
@@ -126,39 +130,42 @@ impl ClusterView {
         is_new
     }
 
-    /// Updates a group's leader with what the replica on this node knows.
+    /// Updates a group's leader based on what the local replica knows.
     pub fn update_leader(&self, group: GroupId, term: Term, leader: Option<NodeId>) {
         let mut observed = self.observed.write().expect(POISON);
         let known = observed.groups.entry(group).or_default();
         if term < known.term || (known.term, known.leader) == (term, leader) {
             return;
         }
-        // A replica that has lost contact to the leader knows less than the leader's report of the
-        // same term.
+        // If the replica has lost contact with the leader, keep the leader's report for the same
+        // term, which is more informative.
         if term == known.term && leader.is_none() && known.leader != Some(self.node) {
             return;
         }
+
         (known.term, known.leader) = (term, leader);
         drop(observed);
         self.refresh_topology();
     }
 
-    /// Forgets a term without a leader when this node's replica is removed. The replica may have
-    /// campaigned in terms that its group never reaches, and they would hide the reports of the
-    /// leader.
+    /// Forgets a leaderless term when this node's replica is removed. The replica may have
+    /// campaigned in terms that its group will never reach, and those terms would mask the leader's
+    /// reports.
     pub(crate) fn forget_leaderless_term(&self, group: GroupId) {
         let mut observed = self.observed.write().expect(POISON);
-        if let Some(known) = observed.groups.get_mut(&group).filter(|it| it.leader.is_none()) {
+        if let Some(known) = observed.groups.get_mut(&group).filter(|entry| entry.leader.is_none())
+        {
             known.term = known.as_of.term;
         }
     }
 
-    /// Applies the report of a node: what it leads, how much space it has, and whether it shuts
-    /// down.
+    /// Applies a node's report, which says which groups it leads, how much disk space it has, and
+    /// whether it is shutting down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
         let node = NodeId(report.node_id);
         let mut changed = false;
         let mut observed = self.observed.write().expect(POISON);
+
         observed.reported_ms.insert(node, now_ms);
         observed.defects.insert(node, report.defects.clone().unwrap_or_default());
         if report.disk_total_bytes > 0 {
@@ -170,13 +177,15 @@ impl ClusterView {
             };
             changed |= observed.set_disk(node, disk);
         }
-        // The first release reports neither.
+
+        // The first release reports neither its feature level nor its version.
         let feature_level = FeatureLevel(report.feature_level).max(FeatureLevel::FIRST);
         let version = match report.version.as_str() {
             "" => feature_level.version().unwrap_or_default(),
             version => version,
         };
         observed.builds.insert(node, Build { version: version.to_owned(), feature_level });
+
         observed.loads.extend(report.load.map(|load| (node, load)));
         observed.work.insert(node, Arc::new(report.work.clone().unwrap_or_default()));
         if node != self.node {
@@ -188,6 +197,7 @@ impl ClusterView {
         }
         set_member(&mut observed.leaving, node, report.leaving);
         set_member(&mut observed.behind, node, report.is_behind);
+
         for led in &report.groups {
             let Ok(group) = u16::try_from(led.group).map(GroupId) else { continue };
             let as_of = Position { term: Term(led.term), index: LogIndex(led.applied) };
@@ -196,6 +206,7 @@ impl ClusterView {
             if !latest || as_of.term < known.term {
                 continue;
             }
+
             let resolved = outcome(led.resolved);
             let decided = outcome(led.decided);
             changed |=
@@ -221,23 +232,25 @@ impl ClusterView {
                 observed.forget_sizes(led);
             }
         }
+
         drop(observed);
         if changed {
             self.refresh_topology();
         }
     }
 
-    /// Whether this node is ready, else why not.
+    /// Returns `Ok` if this node is ready, or otherwise the reason why it is not.
     pub fn ready(&self) -> Result<(), String> {
         self.observed.read().expect(POISON).not_ready.clone().map_or(Ok(()), Err)
     }
 
-    /// Publishes why this node is not ready, or that it is.
+    /// Publishes the reason why this node is not ready. `None` means that it is ready.
     pub(crate) fn set_ready(&self, not_ready: Option<String>) {
         self.observed.write().expect(POISON).not_ready = not_ready;
     }
 
-    /// The number of partitions on this node, and one more for a replica of the meta group.
+    /// Returns the number of partitions on this node, plus one if it has a replica of the meta
+    /// group.
     pub fn replicas(&self) -> usize {
         self.observed.read().expect(POISON).replicas
     }
@@ -246,17 +259,19 @@ impl ClusterView {
         self.observed.write().expect(POISON).replicas = replicas;
     }
 
-    /// The leader of a group, and what it last reported.
+    /// Returns a group's leader and the contents of its last report.
     pub fn leadership(&self, group: GroupId) -> Leadership {
         self.observed.read().expect(POISON).groups.get(&group).copied().unwrap_or_default()
     }
 
-    /// The transfers in the last report about a group, however old it is; `None` if it had none.
+    /// Returns the transfers in the last report about a group, regardless of the report's age.
+    /// Returns `None` if it listed no transfers.
     pub(crate) fn transfers(&self, group: GroupId) -> Option<ReportedTransfers> {
         self.observed.read().expect(POISON).transfers.get(&group).cloned()
     }
 
-    /// Whether the leader of `group` has reported that `node` lacks some of its snapshot.
+    /// Returns whether the leader of `group` has reported that `node` is still missing part of its
+    /// snapshot.
     pub(crate) fn awaits_snapshot(&self, group: GroupId, node: NodeId) -> bool {
         let bytes = self.leadership(group).bytes;
         let transfers = self.transfers(group);
@@ -264,7 +279,8 @@ impl ClusterView {
         reports.any(|report| report.node == node.0 && report.bytes_done < bytes)
     }
 
-    /// The leader of a partition's group, with the size and the load of that partition alone.
+    /// Returns the leadership of a partition's group, but with the size and load of that partition
+    /// only.
     pub fn partition_leadership(&self, partition: PartitionId) -> Leadership {
         let known = self.topology().group_of(partition).map(|group| self.leadership(group));
         let load = self.observed.read().expect(POISON).partitions.get(&partition).copied();
@@ -273,23 +289,26 @@ impl ClusterView {
         Leadership { bytes, reads_per_second, writes_per_second, ..known.unwrap_or_default() }
     }
 
-    /// The number of partitions that this node leads, and one more if it leads the meta group.
+    /// Returns the number of partitions that this node leads, plus one if it leads the meta group.
     pub fn leaderships(&self) -> usize {
         let topology = self.topology();
         let meta = self.leadership(GroupId::META).leader;
         topology.leaders.iter().chain([&meta]).filter(|leader| **leader == Some(self.node)).count()
     }
 
-    /// The replicas whose nodes have confirmed the freeze of a hand-over.
+    /// Returns the replicas whose nodes have confirmed the freeze for a handover.
     pub(crate) fn confirmed(&self, id: HandoverId) -> BTreeSet<ReplicaId> {
         let observed = self.observed.read().expect(POISON);
         let confirmations =
-            observed.confirmations.values().flatten().filter(|it| it.handover == id.0);
-        confirmations.flat_map(|it| [it.source_replica, it.target_replica]).map(ReplicaId).collect()
+            observed.confirmations.values().flatten().filter(|freeze| freeze.handover == id.0);
+        confirmations
+            .flat_map(|freeze| [freeze.source_replica, freeze.target_replica])
+            .map(ReplicaId)
+            .collect()
     }
 
-    /// Whether there is another node that is up and does not shut down, so that it could take
-    /// leaderships over.
+    /// Returns whether another node is up and not shutting down, and could therefore take over
+    /// leaderships.
     pub fn has_available_peers(&self, now_ms: u64) -> bool {
         let observed = self.observed.read().expect(POISON);
         observed.reported_ms.iter().any(|(node, at)| {
@@ -299,31 +318,31 @@ impl ClusterView {
         })
     }
 
-    /// The nodes that get a leadership only if no other can take it. By their last reports they
-    /// have a defect, or have yet to apply old entries.
+    /// Returns the nodes that should be given a leadership only if no other node can take it.
+    /// According to their last reports, they have a defect or still have old entries to apply.
     pub(crate) fn avoided_leaders(&self) -> BTreeSet<NodeId> {
         let unfit = self.unfit_to_lead();
         &unfit | &self.observed.read().expect(POISON).behind
     }
 
-    /// The defects of `node`, by its last report.
+    /// Returns the defects in the last report from `node`.
     pub fn defects_of(&self, node: NodeId) -> Defects {
         self.observed.read().expect(POISON).defects.get(&node).cloned().unwrap_or_default()
     }
 
-    /// The nodes that should lead no group, by their last reports.
+    /// Returns the nodes that should not lead any group, according to their last reports.
     pub(crate) fn unfit_to_lead(&self) -> BTreeSet<NodeId> {
         let observed = self.observed.read().expect(POISON);
         let unfit = observed.defects.iter().filter(|(_, defects)| is_unfit_to_lead(defects));
         unfit.map(|(node, _)| *node).collect()
     }
 
-    /// Whether `node` has reported recently. This node always counts as alive.
+    /// Returns whether `node` has reported recently. This node always counts as alive.
     pub fn is_alive(&self, node: NodeId, now_ms: u64) -> bool {
         self.unresponsive_ms(node, now_ms).is_some_and(|ms| ms <= LIVENESS_TIMEOUT_MS)
     }
 
-    /// The members of a group, if its current leader has recently reported them as settled.
+    /// Returns a group's members if its current leader has recently reported them as settled.
     pub fn members(&self, group: GroupId, now_ms: u64) -> Option<Arc<[GroupMember]>> {
         let observed = self.observed.read().expect(POISON);
         let reported = observed.members.get(&group)?;
@@ -331,9 +350,9 @@ impl ClusterView {
         (known.term == reported.as_of.term).then(|| reported.settled(now_ms))?
     }
 
-    /// As [`ClusterView::members`], by a leader of `term` or later. A later term than that leader's
-    /// may be known: a replica that was removed campaigns for ever, in terms that no other member
-    /// knows of.
+    /// Works like [`ClusterView::members`], but accepts a report from any leader of `term` or
+    /// later. This node may know of a later term than that leader's, because a removed replica
+    /// campaigns forever, in terms that no other member knows about.
     pub fn members_since(
         &self,
         group: GroupId,
@@ -344,8 +363,8 @@ impl ClusterView {
         observed.members.get(&group).filter(|reported| reported.as_of.term >= term)?.settled(now_ms)
     }
 
-    /// How long ago `node` reported last; `None` if it has not since this node started, and 0 for
-    /// this node.
+    /// Returns the time since `node` last reported, or `None` if it has not reported since this
+    /// node started. Returns 0 for this node.
     pub fn unresponsive_ms(&self, node: NodeId, now_ms: u64) -> Option<u64> {
         if node == self.node {
             return Some(0);
@@ -354,32 +373,35 @@ impl ClusterView {
         observed.reported_ms.get(&node).map(|at| now_ms.saturating_sub(*at))
     }
 
-    /// The shortest of the leases that nodes allow, by their last reports.
+    /// Returns the shortest lease length that any node allows, according to the nodes' last
+    /// reports.
     pub(crate) fn shortest_lease_us(&self) -> Option<u64> {
         self.observed.read().expect(POISON).lease_us.values().copied().min()
     }
 
-    /// The program of a node, by its last report; `None` if there was none since this node started.
+    /// Returns the build that a node last reported, or `None` if it has not reported since this
+    /// node started.
     pub fn build(&self, node: NodeId) -> Option<Build> {
         self.observed.read().expect(POISON).builds.get(&node).cloned()
     }
 
-    /// What the clients of a node do, by its last report.
+    /// Returns the client load that a node last reported.
     pub fn load(&self, node: NodeId) -> Option<NodeLoad> {
         self.observed.read().expect(POISON).loads.get(&node).copied()
     }
 
-    /// Sets what this node's next report says of its clients.
+    /// Sets the client load to include in this node's next report.
     pub fn set_own_load(&self, load: NodeLoad) {
         self.observed.write().expect(POISON).loads.insert(self.node, load);
     }
 
-    /// The joint work and the dominant names of a node, by its last report.
+    /// Returns the cross-partition work and the dominant key names that a node last reported.
     pub(crate) fn work(&self, node: NodeId) -> Option<Arc<WorkReport>> {
         self.observed.read().expect(POISON).work.get(&node).cloned()
     }
 
-    /// The revision of the cluster state that `node` would still have after a crash; 0 if unknown.
+    /// Returns the revision of the cluster state that `node` has stored durably, or 0 if it is
+    /// unknown.
     pub fn stored_revision(&self, node: NodeId) -> u64 {
         self.observed.read().expect(POISON).stored_revisions.get(&node).copied().unwrap_or(0)
     }
@@ -389,24 +411,24 @@ impl ClusterView {
         self.observed.write().expect(POISON).stored_revisions.insert(self.node, revision);
     }
 
-    /// The space of a node's data volume, by its last report.
+    /// Returns the data volume space that a node last reported.
     pub fn disk(&self, node: NodeId) -> DiskSpace {
         self.observed.read().expect(POISON).disks.get(&node).copied().unwrap_or_default()
     }
 
-    /// Publishes the space of this node's data volume.
+    /// Publishes the space on this node's data volume.
     pub fn set_own_disk(&self, disk: DiskSpace) {
         if self.observed.write().expect(POISON).set_disk(self.node, disk) {
             self.refresh_topology();
         }
     }
 
-    /// Whether the disk of any node was nearly full by its last report. Cheap.
+    /// Returns whether any node last reported a nearly full disk. This call is cheap.
     pub fn space_is_short(&self) -> bool {
         self.space_is_short.load(Relaxed)
     }
 
-    /// The first of `nodes` that is alive and has a nearly full disk.
+    /// Returns the first of `nodes` that is alive and has a nearly full disk.
     pub fn short_of_space(
         &self,
         mut nodes: impl Iterator<Item = NodeId>,
@@ -415,20 +437,21 @@ impl ClusterView {
         nodes.find(|node| self.disk(*node).is_short && self.is_alive(*node, now_ms))
     }
 
-    /// The estimated live data of a partition: by this node's replica, or else as its leader
-    /// reported.
+    /// Returns the estimated size of a partition's live data. Uses the local replica's estimate if
+    /// there is one, and the leader's report otherwise.
     pub(crate) fn estimated_bytes(&self, partition: PartitionId) -> u64 {
         let observed = self.observed.read().expect(POISON);
         let reported = || observed.partitions.get(&partition).map(|load| load.bytes);
         observed.bytes.get(&partition).copied().or_else(reported).unwrap_or_default()
     }
 
-    /// The live data of the whole cluster, as of about a second ago.
+    /// Returns the size of the live data in the whole cluster, as of about a second ago.
     pub fn data_bytes(&self) -> u64 {
-        (0..self.topology().partitions()).map(|it| self.estimated_bytes(PartitionId(it))).sum()
+        (0..self.topology().partitions()).map(|id| self.estimated_bytes(PartitionId(id))).sum()
     }
 
-    /// What this node's next report says about a `group` that it leads.
+    /// Returns whether `group`, which this node leads, has no key to evict. The value is included
+    /// in this node's next report.
     pub(crate) fn cannot_evict(&self, group: GroupId) -> bool {
         self.observed.read().expect(POISON).cannot_evict.contains(&group)
     }
@@ -444,15 +467,20 @@ impl ClusterView {
     fn refresh_topology(&self) {
         let cluster = self.cluster.borrow().clone();
         let serving = serving(cluster.as_deref());
-        // What was observed is read under the topology's lock, so that of two concurrent refreshes
-        // the later one never publishes older data.
+
+        // Read the observations while holding the topology lock, so that the later of two
+        // concurrent refreshes never publishes older data.
         let mut topology = self.topology.write().expect(POISON);
         let observed = self.observed.read().expect(POISON);
+
         let groups = cluster.as_ref().map_or_else(Vec::new, |state| observed.owners(state));
         let leaders = groups.iter().map(|group| observed.groups.get(group)?.leader).collect();
+
         let is_gone = |node| cluster.as_ref().is_some_and(|state| has_left(state, node));
-        let space_is_short = observed.disks.iter().any(|(node, it)| it.is_short && !is_gone(*node));
+        let space_is_short =
+            observed.disks.iter().any(|(node, disk)| disk.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
+
         let node = self.node;
         let partitioner = cluster.as_ref().map_or(Partitioner::new(1), |state| state.partitioner());
         *topology = Arc::new(Topology { node, cluster, partitioner, groups, leaders, serving });
@@ -461,7 +489,8 @@ impl ClusterView {
     }
 }
 
-/// Whether a cluster in this `state` serves clients, or why not in words for them.
+/// Returns `Ok` if a cluster in this `state` serves clients, or otherwise an explanation for the
+/// clients.
 fn serving(state: Option<&ClusterState>) -> Result<(), String> {
     match state.filter(|state| state.formed) {
         None => Err(FORMING.into()),
@@ -470,7 +499,8 @@ fn serving(state: Option<&ClusterState>) -> Result<(), String> {
     }
 }
 
-/// Whether `node` was removed or replaced. Its last report then says nothing about the cluster.
+/// Returns whether `node` has been removed or replaced, in which case its last report is irrelevant
+/// to the cluster.
 fn has_left(state: &ClusterState, node: NodeId) -> bool {
     let member = state.members.get(&node);
     member.map_or(node < state.next_node_id, |member| member.state == MemberState::Replaced)
@@ -489,7 +519,8 @@ fn outcome(reported: Option<HandoverOutcome>) -> Outcome {
 }
 
 const FORMING: &str = "the cluster is still forming; try again in a moment";
-/// Why a cluster below [`FeatureLevel::OLDEST_SERVED`] refuses its clients.
+/// The reason that clients are given when a cluster below [`FeatureLevel::OLDEST_SERVED`] rejects
+/// them.
 pub const UPGRADING: &str =
     "the cluster has the data of an older version, and serves once all its nodes run this one";
 const POISON: &str = "no thread panics while it holds the cluster view";
@@ -512,6 +543,7 @@ mod tests {
                 0,
             );
         };
+
         view.set_estimated_bytes(partition, 10);
         report(1, 5);
         assert_eq!(view.estimated_bytes(partition), 10);

@@ -1,25 +1,27 @@
-//! What is wrong with this node while it runs. Its peers learn that from its reports.
+//! Tracks the defects that this node detects at runtime. Peers learn about them from the node's
+//! reports.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use flin_proto::peer::Defects;
 use tokio::sync::watch;
 
-/// The defects of this node. Shared by all threads.
+/// The defects of this node, shared by all threads.
 #[derive(Default)]
 pub struct OwnDefects {
-    /// Every read checks this one, so it needs no lock.
+    /// Whether a local replica has diverged from its leader. Every read checks this flag, so it is
+    /// stored outside the lock.
     differs: AtomicBool,
     others: watch::Sender<Defects>,
 }
 
 impl OwnDefects {
-    /// All of them.
+    /// Returns all of this node's defects.
     pub fn own(&self) -> Defects {
         Defects { differs: self.differs(), ..self.others.borrow().clone() }
     }
 
-    /// Returns them once `condition` holds for them.
+    /// Waits until `condition` holds for the defects, and returns them.
     pub async fn until(&self, condition: impl Fn(&Defects) -> bool) -> Defects {
         let mut changes = self.others.subscribe();
         loop {
@@ -31,7 +33,7 @@ impl OwnDefects {
         }
     }
 
-    /// Notes that this node cannot read a file. The first `cause` stays.
+    /// Records that this node cannot read a file. Only the first `cause` is kept.
     pub fn note_damage(&self, cause: &str) {
         self.change(|own| {
             if own.damage.is_empty() {
@@ -40,13 +42,14 @@ impl OwnDefects {
         });
     }
 
-    /// Notes that all files have been read again without an error.
+    /// Records that all files have been re-read without errors.
     pub fn clear_damage(&self) {
         self.change(|own| own.damage.clear());
     }
 
-    /// Notes that a replica of this node has computed another result than its leader. The node
-    /// then leaves all reads to others, so this must precede the write of that result.
+    /// Records that a replica on this node has computed a different result from its leader. The
+    /// node then leaves all reads to other nodes, so this must be called before that result is
+    /// written.
     pub fn note_difference(&self) {
         self.others.send_if_modified(|_| !self.differs.swap(true, Ordering::SeqCst));
     }
@@ -64,7 +67,8 @@ impl OwnDefects {
     }
 }
 
-/// A partition's time that is ahead would be so with any leader.
+/// Returns whether a node with these defects should not lead. A partition time that is in the
+/// future does not count, because it would be the same under any leader.
 pub(crate) fn is_unfit_to_lead(defects: &Defects) -> bool {
     !defects.damage.is_empty() || defects.differs || defects.clock_skew_ms != 0
 }

@@ -1,4 +1,4 @@
-//! Requests that one node takes in for a partition that another leads.
+//! Forwarding of requests that one node receives for a partition led by another node.
 
 use bytes::Bytes;
 use flin_data::Malformed;
@@ -13,34 +13,35 @@ use crate::mailbox::Groups;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::{BatchResult, RequestError};
 
-/// A run of operations on its way to a peer.
+/// A sequence of operations to be forwarded to a peer.
 pub struct Forwarded {
-    /// The meta group, or the [first group](PartitionId::first_group) of the partition, whichever
-    /// group has that now.
+    /// The meta group, or the partition's [first group](PartitionId::first_group), regardless of
+    /// which group currently owns the partition.
     pub group: GroupId,
     /// The encoded operations.
     pub run: Run,
-    /// Where the outcome goes. Dropped, it says that the request never left this node.
+    /// The channel for the outcome. Dropping it signals that the request never left this node.
     pub answer: oneshot::Sender<Result<Outcome, Lost>>,
 }
 
-/// Why there is no outcome.
+/// The reason why a forwarded request has no outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// It never left this node.
+    /// The request never left this node.
     NotSent,
-    /// It left, and the connection broke before the outcome came.
+    /// The request was sent, but the connection broke before the outcome arrived.
     Sent,
 }
 
-/// The way to the leaders on other nodes.
+/// A transport for sending requests to leaders on other nodes.
 pub trait Forward: Send + Sync + 'static {
-    /// Queues a request for `node`; gives it back when it cannot be taken.
+    /// Queues a request for `node`. Returns the request if it cannot be queued.
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded>;
 }
 
-/// Does what another node has forwarded, if the group is led here; tells honestly how that ended.
-/// Commands are not known in this crate, so the caller has to `run_part`.
+/// Executes a request that another node has forwarded, provided that this node leads the group, and
+/// reports the exact outcome. This crate does not know about commands, so the caller supplies
+/// `run_part` to execute request batches.
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
     group: u32,
@@ -49,6 +50,7 @@ pub async fn serve<F: Future<Output = BatchResult>>(
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
     let group = u16::try_from(group).ok().map(GroupId);
+
     match (group.and_then(GroupId::first_partition), body) {
         (Some(partition), Some(Run::Write(bytes))) => match Write::decode_all(bytes) {
             Ok(writes) => outcome(groups.write(partition, writes).await),
@@ -68,44 +70,45 @@ pub async fn serve<F: Future<Output = BatchResult>>(
                 Err(error) => malformed(error.to_string()),
             }
         }
-        // Below feature level 4, a node of 0.4.0 falls back to a retired kind of request until it
-        // has a report from this node. This reply makes it retry, and it then sends a part.
+        // Below feature level 4, a node running 0.4.0 falls back to a retired request type until it
+        // has received a report from this node. This reply makes it retry, and it then sends a
+        // request batch.
         (Some(_), None) => outcome(Err(RequestError::NotLeader { leader: None })),
         _ => malformed("no operation of a known kind".into()),
     }
 }
 
-/// The replies as they cross the wire. Large ones are kept until then, since they are counted for
-/// as long.
+/// Encodes replies for the wire. Large replies are kept alive until they have been sent, so that
+/// they count as in flight until then.
 fn encoded(replies: Vec<Reply>) -> Bytes {
     let bytes = Reply::encode_all(&replies);
     if bytes.len() < LARGE_BYTES { bytes } else { attach_guard(bytes, replies) }
 }
 
-/// A result as it crosses the wire.
+/// Converts a result to its wire format.
 pub fn outcome(result: BatchResult) -> Outcome {
     match result {
         Ok(replies) => Outcome::Reply(encoded(replies)),
         Err(RequestError::NotLeader { leader }) => Outcome::NotLeader(leader.unwrap_or_default().0),
-        Err(RequestError::TryLater(words)) => Outcome::TryLater(words),
-        Err(RequestError::NoSpace(words)) => Outcome::NoSpace(words),
-        Err(RequestError::Unknown(words)) => Outcome::Unknown(words),
-        Err(RequestError::Refused(words)) => Outcome::Refused(words),
+        Err(RequestError::TryLater(message)) => Outcome::TryLater(message),
+        Err(RequestError::NoSpace(message)) => Outcome::NoSpace(message),
+        Err(RequestError::Unknown(message)) => Outcome::Unknown(message),
+        Err(RequestError::Refused(message)) => Outcome::Refused(message),
     }
 }
 
-/// The inverse of [`outcome`].
+/// Performs the inverse of [`outcome`].
 ///
 /// # Errors
-/// If the replies cannot be decoded.
+/// Fails if the replies cannot be decoded.
 pub fn result_of(outcome: Outcome) -> Result<BatchResult, Malformed> {
     Ok(match outcome {
         Outcome::Reply(bytes) => Ok(Reply::decode_all(bytes)?),
         Outcome::NotLeader(0) => Err(RequestError::NotLeader { leader: None }),
         Outcome::NotLeader(node) => Err(RequestError::NotLeader { leader: Some(NodeId(node)) }),
-        Outcome::TryLater(words) => Err(RequestError::TryLater(words)),
-        Outcome::NoSpace(words) => Err(RequestError::NoSpace(words)),
-        Outcome::Unknown(words) => Err(RequestError::Unknown(words)),
-        Outcome::Refused(words) => Err(RequestError::Refused(words)),
+        Outcome::TryLater(message) => Err(RequestError::TryLater(message)),
+        Outcome::NoSpace(message) => Err(RequestError::NoSpace(message)),
+        Outcome::Unknown(message) => Err(RequestError::Unknown(message)),
+        Outcome::Refused(message) => Err(RequestError::Refused(message)),
     })
 }

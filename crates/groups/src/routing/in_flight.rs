@@ -1,8 +1,9 @@
-//! Limits the bytes of large values and messages that are in memory between two parts of a node.
+//! Limits the memory used by large values and messages in transit between two components of a node.
 //!
-//! Queues are bounded by the number of their items, but an item may have many megabytes, and
-//! producers are faster than consumers: a disk is faster than a client. So large items are counted
-//! from when they enter until the last reference to their bytes is dropped, wherever that is.
+//! Queues are bounded by item count, but a single item can be many megabytes, and producers are
+//! faster than consumers (a disk is faster than a client, for example). Large items are therefore
+//! counted from the time they enter until the last reference to their bytes is dropped, wherever
+//! that happens.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,7 +14,8 @@ use flin_storage::guarded_bytes::attach_guard;
 
 use crate::routing::requests::{BatchResult, RequestError};
 
-/// Smaller items are not counted; it is enough that queues limit their number.
+/// The size from which items are counted. For smaller items, the queues' limits on item count are
+/// sufficient.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
 
 /// Counts bytes in flight against a limit. Clones share one count.
@@ -24,24 +26,25 @@ pub struct InFlightBytes {
 }
 
 impl InFlightBytes {
-    /// Allows `bytes_max` in flight.
+    /// Creates a counter that allows `bytes_max` bytes in flight.
     pub fn new(bytes_max: u64) -> Self {
         InFlightBytes { bytes_max, bytes: Arc::default() }
     }
 
-    /// The limit.
+    /// Returns the limit.
     pub(crate) fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Whether an item of `bytes` has room. Small ones always have, and so has one of any size
-    /// while nothing else is in flight.
+    /// Returns whether an item of size `bytes` fits. Small items always fit, and an item of any
+    /// size fits while nothing else is in flight.
     pub fn has_room(&self, bytes: usize) -> bool {
         let in_flight = self.bytes.load(Relaxed);
         bytes < LARGE_BYTES || in_flight == 0 || in_flight + bytes as u64 <= self.bytes_max
     }
 
-    /// Counts an item of `bytes` until the guard is dropped; `None` if it has no room.
+    /// Counts an item of size `bytes` until the returned guard is dropped. Returns `None` if the
+    /// item does not fit.
     pub(crate) fn reserve(&self, bytes: usize) -> Option<InFlightGuard> {
         if !self.has_room(bytes) {
             return None;
@@ -54,8 +57,8 @@ impl InFlightBytes {
         InFlightGuard { bytes, in_flight: self.bytes.clone() }
     }
 
-    /// Returns the same `bytes`, counted until their last clone is dropped. Does not check the
-    /// limit.
+    /// Returns `bytes`, wrapped so that they are counted until their last clone is dropped. Does
+    /// not check the limit.
     pub fn count(&self, bytes: Bytes) -> Bytes {
         if bytes.len() < LARGE_BYTES {
             return bytes;
@@ -64,21 +67,22 @@ impl InFlightBytes {
         attach_guard(bytes, guard)
     }
 
-    /// Returns the same replies, with their large values counted until clients have them.
+    /// Returns `replies`, wrapped so that their large values are counted until they have been sent
+    /// to clients.
     ///
     /// # Errors
-    /// [`RequestError::TryLater`] if the values have no room.
+    /// Returns [`RequestError::TryLater`] if the values do not fit.
     pub(crate) fn track_replies(&self, replies: Vec<Reply>) -> BatchResult {
         let bytes: usize = replies.iter().map(large_bytes).sum();
         if bytes == 0 {
             return Ok(replies);
         }
         if !self.has_room(bytes) {
-            let words = format!(
+            let message = format!(
                 "clients have yet to take {} bytes of large values, try later",
                 self.bytes_max
             );
-            return Err(RequestError::TryLater(words));
+            return Err(RequestError::TryLater(message));
         }
         Ok(replies.into_iter().map(|reply| self.count_reply(reply)).collect())
     }
@@ -102,7 +106,7 @@ fn large_bytes(reply: &Reply) -> usize {
     }
 }
 
-/// Keeps an item counted until it is dropped.
+/// Keeps an item counted until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlightGuard {
     bytes: u64,

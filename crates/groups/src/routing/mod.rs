@@ -1,7 +1,6 @@
-//! The way of a request to the leader of its partition, on this node or another, and the way of its
-//! reply back.
+//! Routes a request to its partition's leader, on this node or another, and routes the reply back.
 //!
-//! Start at [`router`]. It finds the leaders in the [`cluster_view`].
+//! Start reading at [`router`], which looks up leaders in the [`cluster_view`].
 
 pub mod cluster_view;
 pub mod defects;

@@ -1,5 +1,5 @@
-//! What a node has heard from its replicas and from the reports of its peers, which its
-//! [view](super::cluster_view) is made of.
+//! The information that a node has gathered from its replicas and its peers' reports. The node's
+//! [view](super::cluster_view) is built from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,62 +14,63 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 
 use crate::membership::build::Build;
 
-/// A node that has not reported for this long counts as down, in reports and for health checks.
-/// Nothing is moved because of it.
+/// The time without a report after which a node counts as down in reports and health checks. This
+/// timeout does not cause anything to be moved.
 pub const LIVENESS_TIMEOUT_MS: u64 = 3_000;
 
-/// A group's leader, and what it last reported.
+/// A group's leader and the contents of its last report.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Leadership {
     /// The latest term that this node knows of.
     pub term: Term,
-    /// The node that leads in it, if known.
+    /// The leader in that term, if known.
     pub leader: Option<NodeId>,
     /// The number of voters that are up and caught up, as reported by the leader.
     pub healthy: u32,
-    /// When the leader reported, by the monotonic clock; `None` if it has not yet.
+    /// The time of the leader's last report on the monotonic clock, or `None` if it has not
+    /// reported yet.
     pub reported_ms: Option<u64>,
     /// The number of voters.
     pub replicas: u32,
-    /// The estimated bytes of live data.
+    /// The estimated size of the live data, in bytes.
     pub bytes: u64,
-    /// How far the group's job is.
+    /// The progress of the group's job.
     pub job: Option<JobReport>,
-    /// The term and applied index of the leader at the time of the report.
+    /// The leader's term and applied index at the time of the report.
     pub as_of: Position,
-    /// The reads that the leader serves.
+    /// The rate of reads that the leader serves.
     pub reads_per_second: u32,
-    /// The writes that it serves.
+    /// The rate of writes that the leader serves.
     pub writes_per_second: u32,
-    /// The group's last hand-over as the source.
+    /// The outcome of the last handover in which the group was the source.
     pub resolved: Outcome,
-    /// Its last hand-over as the target.
+    /// The outcome of the last handover in which the group was the target.
     pub decided: Outcome,
-    /// Whether it is above its share of a cache, and has no key to evict.
+    /// Whether the group exceeds its share of the cache size but has no key to evict.
     pub cannot_evict: bool,
 }
 
 impl Leadership {
-    /// Whether a leader has reported lately.
+    /// Returns whether a leader has reported recently.
     pub fn is_recent(&self, now_ms: u64) -> bool {
         self.reported_ms.is_some_and(|at| now_ms.saturating_sub(at) <= LIVENESS_TIMEOUT_MS)
     }
 }
 
-/// The space of a node's data volume, in bytes; zeros if it is not known.
+/// The space on a node's data volume, in bytes. All values are zero if the space is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     /// The size of the volume.
     pub total: u64,
-    /// What is free of it.
+    /// The free space on the volume.
     pub free: u64,
-    /// Whether that is so little that writes which add data are refused.
+    /// Whether free space is so low that writes that add data are rejected.
     pub is_short: bool,
-    /// The free space below which that happens.
+    /// The amount of free space below which such writes are rejected.
     pub reserve: u64,
 }
 
-/// The replicas that the leader of a group brings up to date, by its last report.
+/// The replicas that a group's leader is bringing up to date, according to its last report.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportedTransfers {
     pub(crate) leader: NodeId,
@@ -80,48 +81,48 @@ pub(crate) struct ReportedTransfers {
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) groups: BTreeMap<GroupId, Leadership>,
-    /// When each peer reported last, by the monotonic clock.
+    /// The time of each peer's last report, on the monotonic clock.
     pub(super) reported_ms: BTreeMap<NodeId, u64>,
-    /// Peers that shut down and transfer their leaderships away.
+    /// Peers that are shutting down and transferring their leaderships away.
     pub(super) leaving: BTreeSet<NodeId>,
-    /// Nodes that have yet to apply old entries.
+    /// Nodes that still have old entries to apply.
     pub(super) behind: BTreeSet<NodeId>,
-    /// Why this node is not ready; `None` if it is.
+    /// The reason why this node is not ready, or `None` if it is ready.
     pub(super) not_ready: Option<String>,
     /// The number of replicas on this node.
     pub(super) replicas: usize,
     pub(super) disks: BTreeMap<NodeId, DiskSpace>,
-    /// The members of each group, by the latest report.
+    /// The members of each group, according to the latest report.
     pub(super) members: BTreeMap<GroupId, ReportedMembers>,
-    /// Only of groups that have some.
+    /// The reported transfers of each group that has any.
     pub(super) transfers: BTreeMap<GroupId, ReportedTransfers>,
-    /// The estimated live data of partitions that are led here.
+    /// The estimated size of the live data in each partition that this node leads.
     pub(super) bytes: BTreeMap<PartitionId, u64>,
-    /// The groups that had no key to evict when they were last led here.
+    /// The groups that had no key to evict when this node last led them.
     pub(super) cannot_evict: BTreeSet<GroupId>,
-    /// Each partition by the latest report of its leader.
+    /// The load of each partition, according to its leader's latest report.
     pub(super) partitions: BTreeMap<PartitionId, PartitionLoad>,
     pub(super) confirmations: BTreeMap<NodeId, Vec<FreezeConfirmation>>,
     pub(super) defects: BTreeMap<NodeId, Defects>,
     pub(super) builds: BTreeMap<NodeId, Build>,
     pub(super) loads: BTreeMap<NodeId, NodeLoad>,
     pub(super) work: BTreeMap<NodeId, Arc<WorkReport>>,
-    /// The revision of the cluster state that each node would still have after a crash.
+    /// The revision of the cluster state that each node has stored durably.
     pub(super) stored_revisions: BTreeMap<NodeId, u64>,
     /// The longest lease that each node allows.
     pub(super) lease_us: BTreeMap<NodeId, u64>,
 }
 
-/// The members of a group, as its leader reported them.
+/// The members of a group, as reported by its leader.
 pub(super) struct ReportedMembers {
     pub(super) as_of: Position,
     pub(super) reported_ms: u64,
-    /// Empty while a configuration change was not settled.
+    /// The members. The list is empty if a configuration change had not settled yet.
     pub(super) members: Arc<[GroupMember]>,
 }
 
 impl ReportedMembers {
-    /// The members, if they were settled and the report is recent.
+    /// Returns the members if they were settled and the report is recent.
     pub(super) fn settled(&self, now_ms: u64) -> Option<Arc<[GroupMember]>> {
         let is_recent = now_ms.saturating_sub(self.reported_ms) <= LIVENESS_TIMEOUT_MS;
         (is_recent && !self.members.is_empty()).then(|| self.members.clone())
@@ -129,8 +130,8 @@ impl ReportedMembers {
 }
 
 impl Observed {
-    /// Sets the loads of the partitions of a group. An older version reports them as those of the
-    /// group.
+    /// Sets the load of each partition in a group. Older versions report only the load of the
+    /// group, which is then attributed to its first partition.
     pub(super) fn set_loads(&mut self, group: GroupId, led: &LedGroup) {
         let LedGroup { bytes, reads_per_second, writes_per_second, .. } = *led;
         if let Some(first) =
@@ -140,12 +141,13 @@ impl Observed {
             let load = PartitionLoad { partition, bytes, reads_per_second, writes_per_second };
             self.partitions.insert(first, load);
         }
+
         let numbered =
             |load: &PartitionLoad| Some((PartitionId(load.partition.try_into().ok()?), *load));
         self.partitions.extend(led.partitions.iter().filter_map(numbered));
     }
 
-    /// Sets the transfers of a group to those that `leader` reports.
+    /// Replaces a group's transfers with the ones that `leader` reports.
     pub(super) fn set_transfers(&mut self, group: GroupId, leader: NodeId, led: &LedGroup) {
         if led.transfers.is_empty() {
             self.transfers.remove(&group);
@@ -156,8 +158,9 @@ impl Observed {
         }
     }
 
-    /// Forgets this node's own sizes of partitions that another node leads. If the leadership came
-    /// back, they would be reported until the next sweep, however old they are.
+    /// Discards this node's size estimates for partitions that another node leads. Otherwise, if
+    /// this node regained the leadership, it would report the outdated estimates until the next
+    /// sweep.
     pub(super) fn forget_sizes(&mut self, led: &LedGroup) {
         let partitions = led.partitions.iter().filter_map(|load| load.partition.try_into().ok());
         for partition in partitions {
@@ -165,10 +168,13 @@ impl Observed {
         }
     }
 
-    /// The group that owns each partition.
+    /// Returns the group that owns each partition.
     pub(super) fn owners(&self, state: &ClusterState) -> Vec<GroupId> {
         let mut owners: Vec<_> =
-            (0..state.partitions).map(|it| state.group_of(PartitionId(it))).collect();
+            (0..state.partitions).map(|id| state.group_of(PartitionId(id))).collect();
+
+        // A target owns the partitions as soon as it has taken them, even before the meta state
+        // records that.
         for (id, handover) in &state.handovers {
             let decided = self.groups.get(&handover.target).map(|target| target.decided);
             if decided == Some(Outcome { id: *id, is_taken: true }) {
@@ -180,13 +186,13 @@ impl Observed {
         owners
     }
 
-    /// Sets the space of a node's volume; returns whether `is_short` changed.
+    /// Sets the space on a node's volume and returns whether `is_short` changed.
     pub(super) fn set_disk(&mut self, node: NodeId, disk: DiskSpace) -> bool {
         let before = self.disks.insert(node, disk).unwrap_or_default();
         before.is_short != disk.is_short
     }
 
-    /// Sets the members of a group; returns false if a later report is known already.
+    /// Sets the members of a group. Returns false if a later report is already known.
     pub(super) fn update_members(
         &mut self,
         group: GroupId,
@@ -198,6 +204,7 @@ impl Observed {
         if known.is_some_and(|known| known.as_of > as_of) {
             return false;
         }
+
         let same =
             known.filter(|known| *known.members == *members).map(|known| known.members.clone());
         let members = same.unwrap_or_else(|| members.into());

@@ -1,4 +1,4 @@
-//! What a node asks of the partitions of its cluster, and how that can fail.
+//! The requests that a node sends to its cluster's partitions, and the ways in which they can fail.
 
 use std::sync::Arc;
 
@@ -10,92 +10,96 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-/// Why a request was not answered with a reply, split by what the caller can do.
+/// The reason why a request got no reply, classified by what the caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Surely not done: another node leads the partition, or nobody does.
+    /// The request was definitely not executed, because another node leads the partition or it has
+    /// no leader.
     #[error("this node does not lead the partition")]
     NotLeader {
-        /// Who does, as far as known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// Surely not done: overload, a cluster that is still forming, or no leader in time.
+    /// The request was definitely not executed, because of overload, because the cluster is still
+    /// forming, or because no leader was found in time.
     #[error("{0}")]
     TryLater(String),
-    /// Surely not done: it needs space, and a disk that the partition is on is nearly full.
-    /// Deleting helps.
+    /// The request was definitely not executed, because it needs space and a disk that stores the
+    /// partition is nearly full. Deleting data helps.
     #[error("{0}")]
     NoSpace(String),
-    /// A write that may or may not take effect: read before sending it again.
+    /// The write may or may not take effect. Read the data before retrying it.
     #[error("{0}")]
     Unknown(String),
-    /// The request itself is wrong; sending it again cannot help.
+    /// The request itself is invalid, so retrying cannot help.
     #[error("{0}")]
     Refused(String),
 }
 
-/// The cluster as this node sees it at one moment.
+/// This node's view of the cluster at one point in time.
 #[derive(Clone, Debug)]
 pub struct Topology {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// The meta state; `None` until this node has heard of it.
+    /// The meta state, or `None` until this node has received it.
     pub cluster: Option<Arc<ClusterState>>,
-    /// How keys are assigned to partitions; there is one partition until the cluster is known.
+    /// The mapping from keys to partitions. It has a single partition until the cluster state is
+    /// known.
     pub partitioner: Partitioner,
-    /// The group that owns each partition. At the end of a hand-over this is ahead of the meta
-    /// state.
+    /// The group that owns each partition. At the end of a handover, this is more current than the
+    /// meta state.
     pub groups: Vec<GroupId>,
-    /// The leading node of each partition, as far as known.
+    /// The node that leads each partition, if known.
     pub leaders: Vec<Option<NodeId>>,
-    /// Whether clients are served, or why not in words for them.
+    /// `Ok` if the cluster serves clients, or otherwise an explanation for the clients.
     pub serving: Result<(), String>,
 }
 
 impl Topology {
-    /// The group that owns `partition`.
+    /// Returns the group that owns `partition`.
     pub fn group_of(&self, partition: PartitionId) -> Option<GroupId> {
         self.groups.get(usize::from(partition.0)).copied()
     }
 
-    /// The number of partitions; 1 until the cluster is known.
+    /// Returns the number of partitions, which is 1 until the cluster state is known.
     pub fn partitions(&self) -> u16 {
         self.partitioner.partitions()
     }
 
-    /// Whether this node leads `partition`.
+    /// Returns whether this node leads `partition`.
     pub fn leads(&self, partition: PartitionId) -> bool {
         self.leader_of(partition) == Some(self.node)
     }
 
-    /// The node that leads `partition`, if one is known.
+    /// Returns the node that leads `partition`, if known.
     pub fn leader_of(&self, partition: PartitionId) -> Option<NodeId> {
         self.leaders.get(usize::from(partition.0)).copied().flatten()
     }
 
-    /// Whether the cluster is known to have reached this feature level.
+    /// Returns whether the cluster is known to have reached the given feature level.
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.allows(level))
     }
 
-    /// The level of the log entries that this node writes.
+    /// Returns the feature level of the log entries that this node writes.
     pub fn level_of_entries(&self) -> FeatureLevel {
         let newest = FeatureLevel::NEWEST_OF_DATA;
         if self.allows(newest) { newest } else { FeatureLevel::OLDEST_SERVED }
     }
 }
 
-/// Operations of one kind on one partition, executed together; there is one reply for each.
+/// Operations of the same kind that are executed together on one partition. Each operation gets one
+/// reply.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operations {
-    /// Applied in order, as a part of one log entry.
+    /// Writes that are applied in order as part of a single log entry.
     Writes(Vec<Write>),
-    /// Executed in order on the state of one moment.
+    /// Reads that are executed in order against the same point-in-time state.
     Reads(Vec<Read>),
 }
 
 impl Operations {
-    /// The number of operations.
+    /// Returns the number of operations.
     pub fn count(&self) -> usize {
         match self {
             Operations::Writes(writes) => writes.len(),
@@ -103,65 +107,66 @@ impl Operations {
         }
     }
 
-    /// Whether they change the partition.
+    /// Returns whether the operations modify the partition.
     pub fn are_writes(&self) -> bool {
         matches!(self, Operations::Writes(_))
     }
 }
 
-/// A read whose reply means nothing. It returns once the replica has all that was committed before.
+/// Returns a read whose reply is meaningless. It completes once the replica has applied everything
+/// that was committed before the read.
 pub fn read_barrier() -> Read {
     Read::Type { key: bytes::Bytes::new() }
 }
 
-/// Which node may execute operations.
+/// The rules for which node may execute operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Whether they are forwarded to the partition's leader if that is another node. Otherwise such
-    /// a request ends in
-    /// [`RequestError::NotLeader`]: at once if the leader is known, else after it has waited briefly for the next one.
+    /// Whether to forward the operations if another node leads the partition. If false, such a
+    /// request fails with [`RequestError::NotLeader`]. It fails immediately if the leader is known,
+    /// and otherwise after waiting briefly for the next leader.
     pub forward: bool,
-    /// Whether reads may be executed by a follower on this node: they return every write that was
-    /// acknowledged longer than [`crate::STALENESS_MAX`] ago, and may lack later ones. If it is not
-    /// sure of that much, the leader is asked.
+    /// Whether a follower on this node may execute reads. Such reads see every write that was
+    /// acknowledged more than [`crate::STALENESS_MAX`] ago, but may miss later writes. If the
+    /// follower cannot guarantee that, the reads go to the leader.
     pub stale_reads: bool,
 }
 
 impl Route {
-    /// The partition's leader, on whichever node it is.
+    /// Routes to the partition's leader, whichever node it is on.
     pub const LEADER: Route = Route { forward: true, stale_reads: false };
-    /// The partition's leader if it is on this node.
+    /// Routes to the partition's leader only if it is on this node.
     pub const LOCAL: Route = Route { forward: false, stale_reads: false };
-    /// A follower on this node if it is fresh enough, else the leader.
+    /// Routes to a follower on this node if it is fresh enough, and to the leader otherwise.
     pub const NEAREST: Route = Route { forward: true, stale_reads: true };
 }
 
-/// Operations on their way to a partition.
+/// Operations that are addressed to one partition.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// The partition that has their keys.
+    /// The partition that holds the operations' keys.
     pub partition: PartitionId,
-    /// What to do there.
+    /// The operations to execute.
     pub operations: Operations,
-    /// Which node may do it.
+    /// The rules for which node may execute the operations.
     pub route: Route,
 }
 
-/// One reply for each operation of a batch, or why there are none.
+/// One reply for each operation in a batch, or the reason why there are no replies.
 ///
-/// After a batch of writes [`RequestError::Unknown`] says that they may still take effect; every
-/// other error says that nothing was done.
+/// For a batch of writes, [`RequestError::Unknown`] means that the writes may still take effect.
+/// Every other error means that nothing was executed.
 pub type BatchResult = Result<Vec<Reply>, RequestError>;
 
-/// Where the result of a batch goes.
+/// The channel that receives the result of a batch.
 pub type ReplySender = oneshot::Sender<BatchResult>;
 
-/// Executes operations of whole partitions, such as scans and the steps of commits. That is a
-/// [`Router`](crate::routing::router::Router); the simulation adds faults to it. Requests on keys
-/// are [jobs](crate::Job) instead.
+/// Executes partition-level operations, such as scans and commit steps. It is implemented by
+/// [`Router`](crate::routing::router::Router), and the simulation adds fault injection on top.
+/// Requests on keys run as [request batches](crate::Job) instead.
 pub trait Requests: Clone + Send + Sync + 'static {
     /// Executes operations on one partition. Reads are linearizable unless `route` allows stale
-    /// ones.
+    /// reads.
     fn run(
         &self,
         partition: PartitionId,
@@ -169,17 +174,17 @@ pub trait Requests: Clone + Send + Sync + 'static {
         route: Route,
     ) -> impl Future<Output = BatchResult> + Send;
 
-    /// Executes batches of different partitions at the same time, and returns their results in the
-    /// same order.
+    /// Executes batches on different partitions concurrently, and returns the results in the order
+    /// of the batches.
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))
     }
 
-    /// What this node knows of the cluster; cheap.
+    /// Returns this node's view of the cluster. This call is cheap.
     fn topology(&self) -> Arc<Topology>;
 
-    /// Applies `writes` at the partition's leader.
+    /// Applies `writes` on the partition's leader.
     fn write(
         &self,
         partition: PartitionId,
@@ -188,7 +193,7 @@ pub trait Requests: Clone + Send + Sync + 'static {
         self.run(partition, Operations::Writes(writes), Route::LEADER)
     }
 
-    /// Executes `reads` at the partition's leader.
+    /// Executes `reads` on the partition's leader.
     fn read(
         &self,
         partition: PartitionId,

@@ -1,9 +1,9 @@
-//! Brings every request to the node that leads its partition, and tells honestly how that ended.
+//! Delivers each request to the node that leads its partition, and reports the exact outcome.
 //!
-//! A request is retried here only while it was surely not done: nobody led, the leader moved on,
-//! the connection was not there. Reads are retried whatever happened. A write that may have been
-//! proposed and whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent
-//! again.
+//! The router retries a write only if it was definitely not executed, for example because there was
+//! no leader, the leadership had moved, or there was no connection. Reads are retried whatever
+//! happened. If a write may have been proposed and its outcome is lost, it fails with
+//! [`RequestError::Unknown`] and is never sent again.
 
 mod follower_reads;
 mod jobs;
@@ -28,12 +28,13 @@ use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{self, Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
 
-/// How long a request may take once a leader has taken it.
+/// The timeout for a request once a leader has accepted it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
-/// How long a read waits for a follower to learn how far the leader is; then the read is forwarded.
+/// How long a read waits for a follower to learn the leader's position before the read is
+/// forwarded.
 const REPLICA_TIME: Duration = Duration::from_millis(500);
 
-/// The way from a protocol to the leader of a partition. Cheap to clone.
+/// Routes requests from the protocol handlers to partition leaders. Cloning is cheap.
 #[derive(Clone)]
 pub struct Router {
     groups: Groups,
@@ -43,15 +44,16 @@ pub struct Router {
     follower_reads: Arc<Mutex<FollowerReads>>,
 }
 
-/// How an attempt to reach a leader has ended.
+/// The outcome of one attempt to reach a leader.
 pub enum Attempt<T = Vec<Reply>> {
-    /// With the result of the request.
+    /// The request finished with this result.
     Done(Result<T, RequestError>),
-    /// Surely not done, for this reason. The leader may be another node.
+    /// The request was definitely not executed, for the given reason. Another node may be the
+    /// leader.
     Retry(String),
 }
 
-/// Whose leader executes a request.
+/// The meta group or partition whose leader executes a request.
 #[derive(Clone, Copy, derive_more::Display)]
 enum Destination {
     #[display("the meta group")]
@@ -60,23 +62,23 @@ enum Destination {
     Partition(PartitionId),
 }
 
-/// A request on its way to another node.
+/// A request that is encoded for sending to another node.
 struct Encoded {
     to: Destination,
     run: Run,
-    /// Whether executing it twice does no harm.
+    /// Whether the request can safely be executed twice.
     is_idempotent: bool,
 }
 
-/// A request that a leader executes, here or on another node.
+/// A request that a leader executes, either on this node or on another.
 trait Execute: Clone + Send + Sync + 'static {
-    /// Whether executing it twice does no harm.
+    /// Returns whether the request can safely be executed twice.
     fn is_idempotent(&self) -> bool;
 
-    /// As it is sent to another node.
+    /// Encodes the request for sending to another node.
     fn encode(&self) -> Run;
 
-    /// Executes it if this node leads the group.
+    /// Executes the request if this node leads the group.
     fn execute(self, groups: &Groups, to: Destination) -> impl Future<Output = BatchResult> + Send;
 }
 
@@ -103,7 +105,8 @@ impl Execute for Operations {
     }
 }
 
-/// A change of the meta state: proposing it again is refused or changes nothing.
+/// A meta state change is idempotent, because proposing it again is either rejected or has no
+/// effect.
 impl Execute for Change {
     fn is_idempotent(&self) -> bool {
         true
@@ -141,7 +144,7 @@ impl Requests for Router {
 }
 
 impl Router {
-    /// A router beside the groups of `cluster_view`'s node.
+    /// Creates a router for the node that `groups` and `cluster_view` belong to.
     pub fn new(
         groups: Groups,
         cluster_view: Arc<ClusterView>,
@@ -151,19 +154,20 @@ impl Router {
         Router { groups, cluster_view, peers, clock, follower_reads: Arc::default() }
     }
 
-    /// Brings a change of the meta state to the meta group's leader.
+    /// Sends a meta state change to the meta group's leader.
     ///
     /// # Errors
-    /// [`RequestError::Refused`] with the reason; everything else is worth another try.
+    /// Returns [`RequestError::Refused`] with the reason if the change is rejected. All other
+    /// errors are worth retrying.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
         self.execute(Destination::Meta, change, Route::LEADER).await.map(|_| ())
     }
 
-    /// The transactions of the partitions that this node leads, as far as it has applied them.
+    /// Returns the transactions in the applied state of each partition that this node leads.
     pub(crate) fn transactions(&self) -> Vec<(PartitionId, TransactionTable)> {
         let topology = self.cluster_view.topology();
-        let led = (0..topology.partitions()).map(PartitionId).filter(|it| topology.leads(*it));
-        led.filter_map(|it| Some((it, self.groups.partitions.transactions(it)?))).collect()
+        let led = (0..topology.partitions()).map(PartitionId).filter(|id| topology.leads(*id));
+        led.filter_map(|id| Some((id, self.groups.partitions.transactions(id)?))).collect()
     }
 
     fn leader_of(&self, destination: Destination) -> Option<NodeId> {
@@ -173,8 +177,8 @@ impl Router {
         }
     }
 
-    /// Brings a request to the leader of its group, and looks for another one while it was surely
-    /// not executed.
+    /// Sends a request to its group's leader, and keeps looking for another leader as long as the
+    /// request has definitely not been executed.
     async fn execute(&self, to: Destination, request: impl Execute, route: Route) -> BatchResult {
         let mut search = LeaderSearch::new(self, route.forward);
         loop {
@@ -194,6 +198,7 @@ impl Router {
                 }
                 None => Attempt::Retry("no leader is known".into()),
             };
+
             match attempt {
                 Attempt::Done(result) => return result,
                 Attempt::Retry(reason) => {
@@ -211,20 +216,22 @@ impl Router {
             .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
     }
 
-    /// A leader that has frozen answers nothing, so a read leaves it as soon as there is another
-    /// one. A write has to wait: only that leader knows what became of it.
+    /// Forwards a request to `leader`. A frozen leader never responds, so a read abandons it as
+    /// soon as there is a new leader. A write has to keep waiting, because only the original leader
+    /// knows its outcome.
     async fn forward(&self, leader: NodeId, request: Encoded) -> Attempt {
         let to = request.to;
         let is_read = request.is_idempotent && matches!(to, Destination::Partition(_));
         let is_replaced = async {
             loop {
                 let changed = self.cluster_view.topology_changed();
-                if self.leader_of(to).is_some_and(|now| now != leader) {
+                if self.leader_of(to).is_some_and(|current| current != leader) {
                     break;
                 }
                 changed.await;
             }
         };
+
         tokio::select! {
             biased;
             attempt = self.on_peer(leader, request) => attempt,
@@ -238,21 +245,24 @@ impl Router {
             Destination::Meta => GroupId::META,
             Destination::Partition(partition) => partition.first_group(),
         };
+
         let (answer, outcome) = oneshot::channel();
         let retry =
             |why| Attempt::Retry(format!("node {} {why}", self.cluster_view.name_of(leader)));
         if self.peers.forward(leader, Forwarded { group, run, answer }).is_err() {
             return retry("takes no more requests");
         }
+
         let outcome = match within(&*self.clock, OUTCOME_TIME, outcome).await {
             Some(Ok(Ok(outcome))) => outcome,
-            // A request whose answer was dropped never left its queue.
+            // If the reply channel was dropped, the request never left its queue.
             Some(Err(_) | Ok(Err(Lost::NotSent))) => return retry("cannot be reached"),
             Some(Ok(Err(Lost::Sent))) => {
                 return broken(is_idempotent, "the connection to the leader broke");
             }
             None => return broken(is_idempotent, TOO_LATE),
         };
+
         self.settle(forward::result_of(outcome).unwrap_or_else(|error| {
             Err(lost(is_idempotent, &format!("the reply is malformed: {error}")))
         }))
@@ -273,7 +283,8 @@ impl Router {
 
 const TOO_LATE: &str = "no majority confirmed it within 10 s";
 
-/// What becomes of an attempt that may have been executed.
+/// Returns the outcome of an attempt that may have been executed: a retry if that is safe, and an
+/// error otherwise.
 fn broken(is_idempotent: bool, reason: &str) -> Attempt {
     if is_idempotent || is_active(Bug::RetryWrites) {
         Attempt::Retry(reason.to_owned())

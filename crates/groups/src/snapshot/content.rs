@@ -1,4 +1,4 @@
-//! Which partitions a snapshot has.
+//! Determines which partitions a snapshot contains.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use flin_data::keys::{
 use flin_storage::engine::{KeyRange, Reader, Result, contains};
 use flin_storage::ids::{GroupId, PartitionId};
 
-/// The partitions of a staged snapshot, each with how far it has got.
+/// The partitions in a staged snapshot, each with its version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotContent {
     pub(crate) partitions: BTreeMap<PartitionId, PartitionVersion>,
 }
 
-/// The ranges that a snapshot of `group` in this `state` consists of, in their order. A frozen
-/// partition that the target has taken over on this node is left out: the source never needs it
-/// again.
+/// Returns, in order, the key ranges that make up a snapshot of `group` in this `state`. A frozen
+/// partition that the target has taken over on this node is omitted, because the source will never
+/// need it again.
 pub(super) fn ranges(
     reader: &dyn Reader,
     group: GroupId,
@@ -35,12 +35,12 @@ pub(super) fn ranges(
     Ok(partitions.into_iter().map(partition_range).chain([group_range(group)]).collect())
 }
 
-/// Finds out the content of a snapshot while its rows arrive.
+/// Determines the content of a snapshot as its rows arrive.
 pub(super) struct ContentReader {
     group: GroupId,
     own_range: KeyRange,
     state: Option<Bytes>,
-    /// Each partition with the key of its record, and that record.
+    /// Each partition seen so far, with the key of its record and the record itself.
     records: Vec<(PartitionId, Bytes, Option<Bytes>)>,
 }
 
@@ -49,7 +49,7 @@ impl ContentReader {
         ContentReader { group, own_range: group_range(group), state: None, records: Vec::new() }
     }
 
-    /// Adds the next row. Returns false if no snapshot of the group has such a key.
+    /// Adds the next row. Returns false if the key cannot occur in a snapshot of this group.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
         let Some(partition) = partition_of_row(key) else {
             if key == group_key(self.group) {
@@ -57,6 +57,7 @@ impl ContentReader {
             }
             return contains(&self.own_range, key);
         };
+
         if self.records.last().is_none_or(|(last, ..)| *last != partition) {
             self.records.push((partition, PartitionState::key(partition), None));
         }
@@ -66,8 +67,8 @@ impl ContentReader {
         true
     }
 
-    /// `None` if the rows are of partitions that the group's record does not list, or if a record
-    /// cannot be read.
+    /// Returns the content, or `None` if a record cannot be decoded or any rows belong to a
+    /// partition that the group's record does not list.
     pub(super) fn finish(self) -> Option<SnapshotContent> {
         let state = self.state.map(GroupState::decode).transpose().ok()?;
         let version = |(partition, _, record): (PartitionId, Bytes, Option<Bytes>)| {
@@ -75,7 +76,8 @@ impl ContentReader {
             let is_listed =
                 state.as_ref().map_or(is_first, |state| state.ownership.lists(partition));
             let record = record.map(PartitionState::decode).transpose().ok()?;
-            is_listed.then(|| (partition, record.map(|it| it.version()).unwrap_or_default()))
+            is_listed
+                .then(|| (partition, record.map(|decoded| decoded.version()).unwrap_or_default()))
         };
         let partitions = self.records.into_iter().map(version).collect::<Option<_>>()?;
         Some(SnapshotContent { partitions })

@@ -1,5 +1,5 @@
-//! The receiver's end of a transfer: writes the snapshot to a staging area of the engine. It can
-//! only be installed when it is complete, checked and durable.
+//! The receiving side of a transfer, which writes the snapshot to a staging area in the engine. The
+//! snapshot can be installed only once it is complete, verified and durable.
 
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::snapshot_frame::Frame;
@@ -14,30 +14,30 @@ use super::read::Checksum;
 use super::transfer::TransferId;
 use crate::raft::wire::unwire;
 
-/// Why a snapshot could not be staged.
+/// The reason why a snapshot could not be staged.
 #[derive(Debug, thiserror::Error)]
 pub enum StageError {
     /// The first frame was not a head.
     #[error("a snapshot begins with its head")]
     NoHead,
-    /// The snapshot is of a later version.
+    /// The snapshot uses a newer format than this node supports.
     #[error("snapshot format {0} is not known here, only up to {FORMAT}; upgrade this node first")]
     Format(u32),
-    /// The head had no raft message of a snapshot.
+    /// The head did not contain a Raft snapshot message.
     #[error("the head carries no snapshot message")]
     NoMessage,
-    /// A frame was missing, or came twice.
+    /// A frame was missing or arrived twice.
     #[error("frame {found} came where frame {wanted} was expected")]
     OutOfOrder {
-        /// The number of the next frame.
+        /// The sequence number that was expected.
         wanted: u64,
-        /// The number of the one that came.
+        /// The sequence number that arrived.
         found: u64,
     },
-    /// A frame of a kind that is not allowed here, or with unequal numbers of keys and values.
+    /// A frame had an unexpected type, or different numbers of keys and values.
     #[error("a malformed snapshot frame")]
     Malformed,
-    /// A key of another group.
+    /// A key belongs to another group.
     #[error("a key outside the group")]
     Foreign,
     /// The number of pairs or the checksum is wrong.
@@ -48,33 +48,34 @@ pub enum StageError {
     Engine(#[from] EngineError),
 }
 
-/// Identifies a transfer, whichever connection it comes over.
+/// The identity of a transfer, which stays the same across connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferIdentity {
-    /// The number that the sender has given it.
+    /// The id that the sender assigned to the transfer.
     pub transfer: TransferId,
     /// The sending node.
     pub sender: NodeId,
-    /// The message that raft gets in the end. It has the group, and the index of the state.
+    /// The message that is passed to Raft at the end. It contains the group and the log index of
+    /// the state.
     pub message: Message,
 }
 
-/// What a sender says at the beginning of a connection.
+/// The information that a sender provides at the start of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handshake {
-    /// The transfer of this connection.
+    /// The transfer that this connection carries.
     pub identity: TransferIdentity,
-    /// Whether the transfer began on another connection, so that the receiver must have its
-    /// beginning.
+    /// Whether the transfer began on another connection, in which case the receiver must already
+    /// have its first part.
     pub resumed: bool,
-    /// About what the snapshot takes on a disk; 0 if the sender does not say.
+    /// The approximate size of the snapshot on disk, or 0 if the sender does not report it.
     pub disk_bytes: u64,
 }
 
 /// Reads the first frame of a connection from `sender`.
 ///
 /// # Errors
-/// [`StageError`] if it is not a head, or this version cannot read it.
+/// Returns a [`StageError`] if the frame is not a head or this version cannot read it.
 pub fn read_handshake(
     sender: NodeId,
     first: Option<SnapshotFrame>,
@@ -92,7 +93,7 @@ pub fn read_handshake(
     Ok(Handshake { identity, resumed: head.resumed, disk_bytes: head.disk_bytes })
 }
 
-/// A transfer that is not complete. If it is dropped, nothing of it can be installed.
+/// An incomplete transfer. If it is dropped, none of its data can be installed.
 pub struct Incoming {
     identity: TransferIdentity,
     content: ContentReader,
@@ -101,19 +102,19 @@ pub struct Incoming {
     taken: u64,
 }
 
-/// A transfer after one more frame.
+/// The state of a transfer after a frame has been staged.
 pub enum TransferProgress {
-    /// More frames have to come.
+    /// More frames are expected.
     More(Incoming),
-    /// It is complete and durable in the staging area.
+    /// The snapshot is complete and durable in the staging area.
     Complete(TransferIdentity, SnapshotContent),
 }
 
 impl Incoming {
-    /// Begins to stage a transfer, and discards what was staged of its group before.
+    /// Starts staging a transfer, discarding anything that was previously staged for its group.
     ///
     /// # Errors
-    /// That of the engine.
+    /// Fails if the engine fails.
     pub fn begin(engine: &dyn Engine, identity: TransferIdentity) -> Result<Incoming, StageError> {
         let group = identity.message.group;
         let content = ContentReader::new(group);
@@ -121,12 +122,13 @@ impl Incoming {
         Ok(Incoming { identity, content, stage, checksum: Checksum::default(), taken: 0 })
     }
 
-    /// Which transfer this is.
+    /// Returns the identity of the transfer.
     pub fn identity(&self) -> &TransferIdentity {
         &self.identity
     }
 
-    /// The number of staged frames, without the head. The sender continues with the next one.
+    /// Returns the number of staged frames, excluding the head. The sender continues with the next
+    /// frame.
     pub fn taken(&self) -> u64 {
         self.taken
     }
@@ -134,7 +136,7 @@ impl Incoming {
     /// Stages the next frame.
     ///
     /// # Errors
-    /// [`StageError`]; nothing of the transfer can be installed then.
+    /// Returns a [`StageError`], after which none of the transfer can be installed.
     pub fn take(mut self, frame: SnapshotFrame) -> Result<TransferProgress, StageError> {
         let wanted = self.taken + 1;
         if frame.sequence != wanted {
@@ -164,15 +166,15 @@ impl Incoming {
     }
 }
 
-/// Deletes what is staged of a transfer: an abandoned one, or one about which raft has decided.
+/// Deletes the staged data of a transfer that was abandoned or that Raft has accepted or rejected.
 ///
 /// # Errors
-/// That of the engine.
+/// Fails if the engine fails.
 pub fn discard(engine: &dyn Engine, group: GroupId) -> Result<(), StageError> {
     Ok(engine.discard_stage(&stage_name(group))?)
 }
 
-/// The name of the staging area for a group's snapshot.
+/// Returns the name of the staging area for a group's snapshot.
 pub(crate) fn stage_name(group: GroupId) -> String {
     format!("group-{group}")
 }
@@ -190,7 +192,7 @@ mod tests {
         TransferIdentity { transfer: TransferId(7), sender: NodeId(1), message: message(0) }
     }
 
-    /// Takes frames for as long as the transfer is not complete.
+    /// Stages frames until the transfer is complete or the frames run out.
     fn take_all(
         mut incoming: Incoming,
         frames: &[SnapshotFrame],
@@ -217,10 +219,12 @@ mod tests {
             panic!("half of it")
         };
         assert_eq!((half.taken(), half.identity()), (2, &identity()));
+
         let Ok(TransferProgress::Complete(whole, _)) = take_all(half, &frames[3..]) else {
             panic!("all of it")
         };
         assert_eq!(whole, identity());
+
         install(&engine).unwrap();
         for i in 0..4 {
             assert_eq!(engine.get(&key(i)).unwrap().map(|value| value.len()), Some(256 << 10));
@@ -283,8 +287,8 @@ mod tests {
     #[test]
     fn connection_says_which_transfer_it_carries() {
         let mut head = frames(1).remove(0);
-        let Some(Frame::Head(said)) = &mut head.frame else { panic!("a head") };
-        (said.transfer, said.resumed) = (7, true);
+        let Some(Frame::Head(fields)) = &mut head.frame else { panic!("a head") };
+        (fields.transfer, fields.resumed) = (7, true);
         let opening = read_handshake(NodeId(1), Some(head)).unwrap();
         assert_eq!(opening, Handshake { identity: identity(), resumed: true, disk_bytes: 0 });
         assert!(matches!(read_handshake(NodeId(1), None), Err(StageError::NoHead)));

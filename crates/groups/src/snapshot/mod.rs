@@ -1,22 +1,22 @@
-//! Sends the state of a group to a follower whose missing log entries are compacted already.
+//! Sends a group's state to a follower whose missing log entries have already been compacted.
 //!
 //! The sender reads the state from one consistent view of its engine and splits it into frames, so
-//! the raft index in the first frame fits the content ([`read`]). The receiver writes the frames to
-//! a staging area of its engine, and checks their number and checksum. Only when everything is
-//! there and durable does raft get the message, and decide whether to install the snapshot
+//! the Raft index in the first frame matches the content ([`read`]). The receiver writes the frames
+//! to a staging area in its engine and verifies their count and checksum. Raft receives the message
+//! and decides whether to install the snapshot only once all the data has arrived and is durable
 //! ([`incoming`]).
 //!
-//! The leader's worker [begins and ends](crate::raft::transfers) each [`Transfer`], and the
-//! follower's [installer](crate::installer) puts the staged state in place of the old one.
+//! The leader's worker [starts and ends](crate::raft::transfers) each [`Transfer`], and the
+//! follower's [installer](crate::installer) replaces the old state with the staged one.
 //!
-//! A state may be large and a connection may break, so a transfer can be resumed over another
-//! connection. Frames are numbered. The receiver acknowledges how many it has; the sender keeps the
-//! frames after that, within a limit, and continues with the first one that the receiver does not
-//! have ([`outgoing`], [`incoming`]). Both keep this in memory only: after a restart of either a
-//! transfer starts again.
+//! The state can be large and connections can break, so a transfer can be resumed over another
+//! connection. Frames are numbered, and the receiver acknowledges how many it has received. The
+//! sender keeps the unacknowledged frames, up to a limit, and resumes at the first frame that the
+//! receiver is missing ([`outgoing`], [`incoming`]). Both sides keep this state in memory only, so
+//! the transfer starts over if either of them restarts.
 //!
-//! A receiver that is slower than a minimum rate times out ([`progress_timeout`]), since the
-//! sender's view of the engine keeps old files on its disk.
+//! A receiver that falls below a minimum rate times out ([`progress_timeout`]), because the
+//! sender's view of the engine keeps old files on the sender's disk.
 //!
 //! ```text
 //! sender                                       receiver
@@ -50,13 +50,14 @@ pub use read::{FrameEncoder, ReadError, pair_bytes, read_frames};
 pub use size::{discardable_bytes, has_discarded};
 pub use transfer::{MeterReading, Transfer, TransferId, TransferMeter};
 
-/// The newest version of the frames. A receiver reads it and every older one; a sender uses it from
-/// its [feature level](flin_storage::feature_level) on.
+/// The newest version of the frame format. A receiver can read this version and all older ones. A
+/// sender uses it once the cluster has reached the corresponding [feature
+/// level](flin_storage::feature_level).
 pub const FORMAT: u32 = 1;
 
 #[cfg(test)]
 mod tests {
-    //! Messages and frames for the tests of both ends.
+    //! Messages and frames shared by the sender and receiver tests.
 
     use bytes::Bytes;
     use flin_data::keys::partition_range;
@@ -70,15 +71,15 @@ mod tests {
     pub(super) const GROUP: GroupId = GroupId(3);
     pub(super) const PARTITION: PartitionId = PartitionId(2);
 
-    /// A message that announces a snapshot; `mark` tells it from others.
+    /// Returns a message that announces a snapshot. `mark` distinguishes it from other messages.
     pub(super) fn message(mark: u8) -> Message {
-        // The version of the envelope and raft's number for the kind.
+        // The first two bytes are the envelope version and Raft's message type.
         let bytes = Bytes::copy_from_slice(&[1, 7, mark]);
         Message { group: GROUP, from: ReplicaId(1), to: ReplicaId(2), bytes }
     }
 
-    /// The frames of a state of `count` values, each of which fills a frame: the head, one per
-    /// value, one with no pairs, and the end.
+    /// Returns the frames for a state with `count` values that each fill a frame: the head, one
+    /// frame per value, one frame without pairs, and the end.
     pub(super) fn frames(count: u8) -> Vec<SnapshotFrame> {
         let value = vec![b'x'; 256 << 10];
         let (mut framing, head) = FrameEncoder::begin(message(0), 0);
@@ -90,7 +91,7 @@ mod tests {
         frames
     }
 
-    /// A key of the group.
+    /// Returns a key that belongs to the group.
     pub(super) fn key(i: u8) -> Vec<u8> {
         let (mut key, _) = partition_range(PARTITION);
         key.push(i);

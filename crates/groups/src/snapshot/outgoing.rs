@@ -1,4 +1,4 @@
-//! The sender's end of a transfer: keeps the frames that may have to be sent again.
+//! The sending side of a transfer, which keeps the frames that may have to be resent.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use flin_proto::peer::{SnapshotFrame, SnapshotHead};
 use super::read::pair_bytes;
 use super::transfer::TransferId;
 
-/// The memory of a pair besides its bytes: two `Bytes`.
+/// The memory that a pair uses in addition to its contents: two `Bytes` handles.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-/// The receiver has acknowledged frames that were not sent, or fewer than before.
+/// The receiver acknowledged frames that were never sent, or fewer frames than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the receiver says it has {taken} frames; {known} were acknowledged and {sent} sent")]
 pub struct InvalidAcknowledgement {
@@ -20,57 +20,57 @@ pub struct InvalidAcknowledgement {
     sent: u64,
 }
 
-/// A transfer whose snapshot is neither installed nor refused yet. Each connection begins with
+/// A transfer whose snapshot has not been installed or rejected yet. Each connection begins with
 /// [`Outgoing::open`].
 #[derive(Default)]
 pub struct Outgoing {
     head: SnapshotHead,
-    /// The frames that are not acknowledged, in order: those that were sent, then those that were
-    /// not.
+    /// The unacknowledged frames in order: first the sent ones, then the unsent ones.
     kept: VecDeque<SnapshotFrame>,
     kept_bytes: usize,
     kept_bytes_max: usize,
     /// The number of acknowledged frames.
     taken: u64,
-    /// The number of frames that were sent, over all connections.
+    /// The number of frames that have been sent, across all connections.
     sent: u64,
-    /// The last frame that was sent on this connection; `None` before the receiver's first answer
-    /// on it.
+    /// The sequence number of the last frame sent on this connection, or `None` until the receiver
+    /// first responds on it.
     at: Option<u64>,
-    /// Whether the receiver has ever answered.
+    /// Whether the receiver has ever responded.
     begun: bool,
-    /// Whether the last frame was pushed.
+    /// Whether the final frame has been pushed.
     ended: bool,
 }
 
 impl Outgoing {
-    /// A transfer that begins with `head`, and keeps frames of at most `kept_bytes_max` in memory
-    /// and one more. `None` if `head` is another kind of frame.
+    /// Creates a transfer that begins with `head`. It buffers up to `kept_bytes_max` bytes of
+    /// frames, plus one more frame. Returns `None` if `head` is not a head frame.
     pub fn new(id: TransferId, head: SnapshotFrame, kept_bytes_max: usize) -> Option<Self> {
         let Some(Frame::Head(head)) = head.frame else { return None };
         let head = SnapshotHead { transfer: id.0, ..head };
         Some(Outgoing { head, kept_bytes_max, ..Outgoing::default() })
     }
 
-    /// Begins a new connection, and returns its first frame. The next one is sent after the
-    /// receiver has answered how many it has.
+    /// Starts a new connection and returns its first frame. The next frame is sent only after the
+    /// receiver has reported how many frames it has.
     pub fn open(&mut self) -> SnapshotFrame {
         self.at = None;
         let head = SnapshotHead { resumed: self.begun, ..self.head.clone() };
         SnapshotFrame { frame: Some(Frame::Head(head)), sequence: 0 }
     }
 
-    /// Whether the receiver knows the transfer, so that it can be resumed over another connection.
+    /// Returns whether the receiver knows about the transfer, which means that it can be resumed
+    /// over another connection.
     pub fn has_begun(&self) -> bool {
         self.begun
     }
 
-    /// Whether there is memory for another frame.
+    /// Returns whether the buffer has space for another frame.
     pub fn has_room(&self) -> bool {
         self.kept_bytes < self.kept_bytes_max && !self.ended
     }
 
-    /// Adds the next frame. It is kept until it is acknowledged.
+    /// Adds the next frame, which is kept until it is acknowledged.
     pub fn push(&mut self, frame: SnapshotFrame) {
         assert_eq!(frame.sequence, self.taken + self.kept.len() as u64 + 1, "frames come in order");
         self.ended = matches!(frame.frame, Some(Frame::End(_)));
@@ -78,13 +78,14 @@ impl Outgoing {
         self.kept.push_back(frame);
     }
 
-    /// The next frame to send on this connection, if there is one.
+    /// Returns the next frame to send on this connection, if there is one.
     pub fn next(&self) -> Option<&SnapshotFrame> {
         let behind = usize::try_from(self.at? - self.taken).ok()?;
         self.kept.get(behind)
     }
 
-    /// Returns the next frame to send, and how many of its bytes are sent for the first time.
+    /// Returns the next frame to send, and the number of its bytes that are being sent for the
+    /// first time.
     pub fn send(&mut self) -> Option<(SnapshotFrame, u64)> {
         let frame = self.next()?.clone();
         let at = self.at.as_mut()?;
@@ -95,18 +96,21 @@ impl Outgoing {
         Some((frame, bytes))
     }
 
-    /// The receiver has `taken` frames. Drops them, and returns the bytes that were acknowledged
-    /// for the first time. The first answer on a connection determines which frame is sent next.
+    /// Records that the receiver has `taken` frames, drops those frames, and returns the number of
+    /// newly acknowledged bytes. The first acknowledgement on a connection determines which frame
+    /// is sent next.
     ///
     /// # Errors
-    /// [`InvalidAcknowledgement`]; nothing is changed then.
+    /// Returns [`InvalidAcknowledgement`] without changing anything if `taken` is out of range.
     pub fn acknowledge(&mut self, taken: u64) -> Result<u64, InvalidAcknowledgement> {
         let sent = self.at.unwrap_or(self.sent);
         if taken < self.taken || taken > sent {
             return Err(InvalidAcknowledgement { taken, known: self.taken, sent });
         }
+
         self.begun = true;
         self.at.get_or_insert(taken);
+
         let mut bytes = 0;
         while self.taken < taken {
             let frame = self.kept.pop_front().expect("every frame that was sent is kept");
@@ -117,23 +121,23 @@ impl Outgoing {
         Ok(bytes)
     }
 
-    /// The number of acknowledged frames.
+    /// Returns the number of acknowledged frames.
     pub fn taken(&self) -> u64 {
         self.taken
     }
 
-    /// Whether the receiver has to answer before anything else can happen: how many frames it has,
-    /// or, after the last one, whether the snapshot was installed.
+    /// Returns whether the sender is waiting for the receiver to respond, either with the number of
+    /// frames that it has or, after the final frame, with whether the snapshot was installed.
     pub fn awaits_answer(&self) -> bool {
         self.at.is_none_or(|at| at > self.taken) || self.is_all_taken()
     }
 
-    /// Whether all frames are acknowledged.
+    /// Returns whether all frames have been acknowledged.
     pub fn is_all_taken(&self) -> bool {
         self.ended && self.kept.is_empty()
     }
 
-    /// Whether all frames were sent.
+    /// Returns whether all frames have been sent.
     pub fn is_all_sent(&self) -> bool {
         self.ended && self.at.is_some() && self.next().is_none()
     }
@@ -154,7 +158,8 @@ mod tests {
 
     const FRAME: u64 = 256 << 10;
 
-    /// A transfer with memory for `count` full frames, and the frames after the head.
+    /// Returns a transfer with enough buffer space for `count` full frames, and the frames that
+    /// follow the head.
     fn outgoing(count: u8) -> (Outgoing, Vec<SnapshotFrame>) {
         let mut frames = frames(count);
         let head = frames.remove(0);
@@ -169,7 +174,7 @@ mod tests {
         head.resumed
     }
 
-    /// Sends all frames that can be sent, and returns their numbers.
+    /// Sends all frames that can be sent and returns their sequence numbers.
     fn send_all(outgoing: &mut Outgoing) -> Vec<u64> {
         std::iter::from_fn(|| outgoing.send().map(|(frame, _)| frame.sequence)).collect()
     }
@@ -180,13 +185,15 @@ mod tests {
         assert!(!resumed(&outgoing.open()));
         frames.into_iter().for_each(|frame| outgoing.push(frame));
         assert!(outgoing.send().is_none() && outgoing.awaits_answer());
+
         outgoing.acknowledge(0).unwrap();
         assert!(!outgoing.awaits_answer());
         assert_eq!(send_all(&mut outgoing), [1, 2, 3, 4]);
         assert!(outgoing.is_all_sent() && outgoing.awaits_answer());
+
         outgoing.acknowledge(3).unwrap();
         assert!(!outgoing.is_all_taken());
-        // Only the decision about the snapshot is missing.
+        // Only the decision about the snapshot is still outstanding.
         outgoing.acknowledge(4).unwrap();
         assert!(outgoing.is_all_taken() && outgoing.awaits_answer());
     }
@@ -199,7 +206,9 @@ mod tests {
         outgoing.acknowledge(0).unwrap();
         assert_eq!(send_all(&mut outgoing), [1, 2, 3, 4, 5, 6]);
         outgoing.acknowledge(2).unwrap();
-        // The receiver had taken one more, whose acknowledgement was lost with the connection.
+
+        // The receiver had staged one more frame, but its acknowledgement was lost with the
+        // connection.
         assert!(resumed(&outgoing.open()));
         assert!(outgoing.send().is_none());
         assert_eq!(outgoing.acknowledge(3), Ok(FRAME + key_bytes()));
@@ -239,16 +248,19 @@ mod tests {
         let mut outgoing = Outgoing::new(TransferId(7), head, max).unwrap();
         outgoing.open();
         outgoing.acknowledge(0).unwrap();
+
         let mut pushed = 0;
         while outgoing.has_room() {
             outgoing.push(frames.next().unwrap());
             pushed += 1;
         }
         assert_eq!(pushed, 4);
+
         send_all(&mut outgoing);
         outgoing.acknowledge(1).unwrap();
         assert!(outgoing.has_room());
-        // A frame above the limit is allowed if it is the only one.
+
+        // A frame that exceeds the limit is allowed if it is the only one.
         let (mut small, frames) = self::outgoing(1);
         small.kept_bytes_max = 1;
         assert!(small.has_room());
@@ -262,6 +274,7 @@ mod tests {
         frames.into_iter().for_each(|frame| outgoing.push(frame));
         outgoing.open();
         assert!(outgoing.acknowledge(1).is_err());
+
         outgoing.acknowledge(0).unwrap();
         outgoing.send();
         outgoing.send();
@@ -271,7 +284,8 @@ mod tests {
             outgoing.acknowledge(1),
             Err(InvalidAcknowledgement { taken: 1, known: 2, sent: 2 })
         );
-        // So is one of fewer frames than before.
+
+        // Acknowledging fewer frames than before is also rejected on a new connection.
         outgoing.open();
         assert!(outgoing.acknowledge(1).is_err());
     }

@@ -1,15 +1,15 @@
-//! A timeout for transfers of any size: it requires progress at a minimum rate.
+//! A timeout that suits transfers of any size, because it requires progress at a minimum rate.
 //!
-//! A plain timeout would have to fit the largest transfer, and one that starts again with every
-//! byte never ends for a receiver that takes a little now and then; it could block its sender's
-//! resources for ever. So this is a budget of time, as in a token bucket. It begins with `stall`.
-//! Every byte that is sent adds the time which that byte takes at the minimum rate, and waiting for
-//! the receiver uses the budget up. Time that the sender needs for itself, because of a rate limit
-//! or a slow disk, does not count.
+//! A fixed timeout would have to fit the largest transfer. A timeout that restarts with every byte
+//! would never expire for a receiver that accepts a little data now and then, so that receiver
+//! could tie up the sender's resources forever. This timeout is a time budget instead, similar to a
+//! token bucket. The budget starts at `stall`. Every byte sent adds the time that the byte takes at
+//! the minimum rate, and waiting for the receiver consumes the budget. Delays on the sender's side,
+//! caused by a rate limit or a slow disk, do not count.
 //!
-//! So a transfer waits for at most `stall + bytes / minimum rate` in total. A fast receiver saves
-//! up nothing beyond the time for what is in flight: if it stops, it times out as soon as any
-//! other.
+//! A transfer therefore waits for at most `stall + bytes / minimum rate` in total. A fast receiver
+//! cannot accumulate credit beyond the time for the data in flight, so if it stalls, it times out
+//! as quickly as any other receiver.
 
 use std::time::Duration;
 
@@ -18,42 +18,43 @@ use std::time::Duration;
 pub struct ProgressTimeout {
     stall: Duration,
     min_bytes_per_second: u64,
-    /// The budget that is left.
+    /// The remaining budget.
     left: Duration,
     unacknowledged_bytes: u64,
 }
 
 impl ProgressTimeout {
-    /// A receiver times out after it has taken nothing for `stall`, or less than the minimum rate
-    /// for about as long.
+    /// Creates a timeout that expires once the receiver has accepted nothing for `stall`, or has
+    /// stayed below the minimum rate for about as long.
     pub fn new(stall: Duration, min_bytes_per_second: u64) -> Self {
         let min_bytes_per_second = min_bytes_per_second.max(1);
         ProgressTimeout { stall, min_bytes_per_second, left: stall, unacknowledged_bytes: 0 }
     }
 
-    /// Bytes were sent for the first time. Not to be called for bytes that are sent again.
+    /// Records that `bytes` were sent for the first time. Must not be called for resent bytes.
     pub fn sent(&mut self, bytes: u64) {
         self.unacknowledged_bytes += bytes;
         self.left += self.budget_for(bytes);
     }
 
-    /// The receiver has acknowledged bytes.
+    /// Records that the receiver has acknowledged `bytes`.
     pub fn acknowledged(&mut self, bytes: u64) {
         self.unacknowledged_bytes = self.unacknowledged_bytes.saturating_sub(bytes);
         self.left = self.left.min(self.stall + self.budget_for(self.unacknowledged_bytes));
     }
 
-    /// The sender has waited for the receiver.
+    /// Records `time` that the sender spent waiting for the receiver.
     pub fn waited(&mut self, time: Duration) {
         self.left = self.left.saturating_sub(time);
     }
 
-    /// The time until the receiver times out if nothing happens; zero once it has.
+    /// Returns the time until the receiver times out if nothing else happens, or zero if it has
+    /// already timed out.
     pub fn left(&self) -> Duration {
         self.left
     }
 
-    /// The time that `bytes` take at the minimum rate.
+    /// Returns the time that it takes to send `bytes` at the minimum rate.
     fn budget_for(&self, bytes: u64) -> Duration {
         Duration::from_secs_f64(bytes as f64 / self.min_bytes_per_second as f64)
     }
@@ -66,8 +67,8 @@ mod tests {
     const STALL: Duration = Duration::from_secs(30);
     const MIN_RATE: u64 = 1_000;
 
-    /// When a receiver times out that takes 100 bytes every `every_ms` of 4,000 in flight; `None`
-    /// if not within an hour.
+    /// Returns the time until a receiver times out if it acknowledges 100 bytes every `every_ms`
+    /// while 4,000 bytes are in flight. Returns `None` if it does not time out within an hour.
     fn timeout_of(every_ms: u64) -> Option<Duration> {
         let mut progress_timeout = ProgressTimeout::new(STALL, MIN_RATE);
         progress_timeout.sent(4_000);
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn receiver_below_the_minimum_rate_times_out_and_one_at_that_rate_does_not() {
-        // 50 bytes a second, and 1,000.
+        // The first two receivers accept 50 and 1,000 bytes per second.
         let slow = timeout_of(2_000).expect("it times out");
         assert!(slow < Duration::from_secs(40), "{slow:?}");
         assert_eq!(timeout_of(100), None);

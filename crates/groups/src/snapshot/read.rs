@@ -1,4 +1,4 @@
-//! Reads the state of a group from the engine and encodes it as frames.
+//! Reads a group's state from the engine and encodes it as frames.
 
 use std::ops::ControlFlow;
 
@@ -16,10 +16,10 @@ use super::size::{RangeProgress, disk_bytes};
 use super::transfer::Transfer;
 use crate::raft::wire::wire;
 
-/// The size at which a frame of keys and values is complete.
+/// The size at which a frame of keys and values is considered full.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// Why the state of a group could not be read.
+/// The reason why a group's state could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The engine failed.
@@ -28,17 +28,17 @@ pub enum ReadError {
     /// This node has no replica of the group.
     #[error("group {0} has no state here")]
     NoState(GroupId),
-    /// The raft message is not that of a snapshot.
+    /// The Raft message is not a snapshot message.
     #[error("rewrite the message: {0}")]
     Message(String),
 }
 
-/// Calls `take` with each frame of the snapshot for a `transfer`, until `take` returns false. The
-/// consistent view of the engine stays open until then, so `take` may block to slow the reading
-/// down.
+/// Calls `take` with each frame of the snapshot for `transfer`, until `take` returns false. The
+/// consistent view of the engine stays open throughout, so `take` may block to throttle the
+/// reading.
 ///
 /// # Errors
-/// [`ReadError`]; the frames so far are then useless.
+/// Returns a [`ReadError`], which makes the frames produced so far useless.
 pub fn read_frames(
     engine: &dyn Engine,
     transfer: &Transfer,
@@ -62,6 +62,7 @@ fn read_view(
     let state = GroupState::load(reader, group)?.filter(|state| state.needed_snapshot.is_none());
     let state = state.ok_or(ReadError::NoState(group))?;
     let ranges = ranges(reader, group, &state)?;
+
     let head = flin_replica::SnapshotHead {
         index: state.applied,
         term: state.applied_term,
@@ -91,8 +92,9 @@ fn read_view(
         }
         done_bytes += progress.total();
     }
+
     meter.raise_data_bytes(done_bytes);
-    // If `take` returns false for the first of the two, the second is left out.
+    // If `take` returns false for the first of the two final frames, the second is skipped.
     let _ = encoder.end().into_iter().all(take);
     Ok(())
 }
@@ -100,24 +102,25 @@ fn read_view(
 /// Encodes keys and values as numbered frames, with a checksum over all of them.
 #[derive(Default)]
 pub struct FrameEncoder {
-    /// The keys and values of the next frame, one after the other.
+    /// The concatenated keys and values for the next frame.
     bytes: Vec<u8>,
-    /// Where each key and its value end.
+    /// The end offsets of each key and its value in `bytes`.
     ends: Vec<(usize, usize)>,
     checksum: Checksum,
     sequence: u64,
 }
 
 impl FrameEncoder {
-    /// Begins a snapshot of about `disk_bytes` for raft's `message`, and returns its first frame,
-    /// the head.
+    /// Starts a snapshot of about `disk_bytes` bytes for Raft's `message`, and returns the encoder
+    /// and the head frame.
     pub fn begin(message: Message, disk_bytes: u64) -> (FrameEncoder, SnapshotFrame) {
         let message = Some(wire(message));
         let head = SnapshotHead { message, format: FORMAT, disk_bytes, ..Default::default() };
         (FrameEncoder::default(), SnapshotFrame { frame: Some(Frame::Head(head)), sequence: 0 })
     }
 
-    /// Adds a key, in ascending order, with its value. Returns a frame when that is complete.
+    /// Adds a key and its value. Keys must be added in ascending order. Returns the current frame
+    /// once it is full.
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> Option<SnapshotFrame> {
         self.checksum.add(key, value);
         self.bytes.extend_from_slice(key);
@@ -126,14 +129,14 @@ impl FrameEncoder {
         (self.bytes.len() >= FRAME_BYTES).then(|| self.pairs_frame())
     }
 
-    /// The last two frames: the remaining pairs, and the end.
+    /// Returns the last two frames: the remaining pairs and the end frame.
     pub fn end(mut self) -> [SnapshotFrame; 2] {
         let end = self.checksum.end();
         let pairs = self.pairs_frame();
         [pairs, self.numbered(Frame::End(end))]
     }
 
-    /// The pairs of a frame share one allocation.
+    /// Builds a frame from the buffered pairs, which all share one allocation.
     fn pairs_frame(&mut self) -> SnapshotFrame {
         let bytes = Bytes::copy_from_slice(&self.bytes);
         let mut start = 0;
@@ -152,7 +155,7 @@ impl FrameEncoder {
     }
 }
 
-/// The number of pairs, and CRC-32 over all keys and values, each preceded by its length.
+/// The number of pairs and a CRC-32 over all keys and values, each prefixed with its length.
 #[derive(Default)]
 pub(super) struct Checksum {
     pairs: u64,
@@ -169,13 +172,13 @@ impl Checksum {
         }
     }
 
-    /// The last frame of a snapshot that has the pairs so far.
+    /// Returns the end frame for a snapshot that consists of the pairs added so far.
     pub(super) fn end(&self) -> SnapshotEnd {
         SnapshotEnd { pairs: self.pairs, checksum: self.crc.clone().finalize() }
     }
 }
 
-/// The bytes of keys and values in a frame.
+/// Returns the total size of the keys and values in a frame.
 pub fn pair_bytes(frame: &SnapshotFrame) -> u64 {
     let Some(Frame::Pairs(pairs)) = &frame.frame else { return 0 };
     pairs.keys.iter().chain(&pairs.values).map(|part| part.len() as u64).sum()

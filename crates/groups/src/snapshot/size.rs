@@ -6,20 +6,21 @@ use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
 
 use crate::disk_usage::{DiskUsage, live_bytes};
 
-/// In a range with less in files, the position there says too little.
+/// The minimum on-disk size of a range for the position in its files to be a useful measure of
+/// progress.
 const POSITION_BYTES_MIN: u64 = 1 << 20;
 
-/// About how much of the disk the replica of `group` would free if it discarded its data.
+/// Estimates how much disk space the replica of `group` would free by discarding its data.
 ///
 /// # Errors
-/// Those of the engine.
+/// Fails if the engine fails.
 pub fn discardable_bytes(engine: &dyn Engine, group: GroupId) -> Result<u64> {
-    let state = GroupState::load(engine, group)?.filter(|it| it.needed_snapshot.is_none());
+    let state = GroupState::load(engine, group)?.filter(|loaded| loaded.needed_snapshot.is_none());
     let partitions = state.map(|state| state.ownership.partitions).unwrap_or_default();
     disk_bytes(engine, engine, &partitions.into_iter().map(partition_range).collect::<Vec<_>>())
 }
 
-/// About what `ranges` take on a disk.
+/// Estimates the disk space that `ranges` occupy.
 pub(super) fn disk_bytes(
     engine: &dyn Engine,
     view: &dyn Reader,
@@ -30,12 +31,12 @@ pub(super) fn disk_bytes(
     Ok(DiskUsage::of(engine, view, ranges)?.own_bytes(all_live_bytes))
 }
 
-/// Whether the replica of `group` has discarded its data, and waits for a snapshot.
+/// Returns whether the replica of `group` has discarded its data and is waiting for a snapshot.
 pub fn has_discarded(engine: &dyn Engine, group: GroupId) -> bool {
     matches!(GroupState::load(engine, group), Ok(Some(state)) if state.needed_snapshot.is_some())
 }
 
-/// How much of the live data of one range is read.
+/// Tracks how much of one range's live data has been read.
 pub(super) struct RangeProgress<'a> {
     engine: &'a dyn Engine,
     from: &'a [u8],
@@ -55,13 +56,13 @@ impl<'a> RangeProgress<'a> {
         Ok(RangeProgress { engine, from: &range.0, live_bytes, row_bytes, read_bytes: 0 })
     }
 
-    /// A pair was read.
+    /// Records that a pair has been read.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         self.read_bytes += (key.len() + value.len()) as u64;
     }
 
-    /// The live data before `key`. Indexes and prefixes can be most of what is read, so the
-    /// position in the files counts too.
+    /// Estimates the amount of live data before `key`. Indexes and key prefixes can make up most of
+    /// the bytes read, so the estimate also takes the position in the files into account.
     pub(super) fn before(&self, key: &[u8]) -> u64 {
         let Some(live_bytes) = self.live_bytes else { return self.read_bytes };
         if self.row_bytes < POSITION_BYTES_MIN {
@@ -72,7 +73,7 @@ impl<'a> RangeProgress<'a> {
         self.read_bytes.min((live_bytes as f64 * share) as u64)
     }
 
-    /// All live data of the range, once it is read.
+    /// Returns the size of the range's live data. Call this once the whole range has been read.
     pub(super) fn total(&self) -> u64 {
         self.live_bytes.unwrap_or(self.read_bytes)
     }

@@ -1,4 +1,4 @@
-//! One attempt to send a snapshot, as the raft worker hands it to the network.
+//! A single attempt to send a snapshot, which the Raft worker hands to the network layer.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,60 +8,63 @@ use flin_storage::ids::NodeId;
 use flin_storage::mutex::lock;
 use tokio_util::sync::CancellationToken;
 
-/// The number that a sender gives to a transfer. The first one is random, so that a restart does
-/// not repeat one.
+/// The id that a sender assigns to a transfer. The first id is random, so that ids are not reused
+/// after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferId(pub u64);
 
-/// A snapshot to send. Its sender reports the end with
+/// A snapshot to send. The sender reports the outcome with
 /// [`Input::SnapshotSent`](crate::Input::SnapshotSent).
 #[derive(Clone, Debug)]
 pub struct Transfer {
-    /// Names it in that report, and to the receiver.
+    /// The id that identifies the transfer in that report and to the receiver.
     pub id: TransferId,
-    /// The node of the receiving replica.
+    /// The node that hosts the receiving replica.
     pub node: NodeId,
-    /// Raft's message that announces the snapshot.
+    /// The Raft message that announces the snapshot.
     pub message: Message,
-    /// Where the sender says how far it is.
+    /// The meter in which the sender records its progress.
     pub meter: Arc<TransferMeter>,
-    /// Cancelled once the transfer is of no use any more. It then needs no report.
+    /// A token that is cancelled once the transfer is not needed any more. A cancelled transfer
+    /// does not have to be reported.
     pub cancel: CancellationToken,
 }
 
-/// How far a transfer is.
+/// The shared progress counters of a transfer.
 #[derive(Debug, Default)]
 pub struct TransferMeter(Mutex<MeterReading>);
 
-/// What a [`TransferMeter`] shows.
+/// The values of a [`TransferMeter`] at one point in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MeterReading {
-    /// Whether it waits for other transfers of its node to end.
+    /// Whether the transfer is waiting for the node's other transfers to finish.
     pub is_queued: bool,
     /// Whether the receiver has all frames.
     pub is_complete: bool,
-    /// The part of the group's live data that is read.
+    /// The number of bytes of the group's live data that have been read.
     pub data_bytes: u64,
-    /// The keys and values that the receiver has acknowledged, those of indexes included.
+    /// The total size of the keys and values that the receiver has acknowledged, including index
+    /// entries.
     pub taken_bytes: u64,
-    /// For how long the sender had more, and has waited for the receiver.
+    /// The time that the sender has spent waiting for the receiver while it had more data to send.
     pub waited: Duration,
 }
 
 impl TransferMeter {
-    /// The transfer begins or ends to wait for others.
+    /// Records that the transfer has started or stopped waiting for other transfers.
     pub fn set_queued(&self, is_queued: bool) {
         lock(&self.0).is_queued = is_queued;
     }
 
-    /// The receiver has acknowledged `bytes` more, and with them perhaps all.
+    /// Records that the receiver has acknowledged another `bytes` bytes, and whether it has
+    /// everything.
     pub fn add_taken(&self, bytes: u64, is_complete: bool) {
         let mut reading = lock(&self.0);
         reading.taken_bytes += bytes;
         reading.is_complete = is_complete;
     }
 
-    /// The sender has waited for the receiver.
+    /// Records `time` that the sender spent waiting for the receiver.
     pub fn add_waited(&self, time: Duration) {
         lock(&self.0).waited += time;
     }
@@ -71,7 +74,7 @@ impl TransferMeter {
         reading.data_bytes = reading.data_bytes.max(bytes);
     }
 
-    /// The figures now.
+    /// Returns the current values.
     pub fn read(&self) -> MeterReading {
         *lock(&self.0)
     }

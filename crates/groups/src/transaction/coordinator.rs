@@ -23,20 +23,20 @@ use super::source::Replicas;
 use crate::clock::Clock;
 use crate::routing::requests::{RequestError, Requests};
 
-/// For so long a transaction is tried again after conflicts.
+/// How long a transaction is retried after conflicts.
 const CONFLICTS_TIME_MS: u64 = 10_000;
-/// For so long after a conflict the coordinator expects more.
+/// How long the coordinator expects further conflicts after it has seen one.
 const CONTENTION_MS: u64 = 10_000;
-/// The pauses while others hold locks, doubled each time.
+/// The initial pause while other transactions hold locks. It doubles each time, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// How many records are fetched at a time before the body runs.
+/// The number of records that are fetched concurrently before the body runs.
 const CONCURRENT_FETCHES: usize = 28;
-/// The most elements in a page of a large value. The other requests of its group wait while one is
-/// staged.
+/// The maximum number of elements in one page of a large value. The group's other requests wait
+/// while a page is being staged.
 const PAGE_ELEMENTS: u32 = 2_048;
 
-/// Coordinates transactions, any number at a time.
+/// Coordinates any number of concurrent transactions.
 pub struct Coordinator<R> {
     participants: Participants<R>,
     next_nonce: AtomicU64,
@@ -45,11 +45,11 @@ pub struct Coordinator<R> {
     contended_until_ms: AtomicU64,
 }
 
-/// A transaction that is durable, and visible to everybody who reads from now on.
+/// A transaction that is durable and visible to all subsequent reads.
 #[must_use = "its keys stay locked until `Coordinator::release`"]
 pub struct Committed {
     id: TransactionId,
-    /// The partitions that know it.
+    /// The partitions that know about the transaction.
     partitions: Vec<PartitionId>,
     has_locks: bool,
 }
@@ -58,25 +58,26 @@ pub struct Committed {
 struct Attempt {
     id: TransactionId,
     partitioner: Partitioner,
-    /// Where it may hold locks.
+    /// The partitions in which the attempt may hold locks.
     locked: BTreeSet<PartitionId>,
-    /// When it stops waiting for locks, by the monotonic clock.
+    /// The time on the monotonic clock at which the attempt stops waiting for locks.
     deadline_ms: u64,
-    /// Whether it has to stage a large value.
+    /// Whether the attempt has to stage a large value.
     has_paged_copy: bool,
 }
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// Why an attempt has not committed.
+/// The reason why an attempt did not commit.
 enum Failure {
     Aborted(Abort),
-    /// With [`RequestError::Unknown`] it may have, or may still.
+    /// A request failed. With [`RequestError::Unknown`], the attempt may have committed or may
+    /// still commit.
     Request(RequestError),
 }
 
 impl<R: Requests> Coordinator<R> {
-    /// A coordinator whose ids begin at `seed`, a random number.
+    /// Creates a coordinator whose transaction ids start at `seed`, which should be random.
     pub fn new(requests: R, clock: Arc<dyn Clock>, seed: u64) -> Self {
         Coordinator {
             participants: Participants::new(requests, clock),
@@ -87,33 +88,35 @@ impl<R: Requests> Coordinator<R> {
         }
     }
 
-    /// For a simulation, which has one thread: a transaction fails where its body would block.
+    /// Makes a transaction fail where its body would otherwise block. This is for the simulation,
+    /// which has only one thread.
     #[must_use]
     pub fn without_blocking(self) -> Self {
         Coordinator { may_block: false, ..self }
     }
 
-    /// For a simulation, whose values are small: those with more than so many `elements` are copied
-    /// in pages.
+    /// Copies values in pages if they have more than the given number of `elements`. This is for
+    /// the simulation, whose values are small.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Coordinator { page_elements: elements, ..self }
     }
 
-    /// Whether its transactions have met those of others lately.
+    /// Returns whether this coordinator's transactions have recently conflicted with other
+    /// transactions.
     pub fn is_contended(&self) -> bool {
         self.participants.clock.monotonic_ms() < self.contended_until_ms.load(Ordering::Relaxed)
     }
 
-    /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the
-    /// result of the run that committed.
+    /// Runs `body` as a strictly serializable transaction, retrying as often as necessary, and
+    /// returns the result of the run that committed.
     ///
-    /// The records of `keys` are fetched ahead. For other keys, and for elements of collections,
-    /// the body blocks its thread.
+    /// The records of `keys` are prefetched. The body blocks its thread to fetch any other keys and
+    /// the elements of collections.
     ///
     /// # Errors
-    /// After [`RequestError::Unknown`] the transaction may take effect as a whole; after every
-    /// other error it has none.
+    /// After [`RequestError::Unknown`], the transaction may still take effect atomically. After any
+    /// other error, it has no effect.
     pub async fn run<T>(
         &self,
         mut keys: BTreeSet<Bytes>,
@@ -124,6 +127,7 @@ impl<R: Requests> Coordinator<R> {
         let started = clock.now();
         let mut deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
+
         let mut conflicts = 0;
         let mut has_paged_copy = false;
         let mut is_extended = false;
@@ -137,6 +141,7 @@ impl<R: Requests> Coordinator<R> {
                 deadline_ms,
                 has_paged_copy: false,
             };
+
             let locks_first = conflicts > 0 || has_paged_copy;
             let outcome = self.try_once(&mut attempt, &mut keys, &mut body, locks_first);
             let failure = match outcome.await {
@@ -144,17 +149,21 @@ impl<R: Requests> Coordinator<R> {
                 Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
                 Err(failure) => failure,
             };
+
+            // The attempt has definitely not committed, so abort it and release its locks.
             self.participants
                 .finish(id, &attempt.locked.into_iter().collect::<Vec<_>>(), false)
                 .await;
+
             has_paged_copy |= attempt.has_paged_copy;
-            // Staging may have used up the time. Only once, so that one which always fails comes to
-            // an end.
+            // Staging may have used up the time limit, so extend the deadline. Do so only once, so
+            // that a transaction that always fails eventually gives up.
             let has_staged =
                 attempt.has_paged_copy && !matches!(failure, Failure::Aborted(Abort::Restart));
             if has_staged && !mem::replace(&mut is_extended, true) {
                 deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
             }
+
             match failure {
                 Failure::Aborted(Abort::Restart) => {}
                 Failure::Aborted(Abort::Conflict) if clock.monotonic_ms() < deadline_ms => {
@@ -174,7 +183,8 @@ impl<R: Requests> Coordinator<R> {
         }
     }
 
-    /// Tells the participants that a transaction has committed. Its client need not wait for that.
+    /// Tells the participants that a transaction has committed. The client does not have to wait
+    /// for this.
     pub async fn release(&self, Committed { id, partitions, has_locks }: Committed) {
         if !has_locks || self.participants.finish(id, &partitions, true).await {
             self.participants.forget_later(id, &partitions);
@@ -199,8 +209,9 @@ impl<R: Requests> Coordinator<R> {
 
         if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
-            // Planning a copy costs nothing, and a write of the two keys before the locks would
-            // undo it. Messages have no sure marks yet.
+            // Planning a copy is cheap, and a write to either of its two keys before they are
+            // locked would invalidate it. Messages also have no reliable versions until they are
+            // locked. In both cases, restart and lock first.
             if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
@@ -209,12 +220,14 @@ impl<R: Requests> Coordinator<R> {
         Ok((output, self.commit(attempt, commit.prepares).await?))
     }
 
-    /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
+    /// Locks `keys`, so that neither plain writes nor younger transactions can starve this
+    /// transaction.
     async fn lock(&self, attempt: &mut Attempt, keys: &BTreeSet<Bytes>) -> Result<()> {
         let mut missing: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
         for key in keys {
             missing.entry(attempt.partitioner.partition_of(key)).or_default().push(key.clone());
         }
+
         let clock = &self.participants.clock;
         let mut waits = 0;
         loop {
@@ -222,6 +235,7 @@ impl<R: Requests> Coordinator<R> {
             let steps = missing.iter().map(|(partition, keys)| (*partition, lock(keys))).collect();
             let statuses = self.participants.send(attempt.id, steps).await;
             attempt.note_locks(&statuses);
+
             for (partition, status) in statuses {
                 match status {
                     Ok(Status::Locked) => drop(missing.remove(&partition)),
@@ -237,6 +251,7 @@ impl<R: Requests> Coordinator<R> {
                     Err(error) => return Err(Failure::Request(error)),
                 }
             }
+
             if missing.is_empty() {
                 return Ok(());
             }
@@ -245,7 +260,7 @@ impl<R: Requests> Coordinator<R> {
         }
     }
 
-    /// Runs the body once, and adds the keys that it used to `keys`.
+    /// Runs the body once and adds the keys that it used to `keys`.
     async fn execute<T>(
         &self,
         attempt: &Attempt,
@@ -258,6 +273,7 @@ impl<R: Requests> Coordinator<R> {
             Workspace::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_pages_of(self.page_elements)
                 .at_level(self.participants.requests.topology().level_of_entries());
+
         for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
@@ -265,8 +281,10 @@ impl<R: Requests> Coordinator<R> {
                 rows.and_then(|rows| workspace.insert((*key).clone(), rows)).map_err(failure)?;
             }
         }
+
         let output = body(&mut workspace.transaction(&replicas));
-        // What begins again leaves out a script, whose keys would be fetched in vain.
+        // A restart leaves out the script that caused it, so prefetching that script's keys would
+        // be wasted work.
         if !matches!(output, Err(Abort::Restart)) {
             keys.extend(workspace.keys().cloned());
         }
@@ -294,24 +312,28 @@ impl<R: Requests> Coordinator<R> {
         {
             self.validate(partition, &prepare).await?;
         }
+
         let step = |share: Prepare| (share.read_index, TransactionWrite::Prepare(share.into()));
         let steps = prepares.into_iter().map(|(partition, share)| (partition, step(share)));
         let statuses = self.participants.prepare(attempt.id, steps).await;
         attempt.note_locks(&statuses);
+
         if has_committed(&statuses) {
             let has_locks = !attempt.locked.is_empty();
             attempt.locked.extend(statuses.into_keys());
             let partitions = attempt.locked.iter().copied().collect();
             return Ok(Committed { id: attempt.id, partitions, has_locks });
         }
+
         Err(match failure_of(statuses) {
             Failure::Request(error) if is_read_only => not_done(error),
             failure => failure,
         })
     }
 
-    /// What only reads one partition needs no log entry: it takes effect at a moment when all keys
-    /// are as it read them.
+    /// Checks that the keys that `prepare` read are unchanged. A transaction that only reads one
+    /// partition needs no log entry, because it takes effect at an instant when all its keys still
+    /// match what it read.
     async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<()> {
         let (reads, expected) = prepare.checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
@@ -320,7 +342,8 @@ impl<R: Requests> Coordinator<R> {
 }
 
 impl Failure {
-    /// That of an `abort` while `replicas` were read, which know why if they were unavailable.
+    /// Converts an `abort` that occurred while reading `replicas` to a failure. If the replicas
+    /// were unavailable, the error that they recorded is used instead.
     fn of_read<R>(abort: Abort, replicas: &Replicas<'_, R>) -> Failure {
         replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done)
     }
@@ -340,8 +363,8 @@ impl Attempt {
     }
 }
 
-/// Why a transaction with these replies to `Prepare` has not committed. One participant that surely
-/// has not prepared decides it.
+/// Returns the reason why a transaction with these replies to `Prepare` has not committed. A single
+/// participant that has definitely not prepared decides the outcome.
 fn failure_of(statuses: Statuses) -> Failure {
     let refusal = statuses.into_values().find_map(|status| match status {
         Ok(Status::Aborted | Status::Restoring) => Some(Failure::Aborted(Abort::Conflict)),
@@ -352,10 +375,11 @@ fn failure_of(statuses: Statuses) -> Failure {
     refusal.unwrap_or_else(|| Failure::Request(RequestError::Unknown(unknown.into())))
 }
 
-/// The failure of a step that cannot have changed a key.
+/// Converts the error of a step that cannot have changed any key, and whose outcome is therefore
+/// never unknown.
 fn not_done(error: RequestError) -> Failure {
     Failure::Request(match error {
-        RequestError::Unknown(words) => RequestError::TryLater(words),
+        RequestError::Unknown(message) => RequestError::TryLater(message),
         error => error,
     })
 }

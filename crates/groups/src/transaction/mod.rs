@@ -1,14 +1,14 @@
-//! The coordinator's side of transactions; [`flin_data::transaction`] has the participants' side
-//! and the invariant.
+//! The coordinator's side of transactions. See [`flin_data::transaction`] for the participants'
+//! side and the protocol's invariant.
 //!
 //! ```text
 //! run on fetched rows -> Prepare in all partitions -> reply to the client -> Finish -> Forget, with a later step
 //! ```
 //!
-//! After a conflict the transaction runs again, and locks its keys first. If a coordinator fails,
-//! [`resolve_abandoned`] on the participants' leaders ends its transactions.
+//! After a conflict, the transaction runs again and locks its keys first. If a coordinator fails,
+//! [`resolve_abandoned`] finishes its transactions on the participants' leaders.
 //!
-//! A transaction that copies or computes a large value locks its keys too, and [stages the
+//! A transaction that copies or computes a large value also locks its keys, and [stages the
 //! elements](flin_data::transaction::PagedCopy) before it prepares.
 
 mod coordinator;

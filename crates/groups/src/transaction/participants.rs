@@ -1,4 +1,5 @@
-//! Sends the steps of the commit protocol, and remembers what the replies say about partitions.
+//! Sends the steps of the commit protocol, and remembers what the replies reveal about each
+//! partition.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,17 +16,17 @@ use crate::clock::Clock;
 use crate::raft::proposals::EAGER_COMMIT_MS;
 use crate::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 
-/// How long a step that may be repeated is sent again, and how often.
+/// How long an idempotent step is retried, and the pause between the retries.
 const RETRY_TIME_MS: u64 = 8_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The step that each partition is sent.
+/// The step to send to each partition.
 pub(super) type Steps = BTreeMap<PartitionId, TransactionWrite>;
 
-/// What each partition replied to a step.
+/// Each partition's reply to a step.
 pub(super) type Statuses = BTreeMap<PartitionId, Result<Status, RequestError>>;
 
-/// The way to all partitions.
+/// A client for sending transaction steps to any partition.
 pub(super) struct Participants<R> {
     pub requests: R,
     pub clock: Arc<dyn Clock>,
@@ -34,9 +35,9 @@ pub(super) struct Participants<R> {
 
 #[derive(Default)]
 struct Known {
-    /// The index of the last step, and when its reply came.
+    /// The log index of the last step, and the time when its reply arrived.
     last_step: Option<(LogIndex, u64)>,
-    /// Outcomes that the next step tells the partition to drop.
+    /// The finished transactions whose outcomes the next step tells the partition to forget.
     finished: Vec<TransactionId>,
 }
 
@@ -45,7 +46,7 @@ impl<R: Requests> Participants<R> {
         Participants { requests, clock, known: Mutex::default() }
     }
 
-    /// How the cluster assigns keys to partitions.
+    /// Returns the cluster's mapping from keys to partitions.
     pub fn partitioner(&self) -> Result<Partitioner, RequestError> {
         match &self.requests.topology().cluster {
             None => Err(RequestError::TryLater("the node is starting".into())),
@@ -56,13 +57,14 @@ impl<R: Requests> Participants<R> {
         }
     }
 
-    /// What a follower must have applied to be probably up to date; `None` if there is no telling.
+    /// Returns the index that a follower must have applied to be considered probably up to date, or
+    /// `None` if there is no recent information.
     pub fn recent_index(&self, partition: PartitionId) -> Option<LogIndex> {
         let (index, at_ms) = lock(&self.known).get(&partition)?.last_step?;
         (self.clock.monotonic_ms() < at_ms + EAGER_COMMIT_MS).then_some(index)
     }
 
-    /// Lets the partitions drop an outcome with their next steps.
+    /// Tells the partitions to forget a transaction's outcome, piggybacking on their next steps.
     pub fn forget_later(&self, id: TransactionId, partitions: &[PartitionId]) {
         let mut known = lock(&self.known);
         partitions
@@ -70,12 +72,13 @@ impl<R: Requests> Participants<R> {
             .for_each(|partition| known.entry(*partition).or_default().finished.push(id));
     }
 
-    /// Sends one step to each of some partitions, once.
+    /// Sends each partition in `steps` its step, without retrying.
     pub async fn send(&self, id: TransactionId, steps: Steps) -> Statuses {
         let partitions: Vec<PartitionId> = steps.keys().copied().collect();
         let batches =
             steps.into_iter().map(|(partition, step)| self.batch(partition, id, step)).collect();
         let results = self.requests.run_all(batches).await;
+
         let mut known = lock(&self.known);
         let now_ms = self.clock.monotonic_ms();
         let mut statuses = Statuses::new();
@@ -93,8 +96,8 @@ impl<R: Requests> Participants<R> {
         statuses
     }
 
-    /// Sends steps that may be repeated, until the status of each partition `is_final` or none has
-    /// made progress for too long.
+    /// Sends idempotent steps repeatedly, until every partition's status satisfies `is_final` or no
+    /// partition has made progress for too long.
     pub async fn send_with_retries(
         &self,
         id: TransactionId,
@@ -109,9 +112,10 @@ impl<R: Requests> Participants<R> {
                 Ok(status) => !is_final(*status),
                 Err(error) => !matches!(error, RequestError::NoSpace(_)),
             });
+
             let now_ms = self.clock.monotonic_ms();
             if steps.keys().any(|partition| statuses[partition] == Ok(Status::Prepared)) {
-                // A flush has removed some of its keys.
+                // A flush has removed some of its keys, which counts as progress.
                 deadline_ms = now_ms + RETRY_TIME_MS;
             } else if steps.is_empty() || now_ms >= deadline_ms {
                 return statuses;
@@ -121,8 +125,8 @@ impl<R: Requests> Participants<R> {
         }
     }
 
-    /// Sends each step that prepares once, and asks for the replies that were lost. Each comes with
-    /// an index from before it.
+    /// Sends each prepare step once, and then inquires about any replies that were lost. Each step
+    /// is paired with a log index from before that step.
     pub async fn prepare(
         &self,
         id: TransactionId,
@@ -134,6 +138,7 @@ impl<R: Requests> Participants<R> {
             inquiries.insert(partition, TransactionWrite::Inquire { after });
             steps.insert(partition, step);
         }
+
         let mut statuses = self.send(id, steps).await;
         inquiries
             .retain(|partition, _| matches!(statuses[partition], Err(RequestError::Unknown(_))));
@@ -142,14 +147,14 @@ impl<R: Requests> Participants<R> {
         statuses
     }
 
-    /// Tells partitions the outcome; returns whether all of them have it now.
+    /// Sends the outcome to `partitions`, and returns whether all of them have received it.
     pub async fn finish(
         &self,
         id: TransactionId,
         partitions: &[PartitionId],
         commit: bool,
     ) -> bool {
-        // A flush takes many steps, and waits for the transactions before it.
+        // A flush takes many steps and waits for the transactions that precede it.
         let is_final = |status| !matches!(status, Status::Prepared | Status::Busy);
         let steps = for_all(partitions, &TransactionWrite::Finish { commit });
         let statuses = self.send_with_retries(id, steps, is_final).await;
@@ -169,12 +174,12 @@ impl<R: Requests> Participants<R> {
     }
 }
 
-/// The same step for each of `partitions`.
+/// Assigns the same step to each of `partitions`.
 pub(super) fn for_all(partitions: &[PartitionId], step: &TransactionWrite) -> Steps {
     partitions.iter().map(|partition| (*partition, step.clone())).collect()
 }
 
-/// Whether the replies of all participants prove that a transaction has committed.
+/// Returns whether the replies from all participants prove that a transaction has committed.
 pub(super) fn has_committed(statuses: &Statuses) -> bool {
     statuses.values().any(|status| *status == Ok(Status::Committed))
         || statuses.values().all(|status| *status == Ok(Status::Prepared))

@@ -1,5 +1,5 @@
-//! Ends the transactions that coordinators have abandoned. Doing so too early is safe: the
-//! coordinator then tries again.
+//! Finishes transactions that their coordinators have abandoned. Resolving a transaction too early
+//! is safe, because its coordinator then retries it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use super::participants::{Participants, for_all, has_committed};
 use crate::clock::Clock;
 use crate::routing::router::Router;
 
-/// How often the partitions are looked at.
+/// The interval at which the partitions are checked.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a transaction may stay in a phase. An outcome stays for longer than its coordinator
-/// asks for it.
+/// Returns how long a transaction may stay in its current phase. An outcome is kept for longer than
+/// its coordinator keeps asking for it.
 fn timeout_ms(entry: &Participation) -> u64 {
     match entry.phase {
-        // Between two pages. The whole copy is lost then, so it outlasts an election; writers wait
-        // longer still.
+        // The transaction is between two pages. Timing out would lose the whole copy, so this
+        // timeout is long enough to outlast an election. Writers wait even longer.
         Phase::Running if entry.last_page.is_some() => 5_000,
         Phase::Running => 2_000,
         Phase::Prepared => 1_000,
@@ -31,7 +31,8 @@ fn timeout_ms(entry: &Participation) -> u64 {
     }
 }
 
-/// Resolves the transactions of the partitions that this node leads, until `stop`.
+/// Resolves abandoned transactions in the partitions that this node leads, until `stop` is
+/// cancelled.
 pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: CancellationToken) {
     let participants = Participants::new(router, clock);
     let Participants { requests: router, clock, .. } = &participants;
@@ -39,6 +40,7 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
     let mut resolving = BTreeSet::new();
     let mut running = FuturesUnordered::new();
     let mut interval = clock.sleep(INTERVAL);
+
     loop {
         tokio::select! {
             biased;
@@ -49,12 +51,14 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
             }
             () = &mut interval => interval = clock.sleep(INTERVAL),
         }
+
         let earlier = std::mem::take(&mut first_seen);
         let now_ms = clock.monotonic_ms();
         for (partition, table) in router.transactions() {
             for (id, entry) in table.entries {
-                // A transaction that is not prepared does not name its other partitions, so each is
-                // resolved by itself. Its time begins again with each page that it stages.
+                // An unprepared transaction does not list its other partitions, so each partition
+                // is resolved separately. The timer restarts with each page that the transaction
+                // stages.
                 let own = (entry.phase == Phase::Running).then_some((partition, entry.last_page));
                 let task = (id, entry.phase, own);
                 let since_ms = earlier.get(&task).copied().unwrap_or(now_ms);
@@ -71,7 +75,7 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
     }
 }
 
-/// Takes a transaction one phase further. If that fails it is found again.
+/// Advances a transaction by one phase. If that fails, a later check finds the transaction again.
 async fn resolve(
     participants: &Participants<Router>,
     partition: PartitionId,
@@ -81,7 +85,7 @@ async fn resolve(
     let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
     let all = &entry.participants;
     match entry.phase {
-        // It may only be slow, and commits if nobody changes its keys.
+        // The transaction may just be slow. It can still commit if its keys are not modified.
         Phase::Running => {
             participants.send(id, for_all(&[partition], &TransactionWrite::Unlock)).await;
         }
@@ -89,7 +93,8 @@ async fn resolve(
             let statuses = participants.send(id, for_all(all, &inquire)).await;
             let commit = has_committed(&statuses);
             let is_final = |status: &_| matches!(status, Ok(Status::Aborted | Status::Forgotten));
-            // If one has forgotten a commit, all have finished it, and nothing can be aborted.
+            // If a participant has forgotten a commit, then all participants have finished it, so
+            // an abort has no effect.
             if commit || statuses.values().any(is_final) {
                 info!(
                     %partition,

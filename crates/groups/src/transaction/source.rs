@@ -1,5 +1,5 @@
-//! Fetches rows for a transaction: from this node's replica if that seems up to date, else from the
-//! leader.
+//! Fetches rows for a transaction from this node's replica if it appears to be up to date, and from
+//! the leader otherwise.
 
 use std::sync::OnceLock;
 
@@ -17,9 +17,9 @@ use crate::routing::requests::{Operations, RequestError, Requests, Route};
 pub(super) struct Replicas<'a, R> {
     pub participants: &'a Participants<R>,
     pub partitioner: Partitioner,
-    /// Whether the body of a transaction may block its thread.
+    /// Whether the transaction's body may block its thread.
     pub may_block: bool,
-    /// Why a read ended in [`Abort::Unavailable`].
+    /// The error that made a read fail with [`Abort::Unavailable`].
     pub error: OnceLock<RequestError>,
 }
 
@@ -30,11 +30,12 @@ impl<R: Requests> Replicas<'_, R> {
         if let Some(index) = self.participants.recent_index(partition) {
             let reads = Operations::Reads(vec![read.clone()]);
             let replies = self.participants.requests.run(partition, reads, Route::NEAREST).await;
-            let rows = replies.ok().and_then(|mut it| it.pop()).and_then(Rows::from_reply);
+            let rows = replies.ok().and_then(|mut list| list.pop()).and_then(Rows::from_reply);
             if let Some(rows) = rows.filter(|rows| rows.applied >= index) {
                 return Ok(rows);
             }
         }
+
         match self.read_leader(partition, read).await? {
             Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted)) => Err(Abort::Closed(why)),
             reply => Rows::from_reply(reply).ok_or(Abort::Unavailable),
@@ -52,7 +53,7 @@ impl<R: Requests> Replicas<'_, R> {
         self.read_all(partition, vec![read]).await?.pop().ok_or(Abort::Unavailable)
     }
 
-    /// Remembers why if the reads fail.
+    /// Executes `reads` on the leader, and records the error if they fail.
     async fn read_all(
         &self,
         partition: PartitionId,

@@ -1,5 +1,5 @@
-//! A leader hands what is pushed to the clients that wait for it, before it replies to the push
-//! (ADR-0038).
+//! Serves blocked clients. A leader passes pushed values to the clients that are waiting for them
+//! before it replies to the push (docs/internals/execution.md).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,8 +13,8 @@ use crate::mailbox::Groups;
 use crate::wait::queue::TURN_MS;
 
 impl Groups {
-    /// Waits for the turns from `pushes`. Earlier ones do not count: the writer may be a waiter
-    /// that moves a value in its turn.
+    /// Waits for the waiters' turns that `pushes` triggered. Earlier turns are ignored, because the
+    /// writer may itself be a waiter that is moving a value during its turn.
     pub(crate) async fn hand_off(
         &self,
         partition: PartitionId,

@@ -1,4 +1,5 @@
-//! Blocked clients, such as those in `BLPOP`: their order, and how they are woken.
+//! Manages blocked clients, such as those in `BLPOP`: the order in which they are served and how
+//! they are woken.
 
 mod handoff;
 pub(crate) mod queue;

@@ -1,10 +1,11 @@
-//! The clients that wait at a key, in their order, and whose turn it is (ADR-0038).
+//! Tracks the clients that are blocked on each key: their order, and whose turn it is
+//! (docs/internals/execution.md).
 //!
-//! A push waits for the turns that it gives, except for those of *watchers*: the readers of a
-//! stream, and the workers of a queue.
+//! A push waits for the turns that it grants, except for the turns of *watchers*, which are stream
+//! readers and queue workers.
 //!
-//! A turn reserves nothing: its waiter takes with an ordinary write. So all of this may be lost at
-//! any time.
+//! A turn does not reserve anything, because the waiter takes its item with an ordinary write. All
+//! of this state can therefore be lost at any time without harm.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,16 +18,16 @@ use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
-/// How long the node of a waiter has to use a turn, or to ask again.
+/// How long a waiter's node has to use a turn or to renew its request.
 pub(super) const TURN_MS: u64 = 500;
-/// How often the waiters of failed nodes are looked for.
+/// The interval between sweeps for waiters whose nodes have failed.
 const SWEEP_INTERVAL_MS: u64 = 1_000;
 
 /// The wait queues of all keys.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueues {
     queues: Mutex<BTreeMap<(PartitionId, Bytes), WaitQueue>>,
-    /// Whether there is any queue, so that writes need not take the lock otherwise.
+    /// Whether any queue exists. Writes skip the lock if none does.
     is_used: AtomicBool,
     next_push: AtomicU64,
     next_watcher: AtomicU64,
@@ -38,15 +39,15 @@ pub(crate) struct WaitQueues {
 pub(crate) struct AddedItems {
     pub(crate) partition: PartitionId,
     pub(crate) key: Bytes,
-    /// The most clients that may find something; `usize::MAX` if that is not known.
+    /// The maximum number of clients that can find an item, or `usize::MAX` if it is unknown.
     pub(crate) count: usize,
 }
 
-/// The waiters of one key.
+/// The clients that are waiting on one key.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueue {
     waiters: BTreeMap<WaiterId, Waiter>,
-    /// The number of the last push.
+    /// The sequence number of the last push.
     pub(crate) last_push: Option<u64>,
     /// Notified whenever a turn ends.
     pub(crate) turn_ended: Arc<Notify>,
@@ -56,7 +57,7 @@ pub(crate) struct WaitQueue {
 struct Waiter {
     what: WaitFor,
     is_watcher: bool,
-    /// When it is removed, unless its node asks again.
+    /// The time at which the waiter is removed unless its node renews the request.
     expires_ms: u64,
     turn: Option<Turn>,
     wake: Arc<Notify>,
@@ -64,45 +65,47 @@ struct Waiter {
 
 #[derive(Clone, Copy, Debug)]
 struct Turn {
-    /// The number of the push that it comes from.
+    /// The sequence number of the push that granted the turn.
     push: u64,
-    /// The last push that has given no turn of its own, because this one will be passed on.
+    /// The latest push that did not grant a turn of its own, because this turn will be passed on
+    /// instead.
     last_push: u64,
-    /// Whether it stands for one item. Otherwise it goes from waiter to waiter until one finds
-    /// nothing.
+    /// Whether the turn represents a single item. If not, it passes from waiter to waiter until one
+    /// of them finds nothing.
     is_for_one: bool,
-    /// Whether the waiter was told of it.
+    /// Whether the waiter has been told about the turn.
     is_accepted: bool,
 }
 
 impl WaitQueues {
-    /// Whether any client waits.
+    /// Returns whether any client is waiting.
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
     }
 
-    /// Whether a push to `key` has to wait for clients.
+    /// Returns whether a push to `key` has to wait for blocked clients.
     pub(crate) fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
         let queues = lock(&self.queues);
         let queue = queues.get(&(partition, key.clone()));
 
-        // Watchers follow all other waiters, so the first one tells.
+        // Watchers sort after all other waiters, so it is enough to check the first waiter.
         let first = queue.and_then(|queue| queue.waiters.values().next());
         first.is_some_and(|waiter| !waiter.is_watcher)
     }
 
-    /// The id of the next watcher. It follows all other waiters.
+    /// Returns an id for a new watcher, which sorts after all other waiters.
     pub(super) fn new_watcher(&self) -> WaiterId {
         let number = self.next_watcher.fetch_add(1, Ordering::Relaxed);
         WaiterId::new(Timestamp(u64::MAX), NodeId(0), number, false)
     }
 
-    /// Pushes are numbered as they are applied; this is the number of the next one.
+    /// Returns the sequence number of the next push. Pushes are numbered in the order in which they
+    /// are applied.
     pub(crate) fn next_push(&self) -> u64 {
         self.next_push.load(Ordering::SeqCst)
     }
 
-    /// Works on the queue of a key, which is kept only while it has waiters.
+    /// Calls `work` with the queue of a key. The queue is kept only while it has waiters.
     pub(crate) fn with<T>(
         &self,
         partition: PartitionId,
@@ -113,16 +116,19 @@ impl WaitQueues {
         let key = (partition, key.clone());
         let queue = queues.entry(key.clone()).or_default();
         let output = work(queue);
+
         if queue.waiters.is_empty() {
             queues.remove(&key);
         }
         self.is_used.store(!queues.is_empty(), Ordering::Relaxed);
-        // Either the executor sees a new waiter, or the waiter sees what was applied.
+
+        // The fence guarantees that either the executor sees a new waiter, or the waiter sees what
+        // the executor applied.
         fence(Ordering::SeqCst);
         output
     }
 
-    /// Gives turns for new items, which are in the engine already.
+    /// Grants turns for new items, which must already be in the engine.
     pub(crate) fn notify_added(&self, added: Vec<AddedItems>) {
         if added.is_empty() {
             return;
@@ -141,12 +147,13 @@ impl WaitQueues {
         }
     }
 
-    /// Removes expired waiters, unless that was done recently.
+    /// Removes expired waiters, unless the last sweep was recent.
     pub(crate) fn sweep(&self, now_ms: u64) {
         if now_ms < self.next_sweep_ms.load(Ordering::Relaxed) {
             return;
         }
         self.next_sweep_ms.store(now_ms + SWEEP_INTERVAL_MS, Ordering::Relaxed);
+
         let mut queues = lock(&self.queues);
         queues.retain(|_, queue| {
             queue.remove_if(|_, waiter| waiter.expires_ms <= now_ms);
@@ -157,8 +164,8 @@ impl WaitQueues {
 }
 
 impl WaitQueue {
-    /// Adds a waiter or keeps it for longer. The result is notified when it gets a turn or is
-    /// removed.
+    /// Adds a waiter or extends its expiry. The returned handle is notified when the waiter gets a
+    /// turn or is removed.
     pub(crate) fn join(
         &mut self,
         id: WaiterId,
@@ -166,8 +173,8 @@ impl WaitQueue {
         is_watcher: bool,
         expires_ms: u64,
     ) -> Arc<Notify> {
-        // An earlier request of the same waiter may still be here, and must not get its
-        // notification.
+        // Use a new handle, because an earlier request from the same waiter may still be pending
+        // and must not consume this request's notification.
         let wake = Arc::<Notify>::default();
         let turn = self.waiters.get(&id).and_then(|waiter| waiter.turn);
         let waiter =
@@ -185,7 +192,8 @@ impl WaitQueue {
         let turn =
             Turn { push, last_push: push, is_for_one: count != usize::MAX, is_accepted: false };
 
-        // Only those that wait for the same thing compete: each consumer group gets every entry.
+        // Waiters compete only if they wait for the same thing. For example, each consumer group
+        // receives every entry.
         let mut awaited = Vec::new();
         for waiter in self.waiters.values_mut() {
             if !waiter.takes_items() || (waiter.is_watcher && !turn.is_for_one) {
@@ -194,15 +202,17 @@ impl WaitQueue {
                 awaited.push(waiter.what.clone());
             }
         }
+
         for what in &awaited {
             self.give(turn, what, if turn.is_for_one { count } else { 1 });
         }
     }
 
-    /// Gives `turn` to the first `count` idle waiters for `what`.
+    /// Grants `turn` to the first `count` idle waiters that are waiting for `what`.
     ///
-    /// A waiter that takes several items could take those of the waiters before it. So it has its
-    /// turn alone. The turns that cannot be given yet follow from those that are passed on.
+    /// A waiter that takes several items could take the items meant for the waiters ahead of it, so
+    /// it always has its turn alone. Turns that cannot be granted yet are granted later, as the
+    /// current ones are passed on.
     fn give(&mut self, turn: Turn, what: &WaitFor, mut count: usize) {
         let mut before: Option<&mut Waiter> = None;
         for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.what == *what) {
@@ -215,7 +225,8 @@ impl WaitQueue {
                 holder.begin(turn);
                 let held = holder.turn.as_mut().expect("it has just begun");
                 held.is_for_one = false;
-                // A waiter in `BLMOVE` may be the one that pushes, and must not wait for itself.
+                // A waiter in `BLMOVE` may itself be the pusher, and must not wait for its own
+                // turn.
                 if is_first || !held.is_accepted {
                     held.last_push = held.last_push.max(turn.last_push);
                 }
@@ -228,17 +239,17 @@ impl WaitQueue {
         }
     }
 
-    /// Notes that a waiter is told to take something.
+    /// Records that a waiter has been told to take an item.
     pub(crate) fn accept(&mut self, id: WaiterId) {
         if let Some(Waiter { turn: Some(turn), .. }) = self.waiters.get_mut(&id) {
             turn.is_accepted = true;
         }
     }
 
-    /// Ends the turn of a waiter that found nothing after `last_push`. Returns false if it has to
-    /// look again.
+    /// Ends the turn of a waiter that found nothing after `last_push`. Returns false if there has
+    /// been another push, in which case the waiter has to check again.
     pub(crate) fn decline(&mut self, id: WaiterId, last_push: Option<u64>) -> bool {
-        let Some(waiter) = self.waiters.get_mut(&id).filter(|it| it.turn.is_some()) else {
+        let Some(waiter) = self.waiters.get_mut(&id).filter(|entry| entry.turn.is_some()) else {
             return true;
         };
         if self.last_push != last_push {
@@ -249,14 +260,14 @@ impl WaitQueue {
         true
     }
 
-    /// Gives a waiter another id, and so another place.
+    /// Changes a waiter's id, which also changes its place in the queue.
     pub(super) fn rename(&mut self, id: WaiterId, to: WaiterId) {
         if let Some(waiter) = self.waiters.remove(&id) {
             self.waiters.insert(to, waiter);
         }
     }
 
-    /// Removes a waiter. A turn that it has not used up goes to the next one.
+    /// Removes a waiter. If it has not used up its turn, the turn passes to the next waiter.
     pub(crate) fn leave(&mut self, id: WaiterId, has_taken: bool) {
         let Some(waiter) = self.waiters.remove(&id) else { return };
         waiter.wake.notify_one();
@@ -268,7 +279,7 @@ impl WaitQueue {
         }
     }
 
-    /// The waiters that one of `pushes` has to wait for.
+    /// Returns the waiters that any of `pushes` has to wait for.
     pub(crate) fn in_turn(&self, pushes: &Range<u64>) -> Vec<WaiterId> {
         let is_from_them = |turn: Turn| turn.push < pushes.end && turn.last_push >= pushes.start;
         let has_turn =
@@ -276,8 +287,8 @@ impl WaitQueue {
         self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
     }
 
-    /// Removes all waiters of the nodes that have not used turns from `pushes`. Those of a live
-    /// node join again.
+    /// Removes all waiters of any node that has not used a turn granted by `pushes`. If the node is
+    /// still alive, its waiters rejoin.
     pub(crate) fn evict(&mut self, pushes: &Range<u64>) {
         let late = self.in_turn(pushes);
         self.remove_if(|id, _| late.iter().any(|late| late.node == id.node));
@@ -293,13 +304,14 @@ impl WaitQueue {
 }
 
 impl Waiter {
-    /// Whether it competes with others. The readers of a stream do not: every push wakes all of
-    /// them. One `XREAD` can add thousands with different ids, so none may cost a search.
+    /// Returns whether the waiter competes with others for items. Stream readers do not, because
+    /// every push wakes all of them. A single `XREAD` can add thousands of readers with different
+    /// ids, so handling one must not require a search.
     fn takes_items(&self) -> bool {
         !matches!(self.what, WaitFor::Entry { .. })
     }
 
-    /// Gives it `turn`, unless it has one.
+    /// Grants `turn` to the waiter, unless it already has one.
     fn begin(&mut self, turn: Turn) {
         if self.turn.is_none() {
             self.turn = Some(Turn { is_accepted: false, ..turn });

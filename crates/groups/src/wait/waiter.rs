@@ -1,4 +1,4 @@
-//! A leader holds the request of a blocked client until its key has something.
+//! Holds a blocked client's request on the leader until its key has an item.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,12 +18,13 @@ struct Place<'a> {
     partition: PartitionId,
     key: &'a Bytes,
     id: WaiterId,
-    /// A watcher has its place for one request, and no push waits for it.
+    /// Whether the client is a watcher. A watcher keeps its place for only one request, and pushes
+    /// do not wait for it.
     is_watcher: bool,
 }
 
 impl Groups {
-    /// Executes the request of a client that takes turns with others.
+    /// Executes a request from a client that takes turns with other clients.
     pub(crate) async fn serve_waiter(
         &self,
         partition: PartitionId,
@@ -32,13 +33,15 @@ impl Groups {
         let queues = &*self.wait_queues;
         let WaiterRequest { key, id, what, step } = request;
         let mut place = Place { queues, partition, key, id: *id, is_watcher: false };
+
         match *step {
             WaiterStep::Wait { ms } => {
                 return self.wait(&mut place, what, ms).await.inspect_err(|_| place.leave(false));
             }
             WaiterStep::Leave { has_taken } => place.leave(has_taken),
             WaiterStep::Yield if queues.has_waiters(partition, key) => {
-                // The executor answers after the transactions that have pushed have given turns.
+                // The executor answers this read only after earlier pushes have granted their
+                // turns.
                 self.run(partition, Operations::Reads(vec![read_barrier()])).await?;
                 let keys = BTreeSet::from([key.clone()]);
                 self.hand_off(partition, &keys, 0..queues.next_push()).await;
@@ -48,7 +51,8 @@ impl Groups {
         Ok(vec![Reply::Ok])
     }
 
-    /// Executes the request of a client that takes no turns, such as one in `XREAD` or `Q.TAKE`.
+    /// Executes a request from a client that does not take turns, such as one blocked in `XREAD` or
+    /// `Q.TAKE`.
     pub(crate) async fn watch(
         &self,
         partition: PartitionId,
@@ -62,7 +66,7 @@ impl Groups {
         self.wait(&mut place, what, ms).await
     }
 
-    /// Replies with 0 once the key has `what`, and with nil after `ms` milliseconds.
+    /// Replies with 0 once the key has `what`, or with nil after `ms` milliseconds.
     async fn wait(&self, place: &mut Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
         let clock = self.partitions.clock()?;
         place.queues.sweep(clock.monotonic_ms());
@@ -70,7 +74,9 @@ impl Groups {
         let until_ms = clock.monotonic_ms() + u64::from(ms);
         let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));
 
-        while let Some(last_push) = place.with(|it| it.contains(id).then_some(it.last_push)) {
+        while let Some(last_push) =
+            place.with(|queue| queue.contains(id).then_some(queue.last_push))
+        {
             let peek = Read::Await { key: place.key.clone(), what: what.clone(), ms: 0 };
             let found = self.read_as_leader(place.partition, vec![peek]).await?;
             let due_in_ms = match found[..] {
@@ -85,8 +91,8 @@ impl Groups {
 
             let is_idle = place.with(|queue| queue.decline(id, last_push));
             if place.is_watcher && due_in_ms < u64::MAX {
-                // This watcher sleeps until a delayed message is due. It goes to the end of the
-                // queue, so that the next push wakes another one.
+                // This watcher will sleep until a delayed message is due. Move it to the end of the
+                // queue, so that the next push wakes a different watcher.
                 place.id = place.queues.new_watcher();
                 place.with(|queue| queue.rename(id, place.id));
                 id = place.id;
@@ -95,7 +101,7 @@ impl Groups {
             let left_ms = until_ms.saturating_sub(clock.monotonic_ms());
             let pause = Duration::from_millis(due_in_ms.min(left_ms));
             if left_ms == 0 || (is_idle && within(clock, pause, wake.notified()).await.is_none()) {
-                // A message may be due, although no write has marked it ready.
+                // A message can become due without any write marking it as ready.
                 return Ok(vec![if due_in_ms <= left_ms { Reply::Int(0) } else { Reply::Nil }]);
             }
         }

@@ -1,4 +1,4 @@
-//! A follower that was away catches up.
+//! Tests of how a follower catches up after being unavailable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::test_cluster::{GROUP, PARTITION, TICK, TICKS_MAX, TestCluster};
 
 const VALUE_BYTES: u64 = 60 << 10;
 
-/// Writes about so many bytes, while the nodes keep their logs within their limits.
+/// Writes roughly `bytes` bytes while the nodes keep their logs within their limits.
 fn write_bytes(cluster: &mut TestCluster, leader: usize, bytes: u64) {
     let groups = cluster.nodes[leader].groups.clone();
     for _ in 0..bytes / VALUE_BYTES {
@@ -25,15 +25,15 @@ fn write_bytes(cluster: &mut TestCluster, leader: usize, bytes: u64) {
     }
 }
 
-/// A cluster with its leader, and a follower that was down while so many bytes were written.
+/// Returns a cluster, its leader, and a follower that was down while `bytes` bytes were written.
 pub fn cluster_with_lag(bytes: u64) -> (TestCluster, usize, usize) {
     let (mut cluster, leader, follower) = TestCluster::start();
     fall_behind(&mut cluster, leader, follower, bytes);
     (cluster, leader, follower)
 }
 
-/// A cluster with the leader of [`GROUP`], a follower that lags in that group, and another group of
-/// the same leader.
+/// Returns a cluster, the leader of [`GROUP`], a follower that lags in that group, and another
+/// group with the same leader.
 fn cluster_with_lag_in_one_group() -> (TestCluster, usize, usize, GroupId) {
     let (mut cluster, ..) = TestCluster::with_partitions(6);
     (0..60).for_each(|_| cluster.run_tick());
@@ -53,7 +53,7 @@ fn fall_behind(cluster: &mut TestCluster, leader: usize, follower: usize, bytes:
     cluster.isolated = None;
 }
 
-/// Lets a tick pass, after a write that takes long to commit.
+/// Runs one tick after a write that is slow to commit.
 fn run_slow_tick(cluster: &mut TestCluster, leader: usize, group: GroupId) {
     let node = &mut cluster.nodes[leader];
     let written = node.write_to(
@@ -66,14 +66,14 @@ fn run_slow_tick(cluster: &mut TestCluster, leader: usize, group: GroupId) {
     cluster.run_tick();
 }
 
-/// Lets the leader notice slow commits before it reaches `follower` again.
+/// Makes the leader observe slow commits before it can reach `follower` again.
 fn slow_down(cluster: &mut TestCluster, leader: usize, follower: usize, group: GroupId) {
     cluster.isolated = Some(follower);
     (0..2).for_each(|_| run_slow_tick(cluster, leader, group));
     cluster.isolated = None;
 }
 
-/// The number of entries that `follower` lacks.
+/// Returns the number of entries that `follower` is missing.
 fn lag(cluster: &TestCluster, leader: usize, follower: usize) -> u64 {
     let last = |node: usize| cluster.nodes[node].log.last_index(GROUP).0;
     last(leader) - last(follower)
@@ -175,6 +175,7 @@ fn entries_to_apply_after_a_crash_wait_in_the_log_and_not_in_memory() {
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     engine.flush().unwrap();
+
     for _ in 0..ENTRIES {
         let mut written = node.write(Write::set("large", vec![b'x'; VALUE_BYTES as usize]));
         (0..4).for_each(|_| node.turn());
@@ -184,18 +185,19 @@ fn entries_to_apply_after_a_crash_wait_in_the_log_and_not_in_memory() {
 
     let mut node = TestNode::with(NodeId(1), 1, node.log.clone(), engine);
     node.tell(Input::Cluster(node.state().into()));
-    let mut most_waiting = 0;
+    let mut max_waiting = 0;
     for tick in 0..200 {
-        // The executor stands still for a second, and then has its turns.
+        // The executor is paused for the first second, and then runs normally.
         node.is_executor_paused = tick < 10;
         node.advance_clock(TICK);
         node.turn();
         let waiting = node.metrics.entries_committed.get() - node.metrics.entries_applied.get();
-        most_waiting = most_waiting.max(waiting);
+        max_waiting = max_waiting.max(waiting);
     }
+
     assert!(node.metrics.entries_applied.get() >= ENTRIES);
-    // One round takes two pages of 4 MiB.
-    assert!(most_waiting * VALUE_BYTES < 12 << 20, "{most_waiting}");
+    // One round reads two pages of 4 MiB each.
+    assert!(max_waiting * VALUE_BYTES < 12 << 20, "{max_waiting}");
 }
 
 #[test]
@@ -206,12 +208,14 @@ fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
     let restarted = TestNode::with(NodeId(follower as u64 + 1), 3, log.clone(), engine.clone());
     restarted.tell(Input::Cluster(restarted.state().into()));
     cluster.nodes[follower] = restarted;
+
     let is_ready = (0..TICKS_MAX).any(|_| {
         run_slow_tick(&mut cluster, leader, GROUP);
         cluster.nodes[follower].is_ready()
     });
+
     assert!(is_ready);
-    // About 25 entries are written while it receives those that it missed.
+    // About 25 more entries are written while the follower receives the ones that it missed.
     let lag = lag(&cluster, leader, follower);
     assert!(lag <= 10, "{lag}");
 }
@@ -225,8 +229,10 @@ fn leader_whose_executor_is_stuck_hands_over_and_leads_again_once_it_has_caught_
     cluster.nodes[leader].execute();
     cluster.nodes[leader].is_executor_paused = true;
     cluster.settle();
+
     let waiting = cluster.nodes[leader].write(Write::set("a", "2"));
     assert_eq!(cluster.wait(waiting), Err(RequestError::NotLeader { leader: None }));
+
     (0..30).for_each(|_| cluster.run_tick());
     let next = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
     assert_ne!(next, leader);

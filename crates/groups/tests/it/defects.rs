@@ -1,4 +1,4 @@
-//! A node with a defect leads only if no other can.
+//! Tests that a node with a defect leads only if no other node can.
 
 use flin_data::operation::{Expiry, Read, Reply};
 use flin_groups::routing::requests::RequestError;
@@ -20,7 +20,8 @@ fn leadership_leaves_damaged_nodes_until_none_is_intact() {
     assert_eq!(leaders, [0, 1, 2]);
 }
 
-/// Three nodes that all start with the knowledge that they differ, unless they are `intact`.
+/// Starts three nodes. Each one starts out knowing that it has diverged, unless it is listed in
+/// `intact`.
 fn differing_cluster(intact: &[u64]) -> (TestCluster, usize) {
     let node = |node| {
         TestNode::configured(NodeId(node), 3, |deps| {

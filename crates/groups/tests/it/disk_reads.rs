@@ -1,5 +1,5 @@
-//! On which thread a read waits for the disk, how often it asks the engine, and which writes wait
-//! for a slow one.
+//! Tests of which thread waits for the disk during a read, how often a read queries the engine, and
+//! which writes wait for a slow engine.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -25,14 +25,14 @@ use crate::ask;
 use crate::test_cluster::PARTITION;
 use crate::test_cluster::node::{TestNode, poll};
 
-/// A disk whose lookups take time, and the clock that shows it.
+/// A simulated disk whose lookups take time, and the counter that adds that time to the clock.
 #[derive(Default)]
 struct Disk {
     rows: MemoryEngine,
     lookup_us: AtomicU64,
     spent_us: AtomicU64,
     is_behind: AtomicBool,
-    /// The number of keys of each lookup, and its thread.
+    /// The key count and the thread of each lookup.
     lookups: Mutex<Vec<(usize, thread::ThreadId)>>,
 }
 
@@ -48,7 +48,7 @@ impl Clock for DiskClock {
         self.1.monotonic_us() + self.0.spent_us.load(Relaxed)
     }
 
-    /// Leases last.
+    /// Ignores the time spent on lookups, so that leases do not expire.
     fn boot_us(&self) -> u64 {
         self.1.boot_us()
     }
@@ -105,7 +105,7 @@ impl Engine for SlowEngine {
     }
 
     fn with_memory(&self, _: ReadView<'_>) -> Result<bool> {
-        // It costs half a lookup.
+        // Record the attempt, because it costs about half as much as a lookup.
         self.0.lookups.lock().expect("no panic").push((0, thread::current().id()));
         Ok(false)
     }
@@ -129,7 +129,7 @@ impl Engine for SlowEngine {
     }
 }
 
-/// A leader with a lease.
+/// Returns a leader that holds a lease.
 fn node_on(disk: &Arc<Disk>, blocking: Blocking) -> TestNode {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| {
         let options = TableOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 };
@@ -145,8 +145,8 @@ fn node_on(disk: &Arc<Disk>, blocking: Blocking) -> TestNode {
     node
 }
 
-/// Reads so many keys that were never read. Returns the keys of each lookup, and whether it was on
-/// this thread.
+/// Reads `count` keys that have never been read before. Returns the key count of each lookup and
+/// whether it ran on this thread.
 async fn lookups(node: &TestNode, disk: &Disk, count: usize) -> Vec<(usize, bool)> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     disk.lookups.lock().expect("no panic").clear();
@@ -188,7 +188,8 @@ async fn slow_disk_is_never_read_on_the_loop_however_many_reads_hit() {
     disk.lookup_us.store(30_000, Relaxed);
     assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
 
-    // A miss goes to a reader. After very many hits it leaves the loop instead.
+    // A cache miss goes to a reader thread. After a long run of hits, it leaves the event loop
+    // instead.
     let router = node.router();
     for (hits, has_left) in [(9_000, false), (30_000, true), (0, false)] {
         for _ in 0..hits {

@@ -1,4 +1,5 @@
-//! An executor leaves its event loop for what is likely to be slow, and for nothing else.
+//! Tests that an executor leaves its event loop for work that is likely to be slow, and only for
+//! such work.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::test_cluster::node::{TestNode, dependencies, poll};
 use crate::test_job::{Request, SubmittedJob, done};
 
 thread_local! {
-    /// How often the executor on the test's thread has left its loop.
+    /// The number of times that the executor on the test's thread has left its event loop.
     static LEFT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -26,7 +27,8 @@ fn leave_loop(work: &mut dyn FnMut()) {
     work();
 }
 
-/// A clock that moves when a test says so, and by a step whenever it is read.
+/// A clock that the test advances manually, and that also advances by a fixed step on every
+/// reading.
 #[derive(Default)]
 struct SteppingClock {
     now_us: AtomicU64,
@@ -48,8 +50,8 @@ impl Clock for SteppingClock {
     }
 }
 
-/// The only node of a cluster. Its executor takes its turns as a task does, which that of a
-/// [`TestNode`] does not.
+/// The only node in a cluster. Its executor runs its turns the way a real task does, unlike the
+/// executor of a [`TestNode`].
 struct LoopNode {
     groups: Groups,
     clock: Arc<SteppingClock>,
@@ -57,7 +59,7 @@ struct LoopNode {
 }
 
 impl LoopNode {
-    /// Returns when it leads, and its executor has nothing to do.
+    /// Starts the node and runs it until it is the leader and its executor is idle.
     fn start() -> Self {
         let state = Arc::new(TestNode::member_of(NodeId(1), 1).state());
         let mailbox = Mailbox::new(1);
@@ -79,14 +81,15 @@ impl LoopNode {
         node
     }
 
-    /// One turn of the executor. Returns how often it has left the loop.
+    /// Runs one turn of the executor and returns how many times it left the event loop.
     fn execute(&mut self) -> usize {
         LEFT.set(0);
         self.workers.executors[0].turn().expect("nothing fails in memory");
         LEFT.get()
     }
 
-    /// The same for enough turns of executor and worker to commit and apply what waits.
+    /// Runs the executor and the worker until all pending writes are committed and applied. Returns
+    /// how many times the executor left the event loop.
     fn settle(&mut self) -> usize {
         let mut left = 0;
         for _ in 0..8 {
@@ -96,7 +99,7 @@ impl LoopNode {
         left
     }
 
-    /// The same for all turns of a write of so many `bytes`.
+    /// Writes a value of size `bytes` and returns how many times the executor left the event loop.
     fn write(&mut self, bytes: usize) -> usize {
         let groups = self.groups.clone();
         let mut written = Box::pin(groups.write(PARTITION, vec![Write::set("a", vec![0; bytes])]));

@@ -1,4 +1,4 @@
-//! What a cache keeps under each policy.
+//! Tests of which keys a cache keeps under each eviction policy.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -27,7 +27,7 @@ fn started(mut node: TestNode) -> TestNode {
     node
 }
 
-/// Sets a key that takes so many `bytes`.
+/// Returns a write that sets a key with a total size of `bytes`.
 fn set(number: u32, bytes: usize, expiry: Expiry) -> Write {
     let key = format!("{number:03}").into();
     let value = vec![7; bytes - 3].into();
@@ -71,7 +71,7 @@ fn lru_evicts_the_oldest_keys_that_nobody_reads_whatever_their_size() {
 
 #[test]
 fn evicted_keys_do_not_displace_the_last_use_of_the_newest_key() {
-    // Only eight uses fit.
+    // The table has capacity for only eight last-use entries.
     let mut node = started(TestNode::cache_with_last_uses("allkeys-lru", 200_000, 0));
     fill(&mut node, 0..200, 1_000, Expiry::None);
     fill(&mut node, 200..201, 100_000, Expiry::None);
@@ -144,7 +144,8 @@ fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_ca
     assert!((200..=202).contains(&left(&mut node, 0..800)));
 }
 
-/// A cache that is full with so many keys of ten bytes. Their last uses compete for a small table.
+/// Returns a cache that is filled with `count` keys of ten bytes each. Their last-use entries
+/// compete for space in a small table.
 fn cache_of_small_keys(count: u64) -> TestNode {
     let mut node = started(TestNode::cache_with_last_uses("allkeys-lru", 10 * count, 1 << 18));
     let groups = node.groups.clone();

@@ -1,4 +1,4 @@
-//! A leader executes first, and replies after the commit.
+//! Tests that a leader executes a request first and replies after the commit.
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
@@ -22,7 +22,8 @@ fn value(text: &'static str) -> Vec<Reply> {
     vec![Reply::Bytes(text.into())]
 }
 
-/// Three nodes at the newest feature level, their leader and its router.
+/// Starts three nodes at the newest feature level. Returns the cluster, the leader and the leader's
+/// router.
 fn start() -> (TestCluster, usize, Router) {
     let (mut cluster, leader, _) = TestCluster::start();
     let router = cluster.nodes[leader].router();
@@ -33,7 +34,7 @@ fn start() -> (TestCluster, usize, Router) {
     (cluster, leader, router)
 }
 
-/// Submits a job of one script.
+/// Submits a batch that contains a single script.
 fn submit(router: &Router, operations: Vec<Write>) -> SubmittedJob {
     SubmittedJob::new(router, vec![Request::script(operations)])
 }
@@ -104,6 +105,7 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
         cluster.settle();
         written
     });
+
     (0..40).for_each(|_| cluster.run_tick());
     cluster.isolated = None;
     for written in lost {
@@ -139,8 +141,8 @@ fn entry_that_no_message_could_carry_is_refused_and_leaves_nothing() {
     let groups = cluster.nodes[leader].groups.clone();
     let value = Bytes::from(vec![0; 14 << 20]);
     let result = cluster.wait(groups.write(PARTITION, vec![Write::set("n", value); 5]));
-    let Err(RequestError::Refused(words)) = result else { panic!("{result:?}") };
-    assert!(words.contains("more than 64 MiB"), "{words}");
+    let Err(RequestError::Refused(message)) = result else { panic!("{result:?}") };
+    assert!(message.contains("more than 64 MiB"), "{message}");
 
     let written = cluster.nodes[leader].write(Write::Increment { key: "n".into(), by: 1 });
     assert_eq!(cluster.wait(written), Ok(Reply::Int(1)));

@@ -1,4 +1,5 @@
-//! A follower applies many entries in one run, and its engine gets only whole entries.
+//! Tests that a follower applies many entries in one run, and writes only whole entries to its
+//! engine.
 
 use std::sync::Arc;
 
@@ -17,12 +18,12 @@ use flin_storage::log::{Entry, EntryKind, Log, LogEdit};
 use crate::test_cluster::regrouping::{OTHER, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION};
 
-/// A replica of two partitions, and entries that it has not applied. Each increments the key `n` in
-/// both.
+/// A replica of two partitions with a backlog of unapplied entries. Each entry increments the key
+/// `n` in both partitions.
 struct Backlog {
     engine: Arc<MemoryEngine>,
     log: Arc<dyn Log>,
-    /// The entry before them, at which `n` is 1.
+    /// The index of the last entry before the backlog, at which `n` is 1.
     before: LogIndex,
 }
 
@@ -35,8 +36,8 @@ impl Backlog {
         Backlog { before: group(&engine).applied, engine, log }
     }
 
-    /// Adds an entry for each of `writes`, which goes to the second partition. All earlier entries
-    /// are applied.
+    /// Appends one entry for each of `writes`, directing the write to the second partition. All
+    /// earlier entries must have been applied.
     fn append(&self, writes: impl IntoIterator<Item = Write>) {
         let GroupState { applied, applied_term: term, .. } = group(&self.engine);
         let entry = |(write, number): (Write, u64)| {
@@ -53,13 +54,14 @@ impl Backlog {
             let data = Envelope { level, stamp, sections, step: None }.encode();
             Entry { index: LogIndex(applied.0 + number), term, kind: EntryKind::Command, data }
         };
+
         let entries = writes.into_iter().zip(1..).map(entry).collect();
         self.log
             .write(&[LogEdit::Append { group: GROUP, entries }])
             .expect("they follow the last one");
     }
 
-    /// Applies the entries, and returns the number of engine batches that this took.
+    /// Applies the entries and returns the number of engine batches that were written.
     fn apply(&self) -> usize {
         self.engine.flush().expect("it does not fail");
         let engine: Arc<dyn Engine> = self.engine.clone();
@@ -67,12 +69,13 @@ impl Backlog {
         self.engine.unflushed_batches()
     }
 
-    /// How many entries the engine has. It must have each of them once, in both partitions.
+    /// Returns the number of entries that the engine has applied, and checks that each was applied
+    /// exactly once in both partitions.
     fn applied(&self) -> u64 {
         let count = group(&self.engine).applied.0 - self.before.0;
         let expected = Bytes::from((1 + count).to_string());
         assert_eq!(
-            [PARTITION, OTHER].map(|it| self.value(it, "n")),
+            [PARTITION, OTHER].map(|partition| self.value(partition, "n")),
             [&expected; 2].map(Bytes::clone)
         );
         count
@@ -83,8 +86,8 @@ impl Backlog {
         Record::parse(&row.expect("it is readable").expect("it exists")).expect("a record").value
     }
 
-    /// Applies the entries, and loses the power after the first engine batch. Returns how many
-    /// there were.
+    /// Applies the entries and then simulates a power failure that preserves only the first engine
+    /// batch. Returns the number of batches that were written.
     fn apply_and_crash(&self) -> usize {
         let batches = self.apply();
         self.engine.crash(1);
@@ -141,6 +144,7 @@ fn restored_rows_are_in_the_engine_before_the_next_entry_of_their_partition() {
         restore(RestoreWrite::Finish),
         Write::Append { key: "text".into(), value: " and changed".into() },
     ]);
+
     assert_eq!(backlog.apply_and_crash(), 2);
     assert_eq!([backlog.value(PARTITION, "n"), backlog.value(OTHER, "text")], ["3", "restored"]);
     backlog.apply();

@@ -1,4 +1,4 @@
-//! Reads from followers, in a cluster of three nodes of which one may be isolated.
+//! Tests of follower reads in a three-node cluster, where one node may be isolated.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,10 +28,12 @@ fn isolated_follower_answers_until_it_is_too_stale() {
         value("1"),
         "the first read waits for a freshness check"
     );
+
     cluster.write(leader, "a", "2", Expiry::None);
     cluster.isolated = Some(follower);
     cluster.write(leader, "a", "3", Expiry::None);
     let isolated_at = cluster.elapsed;
+
     let alone = loop {
         let alone = cluster.elapsed - isolated_at;
         let Some(reply) = cluster.read(follower, "a") else { break alone };
@@ -57,14 +59,14 @@ fn follower_leaves_expired_keys_to_the_leader() {
     cluster.write(leader, "brief", "1", Expiry::In(1_000));
     cluster.write(leader, "lasting", "2", Expiry::None);
     assert_eq!(cluster.read(follower, "brief"), value("1"));
-    // It does not get the command that removes the key.
+    // Isolate the follower, so that it does not receive the command that removes the key.
     cluster.isolated = Some(follower);
     cluster.nodes.iter().for_each(|node| node.advance_clock(Duration::from_millis(1_000)));
     assert_eq!(cluster.read(follower, "brief"), None);
     assert_eq!(cluster.read(follower, "lasting"), value("2"));
 }
 
-/// Keeps what a router sends to the leader.
+/// Records the requests that a router sends to the leader.
 #[derive(Default)]
 struct Sent(Mutex<Vec<Forwarded>>);
 
@@ -75,7 +77,7 @@ impl Forward for Sent {
     }
 }
 
-/// A cluster in which `a` is 1, whose leader has a lease, and the router of a follower.
+/// A cluster in which `a` is 1 and the leader holds a lease, together with a follower's router.
 struct Reading {
     cluster: TestCluster,
     leader: usize,
@@ -103,8 +105,8 @@ impl Reading {
         async move { router.read(PARTITION, vec![Read::Get { key: "a".into() }]).await }
     }
 
-    /// Lets the leader answer what was sent, and returns for each request whether it was a
-    /// question.
+    /// Makes the leader answer the requests sent so far, and returns for each one whether it was a
+    /// position query.
     fn answer(&mut self) -> Vec<bool> {
         let groups = self.cluster.nodes[self.leader].groups.clone();
         let answer = |Forwarded { run, answer, .. }| {
@@ -119,7 +121,8 @@ impl Reading {
             .collect()
     }
 
-    /// The result of `work`, and for each request to the leader whether it was a question.
+    /// Runs `work` to completion. Returns its result and, for each request sent to the leader,
+    /// whether it was a position query.
     fn finish<T>(&mut self, work: impl Future<Output = T>) -> (T, Vec<bool>) {
         let mut work = Box::pin(work);
         let mut requests = Vec::new();

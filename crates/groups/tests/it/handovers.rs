@@ -1,4 +1,4 @@
-//! Hand-overs of partitions between the groups of three nodes.
+//! Tests of partition handovers between the Raft groups on three nodes.
 
 use flin_data::keys::{EngineKey, GroupState};
 use flin_data::operation::{Reply, Write};
@@ -23,7 +23,10 @@ fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
     assert!(test.finish(id));
     assert_eq!((test.increment(OTHER), test.increment(PARTITION)), (2, 2));
     test.run_until(|test| {
-        test.cluster.nodes.iter().all(|node| node.replicas().iter().all(|it| it.0 != OTHER_GROUP))
+        test.cluster
+            .nodes
+            .iter()
+            .all(|node| node.replicas().iter().all(|replica| replica.0 != OTHER_GROUP))
     });
 
     let id = test.begin(None);
@@ -34,7 +37,7 @@ fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
     assert!(test.finish(id));
     assert_eq!((test.increment(OTHER), test.state.data_groups().count()), (3, 2));
     test.run_until(|test| {
-        (0..3).all(|at| test.record(at).is_some_and(|it| it.applied.0 == index.0 + 2))
+        (0..3).all(|at| test.record(at).is_some_and(|record| record.applied.0 == index.0 + 2))
     });
 }
 
@@ -77,8 +80,8 @@ fn node_that_stops_in_a_hand_over_catches_up_from_a_snapshot() {
     test.catch_up(node);
 }
 
-/// A merged group at `level`, and a follower that lacks entries which the leader has dropped.
-/// Returns leader and follower.
+/// Sets up a merged group at `level` with a follower that is missing entries that the leader has
+/// compacted away. Returns the test, the leader and the follower.
 fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
     let mut test = Regrouping::merged();
     test.state.feature_level = level;
@@ -95,8 +98,8 @@ fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
     (test, leader, follower)
 }
 
-/// Tells a node that it has no room for a transfer beside its data. Returns whether it has
-/// discarded them.
+/// Tells a node that it does not have enough free space for a transfer alongside its data. Returns
+/// whether the node discarded its data.
 fn make_room(test: &mut Regrouping, node: usize, message: Message) -> bool {
     let (done, mut discarded) = oneshot::channel();
     test.cluster.nodes[node].tell(Input::MakeRoom { message, done });
@@ -143,7 +146,7 @@ fn follower_keeps_its_data_below_level_four_and_for_a_snapshot_that_it_has() {
 #[test]
 fn follower_that_has_discarded_its_data_elects_a_leader_and_gets_a_snapshot_from_it() {
     let (mut test, leader, follower) = needing_a_snapshot(FeatureLevel::FOURTH);
-    // The other follower has the last entry, and does not hear that it is committed.
+    // The other follower has the last entry, but does not learn that it is committed.
     test.cluster.isolated = Some(follower);
     assert_eq!(test.increment(OTHER), 3);
     let other = (leader + 2) % 3;
@@ -153,7 +156,8 @@ fn follower_that_has_discarded_its_data_elects_a_leader_and_gets_a_snapshot_from
     test.crash(follower);
     test.cluster.nodes[follower].set_cluster(&test.state);
 
-    // Its log would be enough for the follower.
+    // The new leader's log would be enough for the follower, had the follower not discarded its
+    // data.
     test.cluster.isolated = Some(leader);
     let transfer = await_transfer(&mut test.cluster, other);
     deliver(&mut test.cluster, &transfer, other, follower);
@@ -172,7 +176,7 @@ fn new_leader_reports_itself_before_the_next_tick_and_its_group_stays_healthy() 
 
     let new = test.leader(OTHER_GROUP).filter(|new| *new != old).unwrap();
     let led = test.cluster.nodes[new].report().groups;
-    let led = led.iter().find(|it| it.group == u32::from(OTHER_GROUP.0)).unwrap();
+    let led = led.iter().find(|report| report.group == u32::from(OTHER_GROUP.0)).unwrap();
     assert_eq!((led.healthy, led.replicas), (3, 3));
 }
 
@@ -183,7 +187,7 @@ fn followers_of_the_meta_group_apply_a_change_before_the_next_heartbeat() {
     let leader = &test.cluster.nodes[test.leader(GroupId::META).unwrap()];
     let groups = leader.groups.clone();
     let index = leader.log.last_index(GroupId::META).next();
-    // A change that is refused is an entry too.
+    // Even a rejected change is logged as an entry.
     test.cluster.wait(groups.change(Change::SetRaftGroups { count: None })).unwrap_err();
     for engine in &test.engines {
         assert_eq!(GroupState::load(&**engine, GroupId::META).unwrap().unwrap().applied, index);

@@ -1,4 +1,5 @@
-//! The requests of a job run in their order. A job that ends early leaves the others untouched.
+//! Tests that the requests in a batch run in order, and that a batch that stops early leaves its
+//! remaining requests untouched.
 
 use flin_data::operation::{
     AddCondition, End, ExpireCondition, ExpireTime, Expiry, ListRead, ListWrite, Read, Reply,
@@ -17,7 +18,7 @@ use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 use crate::test_job::{Request, SubmittedJob, TestJob, declined_after, done, replied};
 
-/// Of two partitions, the first key is in [`PARTITION`] and the second one in [`OTHER`].
+/// With two partitions, `KEY` is in [`PARTITION`] and `OTHER_KEY` is in [`OTHER`].
 const KEY: &str = "b";
 const OTHER_KEY: &str = "a";
 
@@ -41,7 +42,7 @@ fn leader(cluster: &TestCluster) -> &TestNode {
     cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader")
 }
 
-/// A single node with the memory to remove 100 rows at once.
+/// Returns a single-node cluster with enough memory to remove 100 rows in one write.
 fn small_cluster() -> TestCluster {
     let node = TestNode::configured(NodeId(1), 1, |deps| deps.write_bytes_max = 1_600);
     let (mut cluster, ..) = TestCluster::of(vec![node], 1);
@@ -49,7 +50,7 @@ fn small_cluster() -> TestCluster {
     cluster
 }
 
-/// Submits `requests` once to the leader of [`GROUP`].
+/// Submits `requests` to the leader of [`GROUP`], without retrying.
 fn execute(
     cluster: &mut TestCluster,
     requests: Vec<Request>,
@@ -80,7 +81,7 @@ fn requests_of_several_partitions_run_in_their_order_in_one_entry() {
     assert_eq!(leader(cluster).log.last_index(GROUP), last.next());
 }
 
-/// The count tells a reader of several partitions that it may have seen half of a transaction.
+/// The count tells a reader of several partitions that it may have seen a partial transaction.
 #[test]
 fn only_a_request_that_writes_several_partitions_counts_as_their_transaction() {
     let cluster = &mut Regrouping::merged().cluster;
@@ -99,7 +100,7 @@ fn job_ends_before_a_request_that_meets_a_lock() {
     let lock = TransactionWrite::Lock { keys: vec![OTHER_KEY.into()] };
     write(cluster, OTHER, Write::Transaction { id, write: lock });
 
-    // The script has written before it meets the lock.
+    // The script has already written a key when it runs into the lock.
     let script = Request::script(vec![increment(KEY), increment(OTHER_KEY)]);
     for (locked, count) in [(Request::write(increment(OTHER_KEY)), 1), (script, 2)] {
         let mut requests = increments(&[KEY, KEY]);
@@ -114,15 +115,18 @@ fn job_ends_before_a_request_that_meets_a_lock() {
 fn job_ends_before_a_request_whose_partition_was_handed_over() {
     let mut test = Regrouping::merged();
     test.run_until(|test| {
-        test.cluster.nodes.iter().all(|node| node.replicas().iter().all(|it| it.0 != OTHER_GROUP))
+        test.cluster
+            .nodes
+            .iter()
+            .all(|node| node.replicas().iter().all(|replica| replica.0 != OTHER_GROUP))
     });
 
-    // The meta state, by which clients route, does not hear of the outcome.
+    // The meta state, which clients use for routing, is not told about the outcome.
     let id = test.begin(None);
     test.run_until(|test| {
         test.cluster.nodes.iter().for_each(TestNode::flush_if_needed);
         let source = test.leader(GROUP).and_then(|at| test.cluster.nodes[at].ownership(GROUP));
-        source.is_some_and(|it| it.resolved.id == id && it.resolved.is_taken)
+        source.is_some_and(|owned| owned.resolved.id == id && owned.resolved.is_taken)
     });
 
     let cluster = &mut test.cluster;
@@ -181,7 +185,7 @@ fn request_without_a_time_slice_is_never_declined_for_its_steps() {
     let long = |is_sliced| Request { is_sliced, ..Request::script(vec![increment(KEY); 10_000]) };
     assert_eq!(execute(cluster, vec![long(true)]).0, declined_after(0));
 
-    // The time slice of the request before it has ended.
+    // The time slice of the preceding request does not carry over.
     let requests = vec![Request::script(vec![increment(KEY)]), long(false)];
     assert_eq!(execute(cluster, requests).0, done(2));
     assert_eq!(read(cluster, PARTITION, get(KEY)), value("10001"));

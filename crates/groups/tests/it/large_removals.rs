@@ -1,5 +1,5 @@
-//! Removing very many keys or elements neither stops the clients of a group nor takes all memory of
-//! its nodes.
+//! Tests that removing a very large number of keys or elements neither blocks a group's clients nor
+//! exhausts its nodes' memory.
 
 use std::ops::Range;
 
@@ -38,7 +38,7 @@ fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
     }
     let before = log.last_index(GROUP);
 
-    // The executor gets its next sweep, and the write comes just after that.
+    // The executor receives its next sweep, and the write arrives right after it.
     cluster.nodes[leader].is_executor_paused = true;
     (0..1_000 / TICK.as_millis()).for_each(|_| cluster.run_tick());
     cluster.nodes[leader].is_executor_paused = false;
@@ -49,15 +49,17 @@ fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
 
     let entries =
         log.entries(GROUP, before.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
-    let sections = entries.into_iter().flat_map(|it| Envelope::decode(it.data).unwrap().sections);
+    let sections =
+        entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
     let writes = sections.flat_map(|section| section.writes().unwrap());
     let are_expirations = writes.map(|write| matches!(write, Write::ExpireDue { .. }));
     assert_eq!(are_expirations.into_iter().collect::<Vec<_>>(), [true, false, true]);
-    let keys = [PARTITION, OTHER].map(|it| cluster.wait(groups.read(it, vec![Read::Count])));
+    let keys =
+        [PARTITION, OTHER].map(|partition| cluster.wait(groups.read(partition, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
 }
 
-/// A single node with the memory to remove 100 rows at once.
+/// Returns a single node with enough memory to remove 100 rows in one write.
 fn small_node() -> TestNode {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.write_bytes_max = 1_600);
     node.tell(Input::Cluster(node.state().into()));
@@ -96,12 +98,14 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
     let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
     let create = ConsumerGroupWrite::Create { since: StartPosition::Now, create: true };
     ask(&mut node, group(create)).unwrap();
+
     for ms in 1..=101 {
         let id = NewEntryId::Exactly(EntryId { ms, sequence: 0 });
         let fields = names(0..2).collect();
         ask(&mut node, stream(StreamWrite::Add { id, fields, trim: None, if_present: false }))
             .unwrap();
     }
+
     for (consumer, count) in [("a", 50), ("b", 51)] {
         let consumer = consumer.into();
         ask(&mut node, group(ConsumerGroupWrite::Deliver { consumer, count, acknowledged: false }))
@@ -119,7 +123,8 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
 fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_refused() {
     let mut node = small_node();
     for key in names(0..2) {
-        // Each field is too large to be packed into the record, and they are too few for a range.
+        // Each field is too large to be packed into the record, and there are too few fields for a
+        // range deletion.
         let members = names(0..60).map(|name| (name, Bytes::from(vec![0; 8 << 10]))).collect();
         let write = MembersWrite::Put { members, if_absent: false };
         ask(&mut node, Write::Members { key, kind: Kind::Hash, write }).unwrap();

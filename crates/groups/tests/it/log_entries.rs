@@ -1,4 +1,4 @@
-//! What a leader logs at each feature level, and what followers make of it.
+//! Tests of what a leader logs at each feature level, and how followers apply it.
 
 use flin_data::apply::Digest;
 use flin_data::command::Command;
@@ -19,7 +19,7 @@ fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }
 }
 
-/// Increments a number, lets all nodes apply that, and returns the entry.
+/// Increments a counter, waits for all nodes to apply the write, and returns its log entry.
 fn log_increment(cluster: &mut TestCluster, leader: usize) -> Entry {
     let written = cluster.nodes[leader].write(increment());
     cluster.wait(written).expect("the leader has a majority");
@@ -33,8 +33,8 @@ fn mismatches(cluster: &TestCluster) -> Vec<u64> {
     cluster.nodes.iter().map(|node| node.metrics.digest_mismatches.get()).collect()
 }
 
-/// A single node at `level` that has restarted with an entry of an earlier version in its log. The
-/// entry increments `n`, and sets a key that expires at once.
+/// Returns a single node at `level` that has restarted with an entry from an earlier version in its
+/// log. The entry increments `n` and sets a key that expires immediately.
 fn node_with_old_entry(level: FeatureLevel) -> TestNode {
     let start = |mut node: TestNode| {
         node.feature_level = level;
@@ -96,6 +96,7 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
         node
     };
     let (mut cluster, leader, follower) = TestCluster::of((1..=3).map(node).collect(), 1);
+
     cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
     log_increment(&mut cluster, leader);
     let Envelope { level, sections, .. } =
@@ -140,6 +141,7 @@ fn follower_that_has_diverged_counts_each_mismatch_and_answers_no_read() {
 fn section_of_a_partition_that_the_group_does_not_own_is_fatal() {
     let (mut cluster, leader, _) = TestCluster::start();
     let last = log_increment(&mut cluster, leader);
+
     let sections = [0, 5]
         .map(|id| Section::new(PartitionId(id), last.index.next(), Digest(0), &[increment()]))
         .into();

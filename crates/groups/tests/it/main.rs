@@ -1,4 +1,4 @@
-//! The raft store of one node, run step by step.
+//! Tests that run a node's Raft store step by step.
 
 mod catch_up;
 mod defects;
@@ -33,7 +33,7 @@ use flin_storage::ids::{NodeId, ReplicaId, Term};
 use test_cluster::GROUP;
 use test_cluster::node::{TestNode, poll};
 
-/// Writes at a node that is its own majority.
+/// Executes a write on a node that forms a majority on its own.
 fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
     let mut answer = node.write(write);
     node.turn();
@@ -41,7 +41,7 @@ fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
     poll(&mut answer).expect("a single voter commits at once")
 }
 
-/// The report of a leader on another node, whose group no longer has `gone`.
+/// Returns a report from a leader on another node, whose group does not include `gone`.
 fn report_without(gone: ReplicaId) -> LeaderReport {
     let others = [1, 2, 3, 20].into_iter().filter(|replica| *replica != gone.0);
     let members = others.map(|replica| GroupMember { replica, node: replica, votes: true });
@@ -64,7 +64,7 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     let old = old.expect("three of four nodes hold it").replica;
     assert!(node.replicas().contains(&(GROUP, old)));
 
-    // The placement no longer has the old replica, and a job adds a new one on this node.
+    // Remove the old replica from the placement, and add a job that creates a new one on this node.
     let mut after = before;
     let elsewhere = ReplicaId(20);
     let here = ReplicaId(21);
@@ -87,14 +87,14 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
         "nobody has reported that its group does not need it"
     );
 
-    // The removed replica campaigns for ever, in terms that no other member knows of.
+    // The removed replica campaigns forever, in terms that no other member knows about.
     node.update_leader(GROUP, Term(14));
     node.apply_report(&report_without(old));
     node.run_seconds(2);
     assert!(!node.replicas().contains(&(GROUP, old)));
     assert!(node.replicas().contains(&(GROUP, here)), "{:?}", node.replicas());
 
-    // Its terms no longer hide the leader.
+    // After the removal, those terms do not mask the leader.
     node.apply_report(&report_without(old));
     let known = node.cluster_view.leadership(GROUP);
     assert_eq!((known.term, known.leader), (Term(9), Some(NodeId(3))));
@@ -105,6 +105,7 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
+
     assert_eq!(node.read_now("a"), None, "no read index is confirmed yet");
     node.turn();
     assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
@@ -113,7 +114,7 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
     node.advance_clock(Duration::from_millis(100));
     assert_eq!(node.read_now("a"), None, "the lease has ended");
 
-    // It is renewed while somebody reads.
+    // The lease is renewed as long as there are reads.
     for _ in 0..20 {
         node.advance_clock(Duration::from_millis(100));
         node.turn();
@@ -133,8 +134,8 @@ fn writes_that_add_data_are_refused_while_the_disk_is_nearly_full() {
 
     node.set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
     let refused = ask(&mut node, Write::set("b", "2"));
-    let Err(RequestError::NoSpace(words)) = &refused else { panic!("{refused:?}") };
-    assert!(words.contains("m1"), "{words}");
+    let Err(RequestError::NoSpace(message)) = &refused else { panic!("{refused:?}") };
+    assert!(message.contains("m1"), "{message}");
     assert!(ask(&mut node, Write::Atomic(vec![delete(), Write::set("a", "2")])).is_err());
     assert_eq!(ask(&mut node, delete()), Ok(Reply::Int(1)));
 
@@ -147,11 +148,13 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
-    // The limit allows one of them at a time.
+
+    // The limit allows only one large write at a time.
     let value = |byte: u8| vec![byte; 1 << 20];
     let mut answers: Vec<_> =
         (0..4).map(|byte| node.write(Write::set("large", value(byte)))).collect();
     let mut small = node.write(Write::set("small", "1"));
+
     let mut decided = Vec::new();
     for _ in 0..20 {
         node.turn();
@@ -161,6 +164,7 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
             break;
         }
     }
+
     assert_eq!(decided.iter().sum::<usize>(), 4, "{decided:?}");
     assert!(decided.iter().all(|count| *count <= 1), "{decided:?}");
     node.turn();
@@ -172,6 +176,7 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     let mut node = TestNode::cache_of("volatile-ttl", 200 << 10);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
+
     let hours = |hours: i64| Expiry::In(hours * 3_600_000);
     let kinds = [("for-ever", Expiry::None), ("late", hours(2)), ("soon", hours(1))];
     for (kind, expiry) in kinds {
@@ -184,6 +189,7 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
         }
     }
     node.run_seconds(10);
+
     let mut left = |kind| {
         let keys = (0..100).map(|number| format!("{kind}-{number}").into()).collect();
         match ask(&mut node, Write::Delete { keys }) {
@@ -196,7 +202,8 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     assert!((80..100).contains(&late), "{late}");
 }
 
-/// Whether a leader answers a read alone so long after it was confirmed.
+/// Returns whether a leader still answers a read locally when `time` has passed since its
+/// leadership was confirmed.
 fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);

@@ -1,6 +1,7 @@
-//! Hand-overs with an order of faults that the seeds of the simulation seldom have.
+//! Handover scenarios with fault sequences that the simulation's seeds rarely produce.
 //!
-//! Each scenario is a test of `it`. The program `mutants` calls it instead, with a deliberate bug.
+//! Each scenario is a test in the `it` target. The `mutants` target calls it as a function instead,
+//! with a deliberate bug enabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ pub fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
     let mut test = Regrouping::start();
     let (id, _) = test.freeze_without_a_follower();
     let groups = test.cluster.nodes[test.leader(OTHER_GROUP).expect("a leader")].groups.clone();
-    // The first read may get the group a lease.
+    // Read twice, because the first read may give the group a lease.
     for _ in 0..2 {
         let read = test.cluster.wait(groups.read(OTHER, vec![Read::Get { key: "n".into() }]));
         assert!(read.is_err(), "a frozen partition was read");
@@ -33,7 +34,7 @@ pub fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
 pub fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
     let mut test = Regrouping::start();
     let (id, _) = test.freeze_without_a_follower();
-    // Only the meta state has kept the outcome.
+    // Only the meta state has retained the outcome.
     test.change(Change::FinishHandover { id, taken: true });
     let leader = test.leader(GROUP).expect("a leader");
     test.run_until(|test| {
@@ -55,7 +56,9 @@ pub fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source(
 pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed() {
     let mut test = Regrouping::start();
     let (id, node) = test.freeze_without_a_follower();
-    // The others go on without the node, as they do once its replica of the source has moved away.
+
+    // The other nodes continue without this node, as they would once its replica of the source has
+    // been moved away.
     let replicas: BTreeMap<_, _> = test.cluster.nodes[node].replicas().into_iter().collect();
     let source_replica = replicas[&OTHER_GROUP].0;
     let target_replica = replicas[&GROUP].0;
@@ -93,7 +96,8 @@ pub fn steps_that_come_late_or_twice_change_nothing() {
         confirmed: confirmed.iter().copied().map(ReplicaId).collect(),
     };
     let call_off = HandoverStep::CallOff { id };
-    for (has_it, steps, serves) in [
+
+    for (is_owner, steps, serves) in [
         (true, vec![freeze.clone()], false),
         (true, vec![freeze.clone(), resolve(false), freeze.clone()], true),
         (true, vec![resolve(false), freeze.clone()], true),
@@ -103,10 +107,10 @@ pub fn steps_that_come_late_or_twice_change_nothing() {
         (false, vec![take(&[1]), take(&[1, 2])], false),
     ] {
         let first = Ownership {
-            partitions: partitions.iter().copied().filter(|_| has_it).collect(),
+            partitions: partitions.iter().copied().filter(|_| is_owner).collect(),
             ..Ownership::default()
         };
-        let last = steps.iter().fold(first, |now, step| now.after(step, &members));
+        let last = steps.iter().fold(first, |current, step| current.after(step, &members));
         assert_eq!(last.partitions.contains(&OTHER), serves, "{steps:?}");
     }
 }

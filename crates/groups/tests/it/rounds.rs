@@ -1,4 +1,4 @@
-//! How much one round of the Raft worker writes to the log.
+//! Tests of how much one round of the Raft worker writes to the log.
 
 use flin_data::operation::{Reply, Write};
 use flin_groups::Input;
@@ -6,9 +6,10 @@ use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::test_cluster::node::{TestNode, poll};
 
-/// A round is full at four times as much, which is between one value and two.
+/// A round is full at four times this size, which is more than one value but less than two.
 const WRITE_BYTES_MAX: u64 = 16 << 10;
-/// Such a write does not count as large, so the executor holds none back.
+/// A write of this size does not count as large, so the executor does not hold any of the writes
+/// back.
 const VALUE_BYTES: usize = 40 << 10;
 
 #[test]
@@ -28,7 +29,8 @@ fn full_round_leaves_the_other_groups_to_the_next_round() {
     let write = Write::set("k", vec![b'x'; VALUE_BYTES]);
     let mut answers = partitions.map(|partition| node.write_to(partition, write.clone()));
 
-    // Each turn has one round. The clock stands still, so no tick wakes the group that is left out.
+    // Each turn runs one round. The clock is stopped, so the skipped group cannot be woken by a
+    // tick.
     node.turn();
     assert_eq!(new_entries(&node), [1, 1, 0]);
     node.turn();

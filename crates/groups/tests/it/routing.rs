@@ -1,4 +1,4 @@
-//! Requests that do not find their leader at once.
+//! Tests of requests that do not find their leader immediately.
 
 use std::sync::{Arc, Mutex};
 
@@ -45,11 +45,11 @@ fn request_that_is_not_forwarded_fails_if_no_leader_is_elected() {
 fn leader_that_cannot_be_reached_is_named() {
     let (mut cluster, leader, follower) = TestCluster::start();
     let result = cluster.wait(set(cluster.nodes[follower].router(), Route::LEADER));
-    let Err(RequestError::TryLater(words)) = result else { panic!("{result:?}") };
-    assert!(words.contains(&format!("node m{}", leader + 1)), "{words}");
+    let Err(RequestError::TryLater(message)) = result else { panic!("{result:?}") };
+    assert!(message.contains(&format!("node m{}", leader + 1)), "{message}");
 }
 
-/// Peers that take requests, and never answer.
+/// Peers that accept requests but never respond.
 #[derive(Default)]
 struct Frozen(Mutex<Vec<(NodeId, Forwarded)>>);
 
@@ -66,7 +66,7 @@ fn read_leaves_a_frozen_leader_for_the_next_one_and_a_write_does_not() {
     cluster.write(leader, "a", "0", Expiry::None);
     let peers = Arc::new(Frozen::default());
     let node = &cluster.nodes[follower];
-    // It makes the node serve.
+    // Creating a router makes the node start serving.
     drop(node.router());
     let router = node.router_with(peers.clone());
     let get = Operations::Reads(vec![Read::Get { key: "a".into() }]);
@@ -74,7 +74,7 @@ fn read_leaves_a_frozen_leader_for_the_next_one_and_a_write_does_not() {
     let mut write = Box::pin(set(router.clone(), Route::LEADER));
     assert_eq!((poll(&mut read), poll(&mut write)), (None, None));
 
-    // Only the follower can win, because the third node lacks an entry.
+    // Only the follower can win the election, because the third node is missing an entry.
     cluster.isolated = Some((leader + 2) % 3);
     cluster.write(leader, "a", "2", Expiry::None);
     cluster.isolated = Some(leader);

@@ -1,4 +1,4 @@
-//! Transfers of snapshots begin, end and are reported. The test plays the network.
+//! Tests of how snapshot transfers start, end and are reported. The tests act as the network.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn run_seconds(cluster: &mut TestCluster, seconds: u64) {
     (0..10 * seconds).for_each(|_| cluster.run_tick());
 }
 
-/// What `leader` tells its peers about the transfers of [`GROUP`].
+/// Returns what `leader` reports to its peers about the transfers of [`GROUP`].
 fn reports(cluster: &TestCluster, leader: usize) -> Vec<TransferReport> {
     let led = cluster.nodes[leader].report().groups.into_iter();
     led.filter(|led| led.group == u32::from(GROUP.0)).flat_map(|led| led.transfers).collect()
@@ -77,7 +77,7 @@ fn transfer_that_fails_at_the_same_point_again_and_again_is_stalled_with_its_las
 
 #[test]
 fn receiver_that_takes_a_megabyte_a_second_is_slow_and_not_stalled() {
-    // Without the wait, it is the sender that keeps this rate.
+    // If the sender never waits, then it is the sender that limits the rate.
     for (waited, is_slow) in [(Duration::from_secs(1), true), (Duration::ZERO, false)] {
         let (mut cluster, leader, _) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
         let transfer = await_transfer(&mut cluster, leader);
@@ -86,6 +86,7 @@ fn receiver_that_takes_a_megabyte_a_second_is_slow_and_not_stalled() {
             transfer.meter.add_waited(waited / 10);
             cluster.run_tick();
         }
+
         let [report] = &reports(&cluster, leader)[..] else { panic!("one follower is behind") };
         let seen = (report.is_slow, report.bytes_per_second, report.stalled_seconds);
         assert_eq!(seen, (is_slow, 1_000_000, 0));
@@ -104,11 +105,12 @@ fn other_groups_go_on_while_a_snapshot_is_installed_and_it_is_acknowledged_after
     node.is_installer_paused = true;
     node.tell(Input::Staged { message, content, done });
     node.run_seconds(3);
+
     let sent = node.take_messages().into_iter().flat_map(|(_, messages)| messages);
     assert_eq!(sent.filter(|message| message.group == GROUP).count(), 0);
     assert_eq!((node.log.last_index(GROUP), node.replicas()), (last, replicas));
 
-    // A new leader of the meta group writes an entry, which the executor of the follower applies.
+    // A new meta group leader writes an entry, which the follower's executor applies.
     run_seconds(&mut cluster, 3);
     let applied = cluster.nodes[follower].metrics.entries_applied.get();
     let meta = cluster.nodes.iter().position(|node| node.leads(GroupId::META)).expect("a leader");

@@ -1,4 +1,5 @@
-//! A job whose requests are lists of operations, and which keeps their replies.
+//! A request batch for tests. Each request is a list of operations, and the batch records their
+//! replies.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,28 +18,28 @@ use crate::test_cluster::node::poll;
 
 /// One request of a [`TestJob`].
 pub struct Request {
-    /// At least one.
+    /// The operations, of which there is at least one.
     pub operations: Vec<Write>,
-    /// Whether it has a time slice.
+    /// Whether the request runs in a time slice.
     pub is_sliced: bool,
-    /// For so many steps it computes after its operations.
+    /// The number of computation steps that the request spends after its operations.
     pub steps: usize,
-    /// Whether it says that it may run for seconds.
+    /// Whether the request declares that it may run for seconds.
     pub is_bulk: bool,
 }
 
 impl Request {
-    /// A write without a time slice.
+    /// Creates a write request without a time slice.
     pub fn write(write: Write) -> Self {
         Request { operations: vec![write], is_sliced: false, steps: 0, is_bulk: false }
     }
 
-    /// A read without a time slice.
+    /// Creates a read request without a time slice.
     pub fn read(read: Read) -> Self {
         Request::write(Write::Ask(read))
     }
 
-    /// Operations in a time slice.
+    /// Creates a request whose operations run in a time slice.
     pub fn script(operations: Vec<Write>) -> Self {
         Request { operations, is_sliced: true, steps: 0, is_bulk: false }
     }
@@ -47,12 +48,12 @@ impl Request {
 pub struct TestJob {
     partitions: u16,
     requests: Vec<Request>,
-    /// The result of each request that has run to its end, committed or not.
+    /// The result of each request that has run to completion, whether or not it has been committed.
     pub results: Vec<Option<BatchResult>>,
 }
 
 impl TestJob {
-    /// A job for a cluster of so many `partitions`.
+    /// Creates a batch for a cluster with the given number of `partitions`.
     pub fn new(partitions: u16, requests: Vec<Request>) -> Self {
         TestJob { partitions, results: vec![None; requests.len()], requests }
     }
@@ -72,7 +73,7 @@ impl Job for TestJob {
             .partition_of(&self.requests[position].operations[0].keys()[0])
     }
 
-    /// Like a script that names only the keys of its first operation.
+    /// Visits only the keys of the first operation, like a script that declares only those keys.
     fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
         let operation = &self.requests[position].operations[0];
         operation
@@ -103,15 +104,15 @@ impl Job for TestJob {
     }
 }
 
-/// A job that is in the queue of an executor.
+/// A batch that has been queued in an executor.
 pub struct SubmittedJob {
     job: Arc<Mutex<TestJob>>,
-    /// Resolves when the job has left the executor.
+    /// A future that resolves when the executor has finished with the batch.
     pub progress: LocalBoxFuture<'static, JobProgress>,
 }
 
 impl SubmittedJob {
-    /// Submits `requests` to the node of `router`, which leads the group of the first one.
+    /// Submits `requests` to the node of `router`, which must lead the first request's group.
     pub fn new(router: &Router, requests: Vec<Request>) -> Self {
         let partitions = router.topology().cluster.as_ref().expect("it is known").partitions;
         let job = Arc::new(Mutex::new(TestJob::new(partitions, requests)));
@@ -135,17 +136,19 @@ impl SubmittedJob {
     }
 }
 
-/// So many requests are done, and the next one, if there is one, can be submitted again.
+/// Returns the progress of a batch in which `done` requests have finished and the next one, if any,
+/// can be resubmitted.
 pub fn done(done: usize) -> JobProgress {
     JobProgress { done, is_declined: false }
 }
 
-/// So many requests are done, and the next one has to run elsewhere.
+/// Returns the progress of a batch in which `done` requests have finished and the next one has to
+/// run elsewhere.
 pub fn declined_after(done: usize) -> JobProgress {
     JobProgress { done, is_declined: true }
 }
 
-/// The result of a request of one operation.
+/// Returns the result of a request with a single operation.
 pub fn replied(reply: Reply) -> Option<BatchResult> {
     Some(Ok(vec![reply]))
 }

@@ -1,4 +1,5 @@
-//! Coordinates a recovery: surveys the nodes that are left, judges each group, and sends orders.
+//! Coordinates a recovery by surveying the surviving nodes, deciding how to recover each Raft
+//! group, and sending orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,44 +19,45 @@ use tracing::info;
 use super::{ForcedReplica, Order, survey};
 use crate::answer::Refusal;
 
-/// How long a node may take to answer a survey.
+/// How long to wait for a node's survey response.
 const SURVEY_TIME: Duration = Duration::from_secs(10);
-/// How long a node that is named as lost may take to answer, which proves that it is not.
+/// How long to wait for a response from a node that was declared lost. A response proves that the
+/// node is not lost.
 const PROOF_TIME: Duration = Duration::from_secs(3);
-/// How long a node may take to write an order to disk.
+/// How long to wait for a node to write an order to disk.
 const ORDER_TIME: Duration = Duration::from_secs(10);
 
-/// The calls of a coordinator to the remaining nodes, including its own.
+/// The calls that a coordinator makes to the surviving nodes, including its own node.
 pub trait Survivors {
-    /// Asks `node` for its replicas.
+    /// Asks `node` to list its replicas.
     fn survey(&self, node: NodeId) -> impl Future<Output = Result<SurveyResponse, String>>;
 
-    /// Asks the node of `order` to check it, store it and restart.
+    /// Sends `order` to its node, which checks the order, stores it and restarts.
     fn send_order(&self, order: &Order) -> impl Future<Output = Result<(), String>>;
 }
 
-/// The node that a person has asked to recover the cluster.
+/// The node that an administrator has asked to recover the cluster.
 pub struct Coordinator<'a, S> {
-    /// What it knows of the cluster.
+    /// The node's view of the cluster.
     pub cluster_view: &'a ClusterView,
-    /// Its way to the leader of the meta group.
+    /// The router that sends changes to the meta group's leader.
     pub router: &'a Router,
-    /// Its clock.
+    /// The node's clock.
     pub clock: &'a dyn Clock,
-    /// Its way to the other nodes.
+    /// The client for calling the surviving nodes.
     pub survivors: &'a S,
 }
 
-/// The replicas of each group on all nodes that are left.
+/// The replicas of each Raft group that were found on the surviving nodes.
 type Seen = BTreeMap<GroupId, Vec<Sighting>>;
 
 impl<S: Survivors> Coordinator<'_, S> {
-    /// Does the next step of a recovery from the loss of `lost`. Without `accept` it only returns
-    /// what would be left.
+    /// Performs the next step of recovering from the loss of the nodes in `lost`. Unless `accept`
+    /// is set, this is a dry run that only reports what would survive.
     ///
     /// # Errors
-    /// [`Refusal::Rejected`] when a node named as lost answers, or one that is not named does not;
-    /// [`Refusal::Unavailable`] while nodes restart or leaders step down.
+    /// Returns [`Refusal::Rejected`] if a node in `lost` responds, or if any other node does not.
+    /// Returns [`Refusal::Unavailable`] while nodes are restarting or leaders are stepping down.
     pub async fn recover(
         &self,
         state: &ClusterState,
@@ -63,6 +65,7 @@ impl<S: Survivors> Coordinator<'_, S> {
         accept: bool,
     ) -> Result<RecoverResponse, Refusal> {
         self.check_lost(state, &lost).await?;
+
         let is_gone = |(node, member): &(&NodeId, &Member)| {
             lost.contains(node) || member.state == MemberState::Replaced
         };
@@ -73,7 +76,11 @@ impl<S: Survivors> Coordinator<'_, S> {
         if !accept {
             return Ok(answer);
         }
+
         refuse_led(&verdicts, &seen)?;
+
+        // A recovery takes several calls. The nodes carry out their orders first, and the loss is
+        // committed once no orders remain.
         let orders = self.orders(&verdicts, &newest);
         if orders.is_empty() {
             self.accept_loss(&newest, gone, &verdicts).await?;
@@ -84,8 +91,9 @@ impl<S: Survivors> Coordinator<'_, S> {
         Ok(answer)
     }
 
-    /// Checks that every node in `lost` is or was a member, and does not answer. One that is not a
-    /// member any more was removed, perhaps by a recovery that this call repeats.
+    /// Checks that every node in `lost` is a current or former member and does not respond. Former
+    /// members are allowed because this call may be a retry of a recovery that already removed
+    /// them.
     async fn check_lost(
         &self,
         state: &ClusterState,
@@ -97,40 +105,42 @@ impl<S: Survivors> Coordinator<'_, S> {
         if let Some(unknown) = lost.iter().find(|node| **node >= state.next_node_id) {
             return Err(Refusal::Rejected(format!("node {unknown} is no member")));
         }
-        let asked = lost.iter().map(|node| async move {
+
+        let probes = lost.iter().map(|node| async move {
             let answers = *node == self.cluster_view.node()
                 || self.call(PROOF_TIME, self.survivors.survey(*node)).await.is_ok();
             answers.then_some(*node)
         });
-        match join_all(asked).await.into_iter().flatten().next() {
+        match join_all(probes).await.into_iter().flatten().next() {
             Some(alive) => {
-                let words = format!(
+                let message = format!(
                     "{} answers: it is not lost. Drain it if it is to go",
                     label(state, alive)
                 );
-                Err(Refusal::Rejected(words))
+                Err(Refusal::Rejected(message))
             }
             None => Ok(()),
         }
     }
 
-    /// The replicas of every node but those in `gone`, and the newest cluster state that any of
-    /// them has.
+    /// Surveys all nodes except the ones in `gone`. Returns their replicas, and the newest cluster
+    /// state that any of them has.
     async fn survey_all(
         &self,
         state: &ClusterState,
         gone: &BTreeSet<NodeId>,
     ) -> Result<(Seen, ClusterState), Refusal> {
-        let left: Vec<NodeId> =
+        let survivors: Vec<NodeId> =
             state.members.keys().copied().filter(|node| !gone.contains(node)).collect();
-        let asked = left.iter().map(|node| async move {
+        let surveys = survivors.iter().map(|node| async move {
             let answer = self.call(SURVEY_TIME, self.survivors.survey(*node)).await;
             let decode = |answer| survey::decode(*node, answer).map_err(|error| error.to_string());
             (*node, answer.and_then(decode))
         });
+
         let mut seen = Seen::new();
         let mut newest = state.clone();
-        for (node, answer) in join_all(asked).await {
+        for (node, answer) in join_all(surveys).await {
             let (sightings, known) = answer.map_err(|reason| {
                 Refusal::Rejected(format!(
                     "{} is not named as lost and does not answer ({reason}): bring it back first, \
@@ -143,18 +153,20 @@ impl<S: Survivors> Coordinator<'_, S> {
             }
             newest = known.filter(|known| known.revision > newest.revision).unwrap_or(newest);
         }
+
         if newest.members.keys().any(|node| !state.members.contains_key(node)) {
             self.cluster_view.set_cluster(Arc::new(newest));
-            let words = "this node did not know every member; try again";
-            return Err(Refusal::Unavailable(words.into()));
+            let message = "this node did not know every member; try again";
+            return Err(Refusal::Unavailable(message.into()));
         }
+
         for (group, sightings) in &mut seen {
-            sightings.retain(|one| !has_missed_handovers(&newest, *group, one));
+            sightings.retain(|sighting| !has_missed_handovers(&newest, *group, sighting));
         }
         Ok((seen, newest))
     }
 
-    /// The orders, by node.
+    /// Builds the order for each node that has something to recover.
     fn orders(
         &self,
         verdicts: &BTreeMap<GroupId, Verdict>,
@@ -167,6 +179,7 @@ impl<S: Survivors> Coordinator<'_, S> {
             replicas: BTreeMap::new(),
             meta: None,
         };
+
         for (group, verdict) in verdicts {
             if let Verdict::Alone { node, replica, last, term } = *verdict {
                 let forced = ForcedReplica { replica, last, term: Term(term.0 + 1) };
@@ -174,6 +187,8 @@ impl<S: Survivors> Coordinator<'_, S> {
                 order.replicas.insert(*group, forced);
             }
         }
+
+        // If no replica of the meta group has survived, this node rebuilds the group.
         let meta = match verdicts.get(&GroupId::META) {
             Some(Verdict::Alone { node, .. }) => Some(*node),
             Some(Verdict::Empty) => Some(self.cluster_view.node()),
@@ -185,29 +200,30 @@ impl<S: Survivors> Coordinator<'_, S> {
         orders
     }
 
-    /// Sends every node its order; this node is the last to restart.
+    /// Sends each node its order. This node's own order goes last, because it triggers a restart.
     async fn send_orders(
         &self,
         state: &ClusterState,
         mut orders: BTreeMap<NodeId, Order>,
     ) -> Result<(), Refusal> {
         let own = orders.remove(&self.cluster_view.node());
-        let given = orders.iter().map(|(node, order)| async move {
-            let given = self.call(ORDER_TIME, self.survivors.send_order(order)).await;
-            given.map_err(|reason| format!("{}: {reason}", label(state, *node)))
+        let sends = orders.iter().map(|(node, order)| async move {
+            let result = self.call(ORDER_TIME, self.survivors.send_order(order)).await;
+            result.map_err(|reason| format!("{}: {reason}", label(state, *node)))
         });
         let failed: Vec<String> =
-            join_all(given).await.into_iter().filter_map(Result::err).collect();
+            join_all(sends).await.into_iter().filter_map(Result::err).collect();
         if !failed.is_empty() {
             return Err(Refusal::Unavailable(failed.join("; ")));
         }
+
         if let Some(own) = own {
             self.survivors.send_order(&own).await.map_err(Refusal::Unavailable)?;
         }
         Ok(())
     }
 
-    /// Commits the loss to the cluster state, once the meta group has a leader.
+    /// Commits the loss to the cluster state. This only succeeds once the meta group has a leader.
     async fn accept_loss(
         &self,
         newest: &ClusterState,
@@ -220,12 +236,15 @@ impl<S: Survivors> Coordinator<'_, S> {
         let empty: Vec<GroupId> =
             verdicts.iter().filter(|(_, v)| **v == Verdict::Empty).map(|(g, _)| *g).collect();
         if serving.is_empty() && !empty.is_empty() {
-            let words = "no node that is left serves: undo the draining of one first";
-            return Err(Refusal::Rejected(words.into()));
+            let message = "no node that is left serves: undo the draining of one first";
+            return Err(Refusal::Rejected(message.into()));
         }
+
+        // Assign the groups that lost all their replicas to the serving nodes, round-robin.
         let empty = empty.into_iter().zip(serving.into_iter().cycle()).collect();
         let names: Vec<String> = gone.iter().map(|node| label(newest, *node)).collect();
         info!(gone = ?names, ?empty, "the loss is accepted");
+
         let change = Change::AcceptLoss { gone, empty };
         let changed = self.router.change(change).await;
         changed.map_err(|error| Refusal::of_change(error, newest))
@@ -240,22 +259,22 @@ impl<S: Survivors> Coordinator<'_, S> {
     }
 }
 
-/// Whether a replica was removed before its group gave or got partitions. It cannot continue the
-/// group.
-fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) -> bool {
-    let partitions = match one.state.is_separate {
-        true => one.state.ownership.partitions.clone(),
+/// Returns whether a replica was removed before its group gained or lost partitions. Such a replica
+/// cannot take over the group.
+fn has_missed_handovers(state: &ClusterState, group: GroupId, sighting: &Sighting) -> bool {
+    let partitions = match sighting.state.is_separate {
+        true => sighting.state.ownership.partitions.clone(),
         false => group.first_partition().into_iter().collect(),
     };
-    !state.names_replica(group, one.replica) && partitions != *state.partitions_of(group)
+    !state.names_replica(group, sighting.replica) && partitions != *state.partitions_of(group)
 }
 
-/// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its
-/// followers, and may append until then.
+/// Fails if a group that needs recovery still has a leader. A leader takes a moment to notice that
+/// its followers are gone, and may append entries until then.
 fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })
-            && seen.get(group).is_some_and(|seen| seen.iter().any(|one| one.leads))
+            && seen.get(group).is_some_and(|seen| seen.iter().any(|sighting| sighting.leads))
     });
     match led {
         Some((group, _)) => Err(Refusal::Unavailable(format!(
@@ -271,12 +290,14 @@ fn answer(state: &ClusterState, verdicts: &BTreeMap<GroupId, Verdict>) -> Recove
         let partitions = wanted.flat_map(|(group, _)| state.partitions_of(*group));
         partitions.map(|PartitionId(p)| u32::from(*p)).collect::<BTreeSet<_>>().into_iter()
     };
+
     let kept = partitions(|verdict| *verdict == Verdict::Keeps).count();
     let meta = match verdicts.get(&GroupId::META) {
         Some(Verdict::Alone { .. }) => Meta::Alone,
         Some(Verdict::Empty) => Meta::Rebuilt,
         Some(Verdict::Keeps) | None => Meta::Kept,
     };
+
     RecoverResponse {
         kept: u32::try_from(kept).unwrap_or(u32::MAX),
         alone: partitions(|verdict| matches!(verdict, Verdict::Alone { .. })).collect(),

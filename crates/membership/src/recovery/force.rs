@@ -1,13 +1,14 @@
-//! Carries out a recovery order when the node starts, before any replica runs.
+//! Carries out a recovery order at node startup, before any replica is running.
 //!
-//! The whole log of the chosen replica counts as committed, because any entry in it may have been
-//! acknowledged. It is applied to the end, except for changes of the configuration, which were made
-//! by voters that are gone. Then the log is reset to start after an entry that was never written,
-//! in a term above all others, with the replica as the only voter. No other log has that entry, so
-//! every other replica, whatever it holds, gets a snapshot and with it the new configuration.
+//! The chosen replica's entire log is treated as committed, because any entry in it may have been
+//! acknowledged. All entries are applied except for configuration changes, which were made by
+//! voters that are gone. The replica then becomes the only voter, and its log is reset to start
+//! after an entry that was never written, in a term higher than any other. No other log contains
+//! that entry, so every other replica receives a snapshot with the new configuration, regardless of
+//! what it has stored.
 //!
-//! A step of a hand-over counts only if it is known as committed. The running groups then repeat
-//! the steps that were lost.
+//! A handover step is only applied if it is known to be committed. The groups redo any lost steps
+//! once they are running.
 
 use std::sync::Arc;
 
@@ -27,16 +28,17 @@ use tracing::{info, warn};
 
 use super::{ForcedReplica, Order};
 
-/// How many revisions and replica ids the cluster state skips: the lost nodes may have used the
-/// next ones, and none may be used for something else.
+/// The number of revisions and replica ids that the cluster state skips. The lost nodes may already
+/// have used the next values, which must never be reused.
 const SKIPPED_IDS: u64 = 1_000_000;
-/// The same for node ids, which people read.
+/// The number of node ids to skip for the same reason. It is smaller because people have to read
+/// node ids.
 const SKIPPED_NODE_IDS: u64 = 1_000;
 
-/// Why an order could not be carried out.
+/// The reason why an order could not be carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceError {
-    /// An entry of its log cannot be applied.
+    /// An entry in the replica's log could not be applied.
     #[error("the log cannot be applied to its end")]
     Replay(#[from] Fatal),
     /// The engine failed.
@@ -47,10 +49,11 @@ pub enum ForceError {
     Log(#[from] LogError),
 }
 
-/// Carries out `order`. It can be repeated after a crash, because it recognizes finished steps.
+/// Carries out `order`. This is safe to retry after a crash, because it detects the steps that have
+/// already completed.
 ///
 /// # Errors
-/// The log or the engine failed.
+/// Fails if the log or the engine fails.
 pub fn carry_out(
     order: &Order,
     engine: &Arc<dyn Engine>,
@@ -89,6 +92,8 @@ fn force_recover_group(
         warn!(%group, %replica, "the replica to recover has no state");
         return Ok(());
     };
+
+    // If the state already has the forced term, an earlier attempt has replayed the log.
     let state =
         if state.applied_term == term { state } else { replay(engine, &**log, group, state)? };
     let index = if state.applied_term == term { state.applied } else { state.applied.next() };
@@ -98,6 +103,7 @@ fn force_recover_group(
         configuration: Configuration::of_voters([(replica, node)]),
         ..state
     };
+
     let mut batch = WriteBatch::default();
     state.save(group, &mut batch);
     mark_partitions(&**engine, group, &state, &mut batch)?;
@@ -110,15 +116,16 @@ fn force_recover_group(
         }
     }
     engine.write(batch)?;
-    // The log is reset only once the engine has everything durable that was in it.
+
+    // Only reset the log once the engine has made all of the log's entries durable.
     engine.flush()?;
     reset_log_after(&**log, group, index, term)?;
     info!(%group, %replica, %index, "the replica is the only voter of its group now");
     Ok(())
 }
 
-/// Adds the records of the partitions that `group` has in its new `state`, or may still get. Their
-/// new term tells the archive of the log that entries may have been taken back.
+/// Adds updated records to `out` for the partitions that `group` owns in its new `state` or may
+/// still receive. Their new term tells the log archive that entries may have been rolled back.
 fn mark_partitions(
     engine: &dyn Engine,
     group: GroupId,
@@ -157,6 +164,7 @@ fn rebuild_meta_group(
     if hosted(log, group) == Some(replica) {
         return Ok(());
     }
+
     let placed = Placement { replica, node };
     let configuration = Configuration::of_voters([(replica, node)]);
     let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
@@ -164,6 +172,7 @@ fn rebuild_meta_group(
     save_cluster(&skip_ids(newest.clone(), placed), &mut batch);
     engine.write(batch)?;
     engine.flush()?;
+
     let mut edits = Vec::new();
     if let Some(earlier) = hosted(log, group) {
         edits.push(LogEdit::Remove { group, replica: earlier });
@@ -177,7 +186,8 @@ fn rebuild_meta_group(
     Ok(())
 }
 
-/// The cluster state with `placed` as the only replica of the meta group, and ids skipped.
+/// Returns `state` with `placed` as the meta group's only replica, and with its id counters
+/// advanced past any ids that the lost nodes may have used.
 fn skip_ids(state: ClusterState, placed: Placement) -> ClusterState {
     let mut next = ClusterState {
         revision: state.revision + SKIPPED_IDS,
@@ -192,7 +202,7 @@ fn skip_ids(state: ClusterState, placed: Placement) -> ClusterState {
     next
 }
 
-/// Whether a state comes from [`skip_ids`], before a crash.
+/// Returns whether [`skip_ids`] was already applied to `state`, by an attempt that then crashed.
 fn has_skipped_ids(state: &ClusterState, placed: Placement) -> bool {
     state.meta == [placed] && !state.jobs.contains_key(&GroupId::META)
 }
@@ -201,7 +211,7 @@ fn save_cluster(state: &ClusterState, out: &mut WriteBatch) {
     out.edits.push(Edit::Put { key: ClusterState::key(), value: Bytes::from(state.to_json()) });
 }
 
-/// Empties the log of a group so that it starts after `index`, which counts as committed.
+/// Empties a group's log so that it starts after `index`, and marks `index` as committed.
 fn reset_log_after(
     log: &dyn Log,
     group: GroupId,
@@ -213,7 +223,7 @@ fn reset_log_after(
     log.sync()
 }
 
-/// The replica of `group` that this node has.
+/// Returns the replica of `group` that this node hosts, if any.
 pub fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
     log.groups().into_iter().find(|(id, _)| *id == group).and_then(|(_, record)| match record {
         GroupRecord::Hosted(replica) => Some(replica),
@@ -241,7 +251,8 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
     const OWN: NodeId = NodeId(1);
-    /// The disk of node 1 of three.
+
+    /// The disk of node 1 in a three-node cluster.
     struct Node {
         engine: MemoryEngine,
         log: Arc<dyn Log>,
@@ -269,7 +280,8 @@ mod tests {
     }
 
     impl Node {
-        /// Hosts its replicas of both groups, which have applied nothing yet.
+        /// Creates a node that hosts a replica of both groups. Neither replica has applied any
+        /// entries.
         fn new() -> Node {
             let options = LogOptions::default();
             let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options).unwrap();
@@ -283,7 +295,7 @@ mod tests {
             node
         }
 
-        /// Appends entries of term 6 that nobody knows to be committed.
+        /// Appends entries in term 6 that are not known to be committed.
         fn append(&self, group: GroupId, entries: Vec<(EntryKind, Bytes)>) {
             let first = self.log.last_index(group).next();
             let entries = entries.into_iter().zip(first.0..).map(|((kind, data), index)| Entry {
@@ -319,15 +331,18 @@ mod tests {
             ClusterState::load(&self.engine).unwrap().unwrap()
         }
 
-        /// Whether the replica leads its group as soon as it may.
+        /// Returns whether the replica becomes its group's leader as soon as it is allowed to
+        /// campaign.
         fn leads_at_once(&self, group: GroupId) -> bool {
             let hosted = self.log.groups().into_iter().find_map(|(id, record)| match record {
                 GroupRecord::Hosted(replica) if id == group => Some(replica),
                 GroupRecord::Hosted(_) | GroupRecord::Removed(_) => None,
             });
+
             let GroupState { configuration, applied, .. } = self.state(group);
             let options = Options::new(group, hosted.unwrap(), 7);
-            // Until then it might have answered a leader of before.
+            // Wait out the election timeout, since the replica might have responded to an earlier
+            // leader just before the restart.
             let ticks = options.election_ticks;
             let mut replica =
                 Replica::restore(options, self.log.clone(), configuration, applied).unwrap();
@@ -343,7 +358,8 @@ mod tests {
         (EntryKind::Command, Command { stamp: Timestamp(1), writes }.encode())
     }
 
-    /// Replica 3 of the partition is on its way out: `{1 2}` and `{1 2 3}`, to speak of nodes.
+    /// Returns an entry that starts removing the partition's third replica. In terms of nodes, the
+    /// joint configuration is `{1 2}` and `{1 2 3}`.
     fn remove(replica: ReplicaId) -> (EntryKind, Bytes) {
         let id = u8::try_from(replica.0).unwrap();
         let number = |n: u8| [0, 0, 0, 0, 0, 0, 0, n];
@@ -363,6 +379,7 @@ mod tests {
         node.append(GROUP, vec![set("a"), remove(third), set("b"), set("c")]);
         let last = node.log.last_index(GROUP);
         assert!(!node.leads_at_once(GROUP));
+
         node.carry_out(&node.order(&[GROUP], None));
         let expected = GroupState {
             applied: last.next(),
@@ -373,9 +390,11 @@ mod tests {
         assert_eq!(node.state(GROUP), expected);
         let partition = PartitionState::load(&node.engine, PartitionId(0)).unwrap().unwrap();
         assert_eq!((partition.keys, partition.last_time), (3, Timestamp(1)));
-        // Nobody else's log reaches where the group begins, so everybody else gets a snapshot.
+
+        // No other log reaches the group's new first index, so all other replicas get a snapshot.
         assert_eq!(node.log.first_index(GROUP), last.next().next());
         assert!(node.leads_at_once(GROUP));
+
         node.engine.crash(0);
         assert_eq!(node.state(GROUP), expected);
     }
@@ -388,11 +407,12 @@ mod tests {
         node.carry_out(&order);
         let state = node.state(GROUP);
         let meta = node.cluster();
-        // The order was not forgotten in time.
+
+        // The node crashed before it could delete the order.
         node.carry_out(&order);
         assert_eq!((node.state(GROUP), node.cluster()), (state.clone(), meta.clone()));
 
-        // The engine had it, the log did not.
+        // The node crashed after updating the engine, but before updating the log.
         let late = Node::new();
         late.append(GROUP, vec![set("a"), set("b")]);
         for group in [GROUP, GroupId::META] {
@@ -413,14 +433,18 @@ mod tests {
         newest.revision += 70;
         newest.next_replica_id = ReplicaId(500);
         node.carry_out(&node.order(&[GroupId::META], Some(newest.clone())));
-        let now = node.cluster();
+
+        let recovered = node.cluster();
         assert_eq!(node.state(GroupId::META).configuration, only_voter(GroupId::META));
         let placed = Placement { replica: own_replica(GroupId::META), node: OWN };
-        assert_eq!(now.meta, [placed]);
-        assert_eq!(now.placement, newest.placement);
-        assert!(now.revision > newest.revision && now.next_node_id > newest.next_node_id);
+        assert_eq!(recovered.meta, [placed]);
+        assert_eq!(recovered.placement, newest.placement);
         assert!(
-            now.next_replica_id > newest.next_replica_id && now.next_job_id > newest.next_job_id
+            recovered.revision > newest.revision && recovered.next_node_id > newest.next_node_id
+        );
+        assert!(
+            recovered.next_replica_id > newest.next_replica_id
+                && recovered.next_job_id > newest.next_job_id
         );
         assert!(node.leads_at_once(GroupId::META));
     }
@@ -435,9 +459,11 @@ mod tests {
         for _ in 0..2 {
             node.carry_out(&order);
             node.engine.crash(0);
-            let now = node.cluster();
-            assert!(now.meta[0].replica >= newest.next_replica_id && now.meta.len() == 1);
-            assert!(now.next_replica_id > now.meta[0].replica);
+            let recovered = node.cluster();
+            assert!(
+                recovered.meta[0].replica >= newest.next_replica_id && recovered.meta.len() == 1
+            );
+            assert!(recovered.next_replica_id > recovered.meta[0].replica);
             assert!(node.leads_at_once(GroupId::META));
         }
     }

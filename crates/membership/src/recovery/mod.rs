@@ -1,9 +1,10 @@
-//! Recovers groups that have lost their quorum permanently (ADR 12).
+//! Recovers Raft groups that have permanently lost their quorum (docs/internals/membership.md).
 //!
-//! Only a person can know that the lost nodes will not return, so a recovery is never automatic.
-//! The [`Coordinator`] surveys the remaining nodes ([`survey`]) and judges each group. If the loss
-//! is accepted, it sends each node an [`Order`] with the groups in which its replica becomes the
-//! only voter. The node stores the order, restarts, and calls [`carry_out`] before it runs Raft.
+//! Recovery is never automatic, because only an administrator can know that the lost nodes will not
+//! return. The [`Coordinator`] surveys the surviving nodes ([`survey`]) and decides how to recover
+//! each group. If the administrator accepts the loss, the coordinator sends each node an [`Order`]
+//! that lists the groups in which the node's replica becomes the only voter. The node stores the
+//! order, restarts, and calls [`carry_out`] before it starts Raft.
 
 mod coordinator;
 mod force;
@@ -18,17 +19,17 @@ use serde::{Deserialize, Serialize};
 pub use coordinator::{Coordinator, Survivors};
 pub use force::{ForceError, carry_out, hosted};
 
-/// The groups that one node has to recover at its next start.
+/// The Raft groups that one node must recover the next time it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Order {
     cluster_id: ClusterId,
     node: NodeId,
-    /// The groups whose only voter the node's replica becomes.
+    /// The groups in which the node's replica becomes the only voter.
     #[serde(rename = "alone")]
     replicas: BTreeMap<GroupId, ForcedReplica>,
-    /// The newest cluster state that any node has, if this node is to hold the meta group. It uses
-    /// its replica in `replicas`, or else a new one.
+    /// The newest cluster state that any node has. Only set if this node is to host the meta group,
+    /// which then uses its replica in `replicas`, or a new replica if there is none.
     meta: Option<ClusterState>,
 }
 
@@ -37,22 +38,23 @@ pub struct Order {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ForcedReplica {
     replica: ReplicaId,
-    /// The last entry of its log when it was chosen.
+    /// The last index in the replica's log at the time that the replica was chosen.
     last: LogIndex,
-    /// The term that it starts with, above all that were seen.
+    /// The term that the replica starts in, which is higher than any term in the survey.
     term: Term,
 }
 
 impl Order {
-    /// The node that has to carry the order out.
+    /// Returns the node that must carry out the order.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Checks that the order is for `node`, and that its `replicas` are as the survey found them.
+    /// Checks that the order is addressed to `node`, and that the node's `replicas` have not
+    /// changed since the survey.
     ///
     /// # Errors
-    /// Why the node must reject the order.
+    /// Returns the reason why the node must reject the order.
     pub fn check(
         &self,
         cluster_id: ClusterId,

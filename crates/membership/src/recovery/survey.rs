@@ -1,4 +1,4 @@
-//! Surveys the replicas on a node's disk, for a recovery.
+//! Surveys the replicas on a node's disk in preparation for a recovery.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use flin_storage::log::{GroupRecord, Log, LogError};
 
 use crate::network::wire_state;
 
-/// Why a disk cannot be surveyed.
+/// The reason why a disk could not be surveyed.
 #[derive(Debug, thiserror::Error)]
 pub enum SurveyError {
     /// The engine failed.
@@ -27,10 +27,11 @@ pub enum SurveyError {
     Installing(GroupId),
 }
 
-/// Every replica on this node. Those without a quorum do not change while the node runs.
+/// Returns every replica on this node. Replicas without a quorum do not change while the node is
+/// running.
 ///
 /// # Errors
-/// The disk cannot be read now.
+/// Fails if the disk cannot currently be read.
 pub fn replicas(
     engine: &dyn Engine,
     log: &dyn Log,
@@ -42,10 +43,11 @@ pub fn replicas(
         let last = log.last_index(group);
         let state = match GroupState::load(engine, group)? {
             Some(state) => state,
-            // It waits for its first snapshot.
+            // The replica is still waiting for its first snapshot.
             None if last == LogIndex(0) => continue,
             None => return Err(SurveyError::Installing(group)),
         };
+
         let sighting = Sighting {
             node: cluster_view.node(),
             replica,
@@ -60,40 +62,41 @@ pub fn replicas(
     Ok(seen)
 }
 
-/// The answer to a peer.
+/// Encodes a survey as a response to a peer.
 pub fn encode(seen: BTreeMap<GroupId, Sighting>, state: Option<&ClusterState>) -> SurveyResponse {
-    let replicas = seen.into_iter().map(|(group, one)| WireSighting {
+    let replicas = seen.into_iter().map(|(group, sighting)| WireSighting {
         group: u32::from(group.0),
-        replica: one.replica.0,
-        state: one.state.encode(),
-        term: one.term.0,
-        last: one.last.0,
-        last_term: one.last_term.0,
-        leads: one.leads,
+        replica: sighting.replica.0,
+        state: sighting.state.encode(),
+        term: sighting.term.0,
+        last: sighting.last.0,
+        last_term: sighting.last_term.0,
+        leads: sighting.leads,
     });
     SurveyResponse { replicas: replicas.collect(), state: state.map(wire_state) }
 }
 
-/// Decodes the answer of `node`.
+/// Decodes the survey response from `node`.
 pub(super) fn decode(
     node: NodeId,
     answer: SurveyResponse,
 ) -> Result<(BTreeMap<GroupId, Sighting>, Option<ClusterState>), Malformed> {
     let malformed = |what| Malformed { what, offset: 0 };
     let mut seen = BTreeMap::new();
-    for one in answer.replicas {
-        let group = u16::try_from(one.group).map_err(|_| malformed("group"))?;
+    for encoded in answer.replicas {
+        let group = u16::try_from(encoded.group).map_err(|_| malformed("group"))?;
         let sighting = Sighting {
             node,
-            replica: ReplicaId(one.replica),
-            state: GroupState::decode(one.state)?,
-            term: Term(one.term),
-            last: LogIndex(one.last),
-            last_term: Term(one.last_term),
-            leads: one.leads,
+            replica: ReplicaId(encoded.replica),
+            state: GroupState::decode(encoded.state)?,
+            term: Term(encoded.term),
+            last: LogIndex(encoded.last),
+            last_term: Term(encoded.last_term),
+            leads: encoded.leads,
         };
         seen.insert(GroupId(group), sighting);
     }
+
     let state = answer.state.map(|state| ClusterState::from_json(&state.json)).transpose();
     Ok((seen, state.map_err(|_| malformed("state of the cluster"))?))
 }
@@ -117,8 +120,10 @@ mod tests {
             leads: true,
         };
         let seen = BTreeMap::from([(GroupId(3), sighting)]);
+
         let answer = encode(seen.clone(), None);
         assert_eq!(decode(NodeId(2), answer.clone()), Ok((seen, None)));
+
         let mut broken = answer;
         broken.replicas[0].state = broken.replicas[0].state.slice(1..);
         assert!(decode(NodeId(2), broken).is_err());

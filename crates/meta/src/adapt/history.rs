@@ -1,4 +1,4 @@
-//! The last minute of the reports of all nodes, and the joint work that counts as steady in it.
+//! Keeps the last minute of reports from all nodes, and detects steady joint work in them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -7,43 +7,45 @@ use flin_storage::ids::{NodeId, PartitionId};
 
 use super::usage::{NodeUsage, PartitionUsage, Usage};
 
-/// Nodes report about once a second, so more frequent samples add nothing.
+/// The minimum time between samples. Nodes report about once a second, so sampling more often adds
+/// nothing.
 const SAMPLE_INTERVAL_MIN_MS: u64 = 900;
-/// After a longer gap between two samples, the earlier ones say nothing about the present.
+/// The maximum time between samples. After a longer gap, the earlier samples are too stale to use.
 const SAMPLE_INTERVAL_MAX_MS: u64 = 30_000;
 
 const PERIOD_S: u64 = 5;
 const PERIODS_MAX: usize = 12;
-/// The time that a complete history covers.
+/// The time span that a full history covers.
 pub(super) const WINDOW_S: u64 = PERIOD_S * PERIODS_MAX as u64;
 
-/// Joint work is steady if it reaches its threshold in this number of periods.
+/// The number of periods in which joint work must reach its threshold to count as steady.
 const STEADY_PERIODS: usize = 4;
-/// The time for which steady work has lasted, at least.
+/// The minimum time that joint work has lasted when it counts as steady.
 pub(super) const STEADY_S: u64 = PERIOD_S * STEADY_PERIODS as u64;
 
-/// The threshold of one partition, in joint requests per second.
+/// The steadiness threshold for a single partition, in joint requests per second.
 const STEADY_RATE: f64 = 2.0;
-/// The threshold of all other partitions together. Each request counts in at least two of them.
+/// The steadiness threshold for all remaining partitions combined. Each request is counted in at
+/// least two partitions.
 const SCATTERED_STEADY_RATE: f64 = 4.0;
 
 const SATURATED_PERCENT: f64 = 85.0;
 const SATURATED_S: u64 = 180;
 
-/// The latest reports at one moment. Rates are per second.
+/// The latest reports at one point in time. Rates are per second.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
-    /// The reads and writes of each partition.
+    /// The rate of reads and writes in each partition.
     pub operations: Vec<u32>,
-    /// The joint requests of each partition, on all nodes together.
+    /// The rate of joint requests in each partition, summed over all nodes.
     pub joint: Vec<u32>,
     /// See [`Usage::required`].
     pub required: BTreeSet<PartitionId>,
-    /// The nodes that are up.
+    /// The reports of the nodes that are up.
     pub nodes: BTreeMap<NodeId, NodeSample>,
 }
 
-/// What one node has reported. See [`NodeUsage`] for the fields.
+/// The values that one node has reported. See [`NodeUsage`] for the fields.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(missing_docs, reason = "the fields are those of `NodeUsage`")]
 pub struct NodeSample {
@@ -53,21 +55,21 @@ pub struct NodeSample {
     pub routed_commands: u64,
 }
 
-/// The samples of the last minute.
+/// The samples from the last minute.
 #[derive(Debug, Default)]
 pub struct History {
-    /// The complete periods, the oldest first.
+    /// The completed periods, oldest first.
     periods: VecDeque<Period>,
-    /// The samples of the current period.
+    /// The samples in the current period.
     open: Vec<Sample>,
     opened_ms: u64,
     sampled_ms: Option<u64>,
     required: BTreeSet<PartitionId>,
-    /// For how long each node has been saturated without a break.
+    /// How long each node has been continuously saturated.
     saturated_s: BTreeMap<NodeId, u64>,
 }
 
-/// The averages of some samples.
+/// The averages of the samples in one period.
 #[derive(Debug, Default)]
 struct Period {
     operations: Vec<f64>,
@@ -76,7 +78,8 @@ struct Period {
 }
 
 impl History {
-    /// Adds the result of `sample`, unless the last one is too recent. `now_ms` is monotonic.
+    /// Calls `sample` and records the result, unless the previous sample is too recent. `now_ms` is
+    /// a monotonic time.
     pub fn record(&mut self, now_ms: u64, sample: impl FnOnce() -> Sample) {
         match self.sampled_ms.map(|sampled_ms| now_ms.saturating_sub(sampled_ms)) {
             Some(..SAMPLE_INTERVAL_MIN_MS) => return,
@@ -117,8 +120,8 @@ impl History {
         self.periods.push_back(period);
     }
 
-    /// The rates of a cluster with this number of `partitions`. The caller adds sizes, disks and
-    /// the time.
+    /// Returns the average rates for a cluster with the given number of `partitions`. The caller
+    /// fills in the sizes, the disk information and the current time.
     pub fn usage(&self, partitions: u16) -> Usage {
         let weight = 1.0 / self.periods.len().max(1) as f64;
         let mut operations = vec![0.0; partitions.into()];
@@ -131,6 +134,7 @@ impl History {
                 add_node(nodes.entry(*node).or_default(), average, weight);
             }
         }
+
         for (node, usage) in &mut nodes {
             usage.is_saturated = self.saturated_s.get(node).is_some_and(|s| *s >= SATURATED_S);
         }
@@ -147,25 +151,28 @@ impl History {
         }
     }
 
-    /// The partitions whose joint work is steady, given its `average` rates.
+    /// Returns the partitions that have steady joint work, given the `average` joint rate of each
+    /// partition.
     fn steady(&self, average: &[f64]) -> BTreeSet<PartitionId> {
         let all = || (0..).map(PartitionId).take(average.len());
         let used = all().filter(|partition| average[usize::from(partition.0)] > 0.0);
         let (busy, scattered): (Vec<_>, Vec<_>) =
             used.partition(|partition| self.reaches(&[*partition], STEADY_RATE).0);
 
-        let mut steady: BTreeSet<_> =
-            busy.into_iter().filter(|one| self.reaches(&[*one], STEADY_RATE).1).collect();
+        let mut steady: BTreeSet<_> = busy
+            .into_iter()
+            .filter(|partition| self.reaches(&[*partition], STEADY_RATE).1)
+            .collect();
         if self.reaches(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
             steady.extend(scattered);
         }
 
-        // Keys that reach most partitions will soon reach the others too.
+        // A workload whose keys span most partitions will soon touch the remaining ones too.
         if steady.len() * 4 > average.len() * 3 { all().collect() } else { steady }
     }
 
-    /// Whether the joint work of `partitions` together has reached `rate` often enough to be
-    /// steady, and whether it has in the last period.
+    /// Compares the combined joint work of `partitions` with `rate`. Returns whether it reached the
+    /// rate often enough to be steady, and whether it reached the rate in the last period.
     fn reaches(&self, partitions: &[PartitionId], rate: f64) -> (bool, bool) {
         let is_reached = |period: &Period| {
             let rates = partitions.iter().filter_map(|id| period.joint.get(usize::from(id.0)));
@@ -206,7 +213,8 @@ fn add_node(sum: &mut NodeUsage, node: &NodeUsage, weight: f64) {
 mod tests {
     use super::*;
 
-    /// The steady partitions after `seconds`, in each of which `joint` names the used partitions.
+    /// Returns the steady partitions after `seconds` seconds. `joint` lists the partitions that are
+    /// used in each second.
     fn steady_after(seconds: u64, joint: impl Fn(u64) -> Vec<u64>) -> Vec<u16> {
         let mut history = History::default();
         for second in 0..=seconds {

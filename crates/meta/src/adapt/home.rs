@@ -1,7 +1,7 @@
-//! Chooses the tied partitions that stay in the home group.
+//! Chooses which tied partitions are kept in the home group.
 //!
-//! Partitions are gathered under stricter conditions than those under which they are released, so
-//! the two never alternate.
+//! The conditions for gathering partitions into the home group are stricter than the conditions for
+//! keeping them there, so gathering and releasing never alternate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,31 +12,33 @@ use crate::balance::most_of;
 use crate::workload::DAY_S;
 use crate::{ClusterState, Separation, Workload};
 
-/// Partitions leave a disk that is this full. That must be early, because one full disk blocks the
-/// whole group.
+/// The disk usage at which partitions are released from the home group. This must happen early,
+/// because one full disk blocks the whole group.
 const FULL_SHARE: f64 = 0.7;
-/// How full the home disks may be after partitions are gathered or released.
+/// The maximum usage of the home group's disks after partitions are gathered or released.
 const TARGET_FULL_SHARE: f64 = 0.5;
 
-/// With a smaller share of joint work, a split helps more clients than it hurts.
+/// The share of joint work below which a split helps more clients than it hurts.
 const JOINT_SHARE_MIN: f64 = 0.1;
-/// How busy one leader may be with the load of all gathered partitions.
+/// The maximum utilization of a single leader under the load of all gathered partitions.
 const GATHERED_BUSY_PERCENT: f64 = 50.0;
-/// How often an overload that continues is recorded again.
+/// The interval at which an ongoing overload is recorded again.
 const OVERLOAD_RENEWAL_S: u64 = 1_800;
 
-/// Partitions are gathered once their ties have lasted this many times as long as the moves take.
+/// Partitions are gathered once their ties have lasted this many times longer than the moves would
+/// take.
 const GATHERING_FACTOR: u64 = 10;
-/// The lowest pace of moves that are not limited by a setting.
+/// The lowest expected speed of moves when no setting limits them.
 const MOVE_BYTES_PER_SECOND: u64 = 32 << 20;
-/// About the time of the splits and merges that gathering needs.
+/// The approximate duration of the splits and merges that gathering requires.
 const REGROUPING_S: u64 = 2;
 
-/// Drops the partitions whose ties have ended, and adds those that can be gathered.
+/// Updates the home set by removing partitions whose ties have expired, and adding partitions that
+/// can be gathered.
 pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usage) {
     let tied = workload.tied();
     if !state.groups_follow_workload() {
-        // The planner needs the home set as soon as a node joins.
+        // Keep the home set up to date anyway, since the planner needs it as soon as a node joins.
         workload.home = if state.raft_groups.is_none() { tied } else { BTreeSet::new() };
         workload.separation = None;
         workload.overloaded_s = None;
@@ -51,7 +53,8 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
         return;
     };
 
-    // Released partitions are still in the group for a moment, and must not return.
+    // Released partitions stay in the group for a moment, and must not be added back to the home
+    // set.
     let is_limited = matches!(workload.separation, Some(Separation::Space | Separation::Load));
     if home.is_empty() || !is_limited {
         home.extend(state.partitions_of(group) & &tied);
@@ -63,6 +66,7 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
         false if lacks_room(state, usage, group, &tied) => Some(Separation::Space),
         false => is_too_busy(workload, state, usage, &tied).then_some(Separation::Load),
     };
+
     if obstacle.is_none() && has_spare_group_ids(state) {
         let needed_s = GATHERING_FACTOR * gathering_s(state, usage.sum(&outside).bytes);
         let lasting = workload.ties.iter().filter(|tie| tie.period.used_s() >= needed_s);
@@ -75,7 +79,7 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
     workload.home = home;
 }
 
-/// Whether the disks of `group` would be too full with all `tied` partitions.
+/// Returns whether the disks of `group` would be too full if they stored all `tied` partitions.
 fn lacks_room(
     state: &ClusterState,
     usage: &Usage,
@@ -90,7 +94,8 @@ fn lacks_room(
     tied.len() > harmless_size(state) && state.nodes_of(group).iter().any(would_be_full)
 }
 
-/// Whether one leader for all `tied` partitions would hurt more clients than it helps.
+/// Returns whether a single leader for all `tied` partitions would hurt more clients than it helps.
+/// Also renews or clears the recorded overload.
 fn is_too_busy(
     workload: &mut Workload,
     state: &ClusterState,
@@ -100,7 +105,8 @@ fn is_too_busy(
     let is_too_busy = usage.sum(tied).joint_share() < JOINT_SHARE_MIN
         && busy_percent_of(tied, state, usage) > GATHERED_BUSY_PERCENT;
 
-    // After an overload, a quiet night is no reason to gather. A whole quiet day is.
+    // After an overload, one quiet night does not justify gathering again. It takes a whole quiet
+    // day.
     let age_s = workload.overloaded_s.map(|overloaded_s| usage.now_s.abs_diff(overloaded_s));
     match age_s {
         Some(OVERLOAD_RENEWAL_S..) if is_too_busy => workload.overloaded_s = Some(usage.now_s),
@@ -110,7 +116,8 @@ fn is_too_busy(
     is_too_busy || workload.overloaded_s.is_some()
 }
 
-/// Lets the least tied partitions leave a home group whose disks or leader are overloaded.
+/// Releases the partitions with the smallest share of joint work from the home group if its disks
+/// or its leader are overloaded.
 pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usage) {
     let group = most_of(state, &workload.home).filter(|_| state.groups_follow_workload());
     let Some(group) = group else { return };
@@ -119,7 +126,7 @@ pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usa
     let nodes = state.nodes_of(group).into_iter();
     let full = nodes.filter(|node| is_fuller_than(FULL_SHARE, 0, state, usage, *node));
     if let Some(capacity) = full.filter_map(|node| capacity_bytes(state, usage, node)).min() {
-        // Other groups may take much of the disk, so at least a quarter leaves.
+        // Other groups may be using much of the disk, so release at least 25% of the data.
         let bytes_max = (capacity as f64 * TARGET_FULL_SHARE).min(total.bytes as f64 * 0.75);
         let size = |partition: &PartitionUsage| partition.bytes as f64;
         if shrink(&mut workload.home, usage, size, bytes_max, harmless_size(state)) {
@@ -139,8 +146,9 @@ pub(super) fn release(workload: &mut Workload, state: &ClusterState, usage: &Usa
     }
 }
 
-/// Removes the least tied partitions until the `measure` of the rest is at most `limit`, or only
-/// `size_min` are left. Returns whether any was removed.
+/// Removes partitions from `home`, starting with the smallest share of joint work, until the
+/// `measure` of the rest is at most `limit` or only `size_min` partitions remain. Returns whether
+/// any partition was removed.
 fn shrink(
     home: &mut BTreeSet<PartitionId>,
     usage: &Usage,
@@ -163,14 +171,15 @@ fn shrink(
     home.len() < size
 }
 
-/// The largest home set with which every node still gets its share of the partitions.
+/// Returns the size of the largest home set that still lets every node get its share of the
+/// partitions.
 fn harmless_size(state: &ClusterState) -> usize {
     let partitions = usize::from(state.partitions);
     let share = partitions * usize::from(state.replication_factor) / state.serving().count();
     share.min(partitions - share).max(1)
 }
 
-/// About how long it takes to gather `bytes` of data.
+/// Estimates how long it takes to gather `bytes` of data, in seconds.
 fn gathering_s(state: &ClusterState, bytes: u64) -> u64 {
     let pace = match state.rebalance.bytes_per_second {
         0 => MOVE_BYTES_PER_SECOND,
@@ -179,7 +188,8 @@ fn gathering_s(state: &ClusterState, bytes: u64) -> u64 {
     REGROUPING_S + bytes.saturating_mul(state.replication_factor.into()) / pace
 }
 
-/// How busy one leader of all these `partitions` would be, by how busy their leaders are now.
+/// Estimates how busy a single leader for all these `partitions` would be, based on how busy their
+/// current leaders are.
 fn busy_percent_of(partitions: &BTreeSet<PartitionId>, state: &ClusterState, usage: &Usage) -> f64 {
     let mut by_leader = BTreeMap::<NodeId, (f64, f64)>::new();
     for group in state.data_groups() {
@@ -195,7 +205,8 @@ fn busy_percent_of(partitions: &BTreeSet<PartitionId>, state: &ClusterState, usa
     by_leader.into_iter().map(share).sum()
 }
 
-/// Whether the disk of `node` would be fuller than `share` with `incoming_bytes` more.
+/// Returns whether the disk usage of `node` would exceed `share` after receiving another
+/// `incoming_bytes`.
 fn is_fuller_than(
     share: f64,
     incoming_bytes: u64,
@@ -209,7 +220,8 @@ fn is_fuller_than(
         || capacity.is_some_and(|capacity| bytes as f64 > capacity as f64 * share)
 }
 
-/// The data of `node` and its free space. The size of the disk would include other programs' files.
+/// Returns the size of the data on `node` plus its free space. The size of the disk is not used
+/// because it would include other applications' files.
 pub(crate) fn capacity_bytes(state: &ClusterState, usage: &Usage, node: NodeId) -> Option<u64> {
     Some(usage.node(node).free_bytes?.saturating_add(data_bytes(state, usage, node)))
 }

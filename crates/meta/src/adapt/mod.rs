@@ -1,12 +1,17 @@
-//! Adapts the [`Workload`] in the cluster state to measurements (ADR 70).
+//! Updates the [`Workload`] in the cluster state based on measurements
+//! (docs/internals/placement.md).
 //!
 //! ```text
 //! reports --> History --> Usage --> adapt --> Workload --> plan_moves
 //!             every node            leader of the meta group
 //! ```
 //!
-//! Measurements are noisy, and the planner must converge, so the planner never sees them. All
-//! thresholds and delays are here, and each decision stays in the state until it is reversed.
+//! The planner never sees measurements, because they are noisy and the planner must converge. All
+//! thresholds and delays live in this module, and each decision is stored in the state until it is
+//! reversed.
+//!
+//! *Joint work* means requests, such as transactions and scripts, that atomically use keys in
+//! several partitions.
 
 mod history;
 mod home;
@@ -21,10 +26,10 @@ pub(crate) use self::home::capacity_bytes;
 pub use self::usage::{NodeUsage, PartitionUsage, Usage};
 use crate::{ClusterState, Workload};
 
-/// Returns the workload that `state` should record, if that is a different one.
+/// Returns the workload that `state` should record, or `None` if it is unchanged.
 ///
-/// `is_balanced` says that the planner has nothing left to do. Only then do the measurements show
-/// the result of earlier decisions.
+/// `is_balanced` indicates that the planner has nothing left to do. The measurements only reflect
+/// the results of earlier decisions once that is the case.
 pub fn adapt(state: &ClusterState, usage: &Usage, is_balanced: bool) -> Option<Workload> {
     if !state.allows(FeatureLevel::FIFTH) || usage.observed_s == 0 {
         return None;

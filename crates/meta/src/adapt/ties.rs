@@ -1,4 +1,4 @@
-//! Begins, renews and ends ties.
+//! Creates, renews and expires ties.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::history::{STEADY_S, WINDOW_S};
 use super::usage::Usage;
 use crate::{Tie, TiePeriod, Workload};
 
-/// A script that needs a tie counts as this much joint work.
+/// The duration of joint work that is credited to a tie when a script requires it.
 const REQUIRED_S: u64 = 60;
 
-/// Each renewal changes the cluster state, so a tie is renewed only after a tenth of its age, and
-/// within these bounds.
+/// The bounds on the renewal interval. Each renewal changes the cluster state, so a tie is only
+/// renewed after 10% of its age, clamped to these bounds.
 const RENEWAL_MIN_S: u64 = 10;
 const RENEWAL_MAX_S: u64 = 1_800;
 
@@ -23,7 +23,7 @@ pub(super) fn update(workload: &mut Workload, usage: &Usage) {
         periods.extend(tie.partitions.iter().map(|partition| (*partition, tie.period)));
     }
 
-    // Ties are renewed together, so that they stay few.
+    // Renew all active ties at the same time, to keep the number of distinct ties small.
     let active = &usage.steady | &usage.required;
     let is_due = |partition: &PartitionId| {
         periods.get(partition).is_none_or(|period| {
@@ -40,7 +40,8 @@ pub(super) fn update(workload: &mut Workload, usage: &Usage) {
         }
     }
 
-    // A node that has just started, perhaps after a long pause of the cluster, has no evidence yet.
+    // Only expire ties with a full history. A node that has just started, possibly after a long
+    // cluster downtime, has no evidence yet that they are unused.
     if usage.observed_s >= WINDOW_S {
         periods.retain(|_, period| !period.has_expired(now_s));
     }
@@ -69,7 +70,8 @@ mod tests {
     const HOUR_S: u64 = 3_600;
     const START_S: u64 = 1_000_000;
 
-    /// How long after `used_s` of joint work its tie ends, and how often the state has changed.
+    /// Simulates `used_s` of joint work. Returns how long the tie lasts after the work stops, and
+    /// how many times the state changed.
     fn lifetime(used_s: u64, is_required: bool) -> (u64, usize) {
         let mut workload = Workload::default();
         let mut changes = 0;

@@ -1,4 +1,4 @@
-//! What was measured in a cluster during the last minute.
+//! Summarizes the measurements taken in a cluster during the last minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,87 +6,89 @@ use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::ClusterState;
 
-/// The shortest time between two changes that load causes.
+/// The minimum time between two layout changes that are caused by load.
 const LOAD_BALANCING_PAUSE_S: u64 = 300;
 
-/// Group ids are never reused. This number of ids is reserved for scaling and repairs.
+/// The number of group ids that are reserved for scaling and repairs, since group ids are never
+/// reused.
 const RESERVED_GROUP_IDS: usize = 32_000;
 
 /// The measurements of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Usage {
-    /// The wall clock, in seconds since 1970.
+    /// The wall clock time, in seconds since 1970.
     pub now_s: u64,
-    /// The time that the rates cover.
+    /// The time span that the rates cover.
     pub observed_s: u64,
-    /// Each partition, in order.
+    /// The measurements of each partition, indexed by partition id.
     pub partitions: Vec<PartitionUsage>,
-    /// The nodes that have reported.
+    /// The measurements of the nodes that have reported.
     pub nodes: BTreeMap<NodeId, NodeUsage>,
-    /// The partitions whose joint work is steady and has not stopped.
+    /// The partitions whose joint work is steady and still ongoing.
     pub steady: BTreeSet<PartitionId>,
-    /// The partitions of recent scripts that cannot finish across Raft groups.
+    /// The partitions used by recent scripts that cannot finish if they span Raft groups.
     pub required: BTreeSet<PartitionId>,
 }
 
 /// The measurements of a partition. Rates are per second.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PartitionUsage {
-    /// Its live data.
+    /// The size of the partition's live data.
     pub bytes: u64,
-    /// Its reads and writes.
+    /// The rate of reads and writes.
     pub operations: f64,
-    /// The joint requests that use it.
+    /// The rate of joint requests that use the partition.
     pub joint: f64,
-    /// The key, hash tag or family prefix that most of its operations use, if that is known.
+    /// The key, hash tag or family prefix that most of the partition's operations use, if known.
     pub dominant_name: Option<Vec<u8>>,
 }
 
 /// The measurements of a node. Rates are per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct NodeUsage {
-    /// The free space of its volume, if that is known.
+    /// The free space on the node's volume, if known.
     pub free_bytes: Option<u64>,
     /// Whether the node rejects writes for lack of space, or soon will.
     pub is_short_of_space: bool,
-    /// How busy its event loops are.
+    /// The utilization of the node's event loops.
     pub busy_percent: f64,
-    /// Whether they have been saturated for minutes.
+    /// Whether the event loops have been saturated for several minutes.
     pub is_saturated: bool,
-    /// Its open connections of Redis clients.
+    /// The number of open Redis client connections.
     pub connections: f64,
-    /// The commands of these clients.
+    /// The rate of commands from Redis clients.
     pub commands: f64,
-    /// The commands of cluster-aware clients, on port 6384.
+    /// The rate of commands from cluster-aware clients, on port 6384.
     pub routed_commands: f64,
 }
 
 impl Usage {
-    /// The measurements of `partitions` together.
+    /// Returns the combined measurements of `partitions`.
     pub(crate) fn sum<'p>(
         &self,
         partitions: impl IntoIterator<Item = &'p PartitionId>,
     ) -> PartitionUsage {
         let mut sum = PartitionUsage::default();
-        for one in partitions.into_iter().filter_map(|id| self.partitions.get(usize::from(id.0))) {
-            sum.bytes = sum.bytes.saturating_add(one.bytes);
-            sum.operations += one.operations;
-            sum.joint += one.joint;
+        for usage in partitions.into_iter().filter_map(|id| self.partitions.get(usize::from(id.0)))
+        {
+            sum.bytes = sum.bytes.saturating_add(usage.bytes);
+            sum.operations += usage.operations;
+            sum.joint += usage.joint;
         }
         sum
     }
 
-    /// The operations of all partitions.
+    /// Returns the total operation rate of all partitions.
     pub(crate) fn operations(&self) -> f64 {
         self.partitions.iter().map(|partition| partition.operations).sum()
     }
 
-    /// The measurements of `node`; zeros if it has not reported.
+    /// Returns the measurements of `node`, or zeros if it has not reported.
     pub(crate) fn node(&self, node: NodeId) -> NodeUsage {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    /// Whether load may change the layout now.
+    /// Returns whether the layout may currently be changed because of load.
     pub(super) fn may_balance_load(&self, state: &ClusterState) -> bool {
         self.now_s.abs_diff(state.workload.load_balanced_s) >= LOAD_BALANCING_PAUSE_S
             && has_spare_group_ids(state)
@@ -94,13 +96,13 @@ impl Usage {
 }
 
 impl PartitionUsage {
-    /// The share of the operations that is joint work.
+    /// Returns the share of the operations that are joint work.
     pub(super) fn joint_share(&self) -> f64 {
         if self.joint > 0.0 { self.joint / self.operations.max(self.joint) } else { 0.0 }
     }
 }
 
-/// Whether the cluster can afford splits that only make it faster.
+/// Returns whether the cluster has enough group ids left for splits that only improve performance.
 pub(super) fn has_spare_group_ids(state: &ClusterState) -> bool {
     state.group_ids_left() > RESERVED_GROUP_IDS
 }

@@ -1,4 +1,4 @@
-//! Weighs partitions by their load, if that relieves the busiest leader.
+//! Weights partitions by their load, if doing so relieves the busiest leader.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use flin_storage::ids::{NodeId, PartitionId};
 use super::usage::Usage;
 use crate::{ClusterState, Workload, leadership};
 
-/// Below this rate of operations, or with a shorter history, the load is not worth balancing.
+/// The minimum operation rate and history length at which the load is worth balancing.
 const OPERATIONS_MIN: f64 = 200.0;
 const OBSERVED_MIN_S: u64 = 30;
 
-/// The busiest leader must end with at most this share of its load.
+/// The maximum share of its load that the busiest leader may retain for new weights to be adopted.
 const REMAINING_LOAD_MAX: f64 = 0.8;
 
-/// The weight that load adds to the average partition. Each also has a weight of 1, so that idle
-/// partitions are still spread by their number.
+/// The weight that load adds to an average partition. Every partition also has a base weight of 1,
+/// so that idle partitions are still spread by count.
 const LOAD_WEIGHT: f64 = 9.0;
 
 pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usage) {
@@ -26,7 +26,8 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
     }
 
     let scale = LOAD_WEIGHT * f64::from(state.partitions) / total;
-    let weights = usage.partitions.iter().map(|one| 1 + (one.operations * scale).round() as u16);
+    let weights =
+        usage.partitions.iter().map(|partition| 1 + (partition.operations * scale).round() as u16);
     let weighted =
         Workload { weights: weights.collect(), load_balanced_s: usage.now_s, ..workload.clone() };
 
@@ -42,16 +43,16 @@ pub(super) fn update(workload: &mut Workload, state: &ClusterState, usage: &Usag
     }
 }
 
-/// The groups as the planner would leave them. Nodes are numbered from 0.
+/// A projection of the groups as the planner would arrange them. Nodes are numbered from 0.
 struct Projection {
     nodes: usize,
     partitions: Vec<BTreeSet<PartitionId>>,
-    /// The nodes of each group, the leader first.
+    /// The nodes of each group, with the leader first.
     replicas: Vec<Vec<usize>>,
 }
 
 impl Projection {
-    /// The present groups, after each `hot` partition is split off.
+    /// Projects the current groups, with each `hot` partition split off into its own group.
     fn of(state: &ClusterState, hot: &BTreeSet<PartitionId>) -> Self {
         let nodes: Vec<NodeId> = state.serving().collect();
         let mut projection =
@@ -80,7 +81,7 @@ impl Projection {
         self
     }
 
-    /// The operations that the busiest node leads.
+    /// Returns the operation rate that the busiest node leads.
     fn busiest(&self, usage: &Usage) -> f64 {
         let mut led = vec![0.0; self.nodes];
         for (partitions, replicas) in self.partitions.iter().zip(&self.replicas) {

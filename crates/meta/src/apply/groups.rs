@@ -1,4 +1,4 @@
-//! Creates and dissolves groups.
+//! Creates and dissolves Raft groups.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ pub(super) fn check_ids(cluster: &ClusterState, count: usize) -> Result<()> {
     if count > cluster.group_ids_left() { Err(Rejected::NoGroupIds) } else { Ok(()) }
 }
 
-/// Creates a group with new replicas on `nodes`, the preferred leader first. It takes `partitions`
-/// from their owners.
+/// Creates a group with new replicas on `nodes`, the first of which is the preferred leader. The
+/// group takes `partitions` from their current owners.
 pub(super) fn create(
     cluster: &mut ClusterState,
     nodes: &[NodeId],
@@ -26,14 +26,14 @@ pub(super) fn create(
     group
 }
 
-/// A replica on `node` with the next id.
+/// Allocates the next replica id for a new replica on `node`.
 pub(super) fn place_replica(cluster: &mut ClusterState, node: NodeId) -> Placement {
     let replica = cluster.next_replica_id;
     cluster.next_replica_id = ReplicaId(replica.0 + 1);
     Placement { replica, node }
 }
 
-/// Dissolves a group if it owns no partition.
+/// Dissolves a group if it owns no partitions.
 pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
     if cluster.placement.remove_if_empty(group) {
         cluster.jobs.remove(&group);
@@ -42,8 +42,8 @@ pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
     }
 }
 
-/// Replaces the groups of the genesis by those that the balancer wants. The cluster has no data
-/// yet, so no hand-over is needed.
+/// Replaces the groups from the genesis with the layout that the balancer wants. No handovers are
+/// needed, because the cluster has no data yet.
 pub(super) fn replace_genesis(cluster: &mut ClusterState) {
     let genesis: Vec<_> = cluster.data_groups().collect();
     for (nodes, partitions) in first_layout(cluster) {

@@ -1,4 +1,4 @@
-//! Begins and ends hand-overs of partitions between groups: splits and merges.
+//! Starts and finishes partition handovers, which split and merge groups.
 
 use std::collections::BTreeSet;
 
@@ -20,20 +20,24 @@ pub(super) fn start(
     if cluster.rebalance.paused {
         return Err(Rejected::Paused);
     }
+
     let mut named = BTreeSet::new();
-    for wanted in handovers {
-        for group in wanted.groups() {
+    for planned in handovers {
+        for group in planned.groups() {
             cluster.placement.get(group).ok_or(Rejected::UnknownGroup(group))?;
             check_idle(cluster, group)?;
             if !named.insert(group) {
                 return Err(Rejected::GroupHandsOver(group));
             }
         }
-        check_handover(cluster, wanted)?;
+        check_handover(cluster, planned)?;
     }
-    groups::check_ids(cluster, handovers.iter().filter(|wanted| wanted.target.is_none()).count())?;
+    groups::check_ids(
+        cluster,
+        handovers.iter().filter(|planned| planned.target.is_none()).count(),
+    )?;
 
-    handovers.iter().for_each(|wanted| begin(cluster, wanted));
+    handovers.iter().for_each(|planned| begin(cluster, planned));
     Ok(Effect::Changed)
 }
 
@@ -55,20 +59,21 @@ fn check_handover(cluster: &ClusterState, wanted: &PlannedHandover) -> Result<()
     }
 }
 
-/// Begins a hand-over that was validated.
+/// Starts a handover that has already been validated.
 fn begin(cluster: &mut ClusterState, wanted: &PlannedHandover) {
     let source = wanted.source;
     let target = wanted.target.unwrap_or_else(|| {
         let nodes: Vec<_> = cluster.replicas_of(source).iter().map(|placed| placed.node).collect();
         groups::create(cluster, &nodes, &BTreeSet::new())
     });
+
     let id = cluster.next_handover_id;
     cluster.next_handover_id = HandoverId(id.0 + 1);
     let partitions = wanted.partitions.clone();
     cluster.handovers.insert(id, Handover { source, target, partitions });
 }
 
-/// Ends a hand-over as the logs of its groups have decided it.
+/// Finishes a handover with the outcome that its groups' logs have decided.
 pub(super) fn finish(cluster: &mut ClusterState, id: HandoverId, taken: bool) -> Effect {
     let Some(handover) = cluster.handovers.remove(&id) else { return Effect::Nothing };
     match (taken, cluster.is_merge(&handover)) {
@@ -81,6 +86,7 @@ pub(super) fn finish(cluster: &mut ClusterState, id: HandoverId, taken: bool) ->
         target.taken = id;
         cluster.placement.transfer(&handover.partitions, handover.target);
     }
+
     for group in [handover.source, handover.target] {
         if let Some(group) = cluster.placement.get_mut(group)
             && group.origin == Origin::Genesis
@@ -124,8 +130,8 @@ mod tests {
         Change::FinishHandover { id: HandoverId(id), taken }
     }
 
-    /// An upgraded cluster of four partitions on three nodes, in which group 1 has taken the
-    /// partition of group 2.
+    /// Returns an upgraded cluster with four partitions on three nodes, in which group 1 has taken
+    /// over the partition of group 2.
     fn merged() -> ClusterState {
         let mut cluster = ClusterState { feature_level: FeatureLevel::THIRD, ..begun(4, 3, 3) };
         cluster.known.insert(GroupId(2), Position::default());
@@ -203,6 +209,7 @@ mod tests {
         let apart = |cluster: &mut ClusterState| {
             cluster.replicas_mut(GroupId(3)).unwrap().pop();
         };
+
         let split = hand(1, None, &[1]);
         let merge = hand(1, Some(3), &[1]);
         type Prepare<'a> = &'a dyn Fn(&mut ClusterState);
@@ -221,6 +228,7 @@ mod tests {
             (&|c| c.next_group_id = GroupId(u16::MAX), vec![split.clone()], "used up"),
             (&|c| c.feature_level = FeatureLevel::SECOND, vec![split], "needs feature level 3"),
         ];
+
         for (prepare, handovers, reason) in cases {
             let mut cluster = merged();
             prepare(&mut cluster);
@@ -252,6 +260,7 @@ mod tests {
             gone: [1, 2, 3].map(NodeId).into(),
             empty: [(GroupId(1), NodeId(4)), (NEW, NodeId(4))].into(),
         };
+
         assert_eq!(run(&mut cluster, loss.clone()), Ok(true));
         assert_eq!(cluster.data_groups().map(|group| group.0).collect::<Vec<_>>(), [3, 4, 1026]);
         assert!(cluster.handovers.is_empty());

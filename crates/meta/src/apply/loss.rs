@@ -6,15 +6,17 @@ use crate::apply::{Effect, Result, groups, handovers, members, set};
 use crate::{ClusterState, MemberState, Rejected};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
-/// Groups with a surviving replica do not change here: their leaders report the voters, and the
-/// balancer adds missing replicas.
+/// Marks the members in `gone` as replaced, and recreates the groups in `empty`. Groups with a
+/// surviving replica are left alone here, because their leaders report the voters and the balancer
+/// adds the missing replicas.
 pub(super) fn accept(
     cluster: &mut ClusterState,
     gone: &BTreeSet<NodeId>,
     empty: &BTreeMap<GroupId, NodeId>,
 ) -> Result {
     members::check_known(cluster, gone)?;
-    // A repeated change names groups that the first one has dissolved.
+
+    // A repeated change refers to groups that the first attempt has already dissolved.
     let mut empty = empty.clone();
     empty.retain(|group, _| !cluster.is_dissolved(*group));
     for (group, node) in &empty {
@@ -23,6 +25,7 @@ pub(super) fn accept(
             return Err(Rejected::NotServing(*node));
         }
     }
+
     let new_ids = cluster.feature_level >= FeatureLevel::THIRD;
     if new_ids {
         groups::check_ids(cluster, empty.len())?;
@@ -36,6 +39,7 @@ pub(super) fn accept(
             effect = Effect::Changed;
         }
     }
+
     for (group, node) in empty {
         if new_ids {
             begin_under_new_id(cluster, group, node);
@@ -46,8 +50,8 @@ pub(super) fn accept(
     Ok(effect)
 }
 
-/// The log of the lost group may have had hand-overs. With a new id, none of their traces applies
-/// to the new log.
+/// Recreates a lost group under a new id. The lost log may have contained handovers, and the new id
+/// ensures that no leftover records of them apply to the new log.
 fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
     if let Some((id, _)) = cluster.handover_of(group) {
         handovers::finish(cluster, id, false);
@@ -63,7 +67,7 @@ fn begin_under_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId)
     let placed = groups::place_replica(cluster, node);
     cluster.jobs.remove(&group);
     cluster.begun_anew.insert(group, placed.replica);
-    // The new log begins with small positions again.
+    // Positions in the new log start low again, so forget the last reported position.
     cluster.known.remove(&group);
     if let Some(replicas) = cluster.replicas_mut(group) {
         *replicas = vec![placed];
@@ -73,7 +77,7 @@ fn begin_under_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId)
 /// Checks that a group exists and has no surviving replica.
 fn check_empty(cluster: &ClusterState, group: GroupId, gone: &BTreeSet<NodeId>) -> Result<()> {
     let replicas = cluster.replicas_of(group);
-    // This change is committed by the meta group, so that has survived.
+    // The meta group is committing this change, so it must have survived.
     if replicas.is_empty() || group == GroupId::META {
         return Err(Rejected::UnknownGroup(group));
     }
@@ -96,7 +100,7 @@ mod tests {
         }
     }
 
-    /// Four members; the first partition is held by 1, 2 and 3.
+    /// Returns a cluster with four members, where nodes 1, 2 and 3 host the first partition.
     fn four() -> ClusterState {
         let cluster = begun(8, 3, 4);
         let nodes: Vec<_> =
@@ -126,7 +130,9 @@ mod tests {
         assert!(cluster.next_replica_id > replica);
         let alone = Configuration::of_voters([(replica, NodeId(4))]);
         assert_eq!(cluster.birth(group, replica).map(|birth| birth.configuration), Some(alone));
-        // Once others have joined, a replica of that id that finds nothing must wait to be told.
+
+        // Once other replicas have joined, a replica with this id that has no data must wait for a
+        // snapshot.
         cluster
             .replicas_mut(group)
             .unwrap()

@@ -1,4 +1,4 @@
-//! Changes of the members: joining, addresses, draining, loss and removal.
+//! Applies membership changes: joins, address updates, drains, lost members and removals.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use crate::genesis::is_address;
 use crate::{ClusterState, MEMBERS_MAX, Member, MemberState, Rejected, ScaleUp};
 use flin_storage::ids::{FeatureLevel, NodeId};
 
-/// The longest name or zone in bytes: that of a DNS name, which is what both are in Kubernetes.
+/// The maximum length of a name or zone in bytes. This is the limit for DNS names, since both are
+/// DNS names in Kubernetes.
 const NAME_BYTES_MAX: usize = 253;
 
 /// The addresses and the zone of a node.
@@ -44,8 +45,10 @@ impl Description<'_> {
     }
 }
 
-/// Two members can have the same address for a while, for example when they exchange theirs. The
-/// handshake between nodes rejects a connection to the wrong node.
+/// Updates a member's addresses and zone.
+///
+/// Two members may temporarily have the same address, for example while they swap addresses. This
+/// is safe because the handshake between nodes rejects a connection to the wrong node.
 pub(super) fn describe(
     cluster: &mut ClusterState,
     node: NodeId,
@@ -53,8 +56,8 @@ pub(super) fn describe(
 ) -> Result {
     let member = cluster.members.get_mut(&node).ok_or(Rejected::UnknownMember(node))?;
     described.check()?;
-    let now = described.member(&member.name, &member.nonce, member.state);
-    Ok(set(member, now))
+    let updated = described.member(&member.name, &member.nonce, member.state);
+    Ok(set(member, updated))
 }
 
 pub(super) fn join(
@@ -72,6 +75,7 @@ pub(super) fn join(
     if cluster.member_of_nonce(nonce).is_some() {
         return Ok(Effect::Nothing);
     }
+
     if !is_name(name) {
         return Err(Rejected::BadName(name.to_owned()));
     }
@@ -80,6 +84,7 @@ pub(super) fn join(
     if cluster.members.len() >= MEMBERS_MAX {
         return Err(Rejected::TooManyMembers);
     }
+
     let predecessor = cluster.members.iter().find(|(_, member)| member.name == name);
     let predecessor = predecessor.map(|(node, _)| *node);
     if predecessor.is_none() && cluster.feature_level >= FeatureLevel::FIFTH {
@@ -96,8 +101,8 @@ pub(super) fn join(
     Ok(Effect::Changed)
 }
 
-/// Records the cluster as it is before a node joins, unless that node continues an earlier
-/// scale-up.
+/// Records a summary of the cluster before a node joins, unless the node is part of a scale-up that
+/// is already in progress.
 fn record_scale_up(cluster: &mut ClusterState) {
     let is_spreading = !cluster.jobs.is_empty()
         || !cluster.handovers.is_empty()
@@ -112,8 +117,8 @@ fn record_scale_up(cluster: &mut ClusterState) {
     }
 }
 
-/// An address that belongs to another serving member is a configuration error: the new node would
-/// get replicas and never be reached.
+/// Checks that no other serving member uses the node's addresses. That would be a configuration
+/// error, because the new node would be assigned replicas but could never be reached.
 fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Description) -> Result<()> {
     let serve = |member: &Member| member.state == MemberState::Serving && member.name != name;
     for (node, member) in cluster.members.iter().filter(|(_, member)| serve(member)) {
@@ -126,19 +131,22 @@ fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Descriptio
     Ok(())
 }
 
-/// Lost and replaced members keep their state, because their replicas are moved anyway. A drain can
-/// always be reversed; another member can only be drained if enough others serve.
+/// Drains exactly the given `nodes`. Lost and replaced members keep their state, because their
+/// replicas are moved anyway. A drain can always be cancelled, but an additional member can only be
+/// drained if enough serving members remain.
 pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>) -> Result {
     check_known(cluster, nodes)?;
+
     let present = |state| matches!(state, MemberState::Serving | MemberState::Draining);
     let serving =
         cluster.members.iter().filter(|(node, m)| present(m.state) && !nodes.contains(node));
     let serving = serving.count();
     let needed = cluster.replication_factor;
-    let fewer = nodes.iter().any(|node| cluster.serves(*node));
-    if fewer && serving < usize::from(needed) {
+    let starts_drain = nodes.iter().any(|node| cluster.serves(*node));
+    if starts_drain && serving < usize::from(needed) {
         return Err(Rejected::TooFewServing { serving, replication_factor: needed });
     }
+
     let mut effect = Effect::Nothing;
     for (node, member) in cluster.members.iter_mut().filter(|(_, m)| present(m.state)) {
         let drains = nodes.contains(node);
@@ -150,7 +158,8 @@ pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>)
     Ok(effect)
 }
 
-/// A node in both sets is drained.
+/// Starts draining the nodes in `drain`, and stops draining the nodes in `undo`. A node that is in
+/// both sets is drained.
 pub(super) fn update_draining(
     cluster: &mut ClusterState,
     drain: &BTreeSet<NodeId>,
@@ -163,7 +172,8 @@ pub(super) fn update_draining(
     set_draining(cluster, &nodes)
 }
 
-/// Draining and replaced members keep their state.
+/// Marks a serving member as lost, or a lost member as serving. Draining and replaced members keep
+/// their state.
 pub(super) fn set_lost(cluster: &mut ClusterState, node: NodeId, lost: bool) -> Result {
     let member = cluster.members.get_mut(&node).ok_or(Rejected::UnknownMember(node))?;
     Ok(match (member.state, lost) {
@@ -192,17 +202,18 @@ pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result {
 
 /// Checks that all `nodes` are members.
 pub(super) fn check_known(cluster: &ClusterState, nodes: &BTreeSet<NodeId>) -> Result<()> {
-    let stranger = nodes.iter().find(|node| !cluster.members.contains_key(node));
-    stranger.map_or(Ok(()), |node| Err(Rejected::UnknownMember(*node)))
+    let unknown = nodes.iter().find(|node| !cluster.members.contains_key(node));
+    unknown.map_or(Ok(()), |node| Err(Rejected::UnknownMember(*node)))
 }
 
-/// Whether `text` can be a name or a zone: not too long, without spaces and control characters.
+/// Returns whether `text` is a valid name or zone. It must not be empty or too long, and must not
+/// contain spaces or control characters.
 fn is_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
         && !text.chars().any(|c| c.is_whitespace() || c.is_control())
 }
 
-/// Whether `text` is 8-4-4-4-12 hexadecimal digits.
+/// Returns whether `text` is a UUID, with 8-4-4-4-12 hexadecimal digits.
 fn is_uuid(text: &str) -> bool {
     let digits = |part: &str| part.chars().all(|c| c.is_ascii_hexdigit());
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(digits)
@@ -389,8 +400,10 @@ mod tests {
         let mut cluster = begun(8, 3, 3);
         let remove = |node| Change::RemoveMember { node: NodeId(node) };
         assert!(refused(&mut cluster, remove(1)).contains("node 1 holds 9 replicas: drain it"));
+
         run(&mut cluster, join(NONCE, "n4", "n4:1", "n4:2", "")).expect("joins");
         assert!(refused(&mut cluster, remove(4)).contains("node 4 serves: drain it"));
+
         let moves = vec![Move {
             group: GroupId(1),
             add: Some(NodeId(4)),
@@ -400,6 +413,7 @@ mod tests {
         run(&mut cluster, Change::StartMoves { based_on, moves }).expect("a good move");
         run(&mut cluster, draining(&[4])).expect("three remain");
         assert!(refused(&mut cluster, remove(4)).contains("node 4 holds 1 replicas"));
+
         let finish = Change::FinishMove {
             group: GroupId(1),
             job: 1,

@@ -1,4 +1,4 @@
-//! Applies changes of the cluster.
+//! Applies changes to the cluster state.
 
 mod groups;
 mod handovers;
@@ -18,11 +18,11 @@ use flin_data::keys::GroupState;
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{ClusterId, FeatureLevel, GroupId};
 
-/// Applies a run of the meta group's committed entries to `state` and `cluster`, and adds to `out`
-/// what makes them durable together. Returns one result per entry, `Ok` for an entry without a
-/// change.
+/// Applies a sequence of committed meta group entries to `state` and `cluster`, and adds the edits
+/// that persist both atomically to `out`. Returns one result per entry, which is `Ok` for entries
+/// that contain no change.
 ///
-/// The entries follow [`GroupState::applied`] without a gap.
+/// The entries must follow [`GroupState::applied`] without a gap.
 pub fn apply_cluster(
     state: &mut GroupState,
     cluster: &mut Option<ClusterState>,
@@ -40,8 +40,9 @@ pub fn apply_cluster(
         Ok(())
     };
     let results = entries.iter().map(apply).collect();
+
     state.save(GroupId::META, out);
-    if let Some(cluster) = cluster.as_ref().filter(|now| Some(now.revision) != revision) {
+    if let Some(cluster) = cluster.as_ref().filter(|updated| Some(updated.revision) != revision) {
         let mut json = cluster.to_json();
         if is_active(Bug::StoreFieldEarly) {
             json.splice(1..1, *br#""early":true,"#);
@@ -51,7 +52,7 @@ pub fn apply_cluster(
     results
 }
 
-/// Applies one change completely, or rejects it.
+/// Applies one change in full, or rejects it without any effect.
 pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) -> Result<()> {
     if let Change::Form { genesis } = change {
         return form(cluster, genesis);
@@ -63,19 +64,19 @@ pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) 
     Ok(())
 }
 
-/// How a change, or one of its checks, has ended.
+/// The result of a change or of one of its checks.
 type Result<T = Effect> = std::result::Result<T, Rejected>;
 
-/// The effect of a change that is not rejected.
+/// The effect of an accepted change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
-    /// The state is the same as before, for example after a repeated change.
+    /// The state is unchanged, for example because the change was a repeat.
     Nothing,
-    /// The state differs.
+    /// The state has changed.
     Changed,
 }
 
-/// Stores `value`, and returns whether the old value was different.
+/// Stores `value` in `place`, and returns whether that changed anything.
 fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
     if *place == value {
         return Effect::Nothing;
@@ -84,15 +85,16 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
     Effect::Changed
 }
 
-/// Validates the change before it modifies anything.
+/// Applies a change to an existing cluster. Every change is validated before it modifies anything.
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
-    // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them
-    // at any level.
+    // Level 2 changes are exempt from this check, because one of them is the change that raises the
+    // level, and 0.2.0 replicas apply them at any level.
     let needed = change.feature_level();
     let actual = cluster.feature_level;
     if needed >= FeatureLevel::THIRD && actual < needed {
         return Err(Rejected::LevelTooLow { needed, actual });
     }
+
     match change {
         Change::Form { genesis } => Err(Rejected::BegunOtherwise(genesis.cluster_id)),
         Change::ConfirmFormed { cluster_id } => confirm_formed(cluster, *cluster_id),
@@ -155,8 +157,8 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
 fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<()> {
     let begun = genesis.begin()?;
     match cluster {
-        Some(there) if began_as(there, &begun) => Ok(()),
-        Some(there) => Err(Rejected::BegunOtherwise(there.cluster_id)),
+        Some(existing) if began_as(existing, &begun) => Ok(()),
+        Some(existing) => Err(Rejected::BegunOtherwise(existing.cluster_id)),
         None => {
             *cluster = Some(begun);
             Ok(())
@@ -171,15 +173,14 @@ fn confirm_formed(cluster: &mut ClusterState, meant: ClusterId) -> Result {
     Ok(set(&mut cluster.formed, true))
 }
 
-/// Whether the state `there` can have developed from `begun`: a repeated `Form` is not an error,
-/// even if addresses have changed.
-fn began_as(there: &ClusterState, begun: &ClusterState) -> bool {
-    there.cluster_id == begun.cluster_id
-        && there.partitions == begun.partitions
-        && begun
-            .members
-            .iter()
-            .all(|(node, member)| there.members.get(node).is_none_or(|now| now.name == member.name))
+/// Returns whether the `existing` state could have evolved from `begun`. Repeating a `Form` change
+/// is not an error, even if addresses have changed since.
+fn began_as(existing: &ClusterState, begun: &ClusterState) -> bool {
+    existing.cluster_id == begun.cluster_id
+        && existing.partitions == begun.partitions
+        && begun.members.iter().all(|(node, member)| {
+            existing.members.get(node).is_none_or(|current| current.name == member.name)
+        })
 }
 
 #[cfg(test)]
@@ -189,27 +190,29 @@ pub(super) mod tests {
     use flin_storage::ids::{LogIndex, NodeId, Term};
     use flin_storage::membership::Configuration;
 
-    /// A formed cluster of that many members, at revision 1.
+    /// Returns a formed cluster with the given number of members, at revision 1.
     pub fn begun(partitions: u16, replication_factor: u8, members: usize) -> ClusterState {
         let genesis = genesis(partitions, replication_factor, &vec![""; members]);
         ClusterState { formed: true, ..genesis.begin().expect("valid") }
     }
 
-    /// Applies `change`, and says whether it had an effect; then the revision grew by one.
+    /// Applies `change` and returns whether it had an effect. Checks that the revision increases by
+    /// one exactly if it did.
     pub fn run(cluster: &mut ClusterState, change: Change) -> Result<bool> {
         let before = cluster.clone();
         let mut after = Some(before.clone());
-        let answer = apply_change(&mut after, &change);
+        let result = apply_change(&mut after, &change);
         *cluster = after.expect("begun");
+
         let effective = *cluster != before;
         assert_eq!(cluster.revision, before.revision + u64::from(effective), "{change:?}");
         assert_eq!(ClusterState::from_json(&cluster.to_json()).expect("parses"), *cluster);
         assert_eq!(Change::decode(&change.encode()), Ok(change));
-        assert!(answer.is_ok() || !effective);
-        answer.map(|()| effective)
+        assert!(result.is_ok() || !effective);
+        result.map(|()| effective)
     }
 
-    /// Why `change` is refused.
+    /// Returns the message with which `change` is rejected.
     pub fn refused(cluster: &mut ClusterState, change: Change) -> String {
         run(cluster, change).expect_err("refused").to_string()
     }
@@ -218,9 +221,9 @@ pub(super) mod tests {
         let mut state = GroupState::initial(Configuration::default());
         let entry =
             Committed { index: LogIndex(6), term: Term(6), content: Content::Command(change) };
-        let mut answers = apply_cluster(&mut state, cluster, &[entry], &mut WriteBatch::default());
+        let mut results = apply_cluster(&mut state, cluster, &[entry], &mut WriteBatch::default());
         assert_eq!(state.applied, LogIndex(6));
-        answers.remove(0)
+        results.remove(0)
     }
 
     fn form() -> Change {
@@ -234,10 +237,11 @@ pub(super) mod tests {
         let first = cluster.clone();
         assert_eq!(enter(&mut cluster, form()), Ok(()));
         assert_eq!(cluster, first);
+
         let mut other = genesis(8, 3, &[""; 3]);
         other.cluster_id = ClusterId(7);
-        let there = ClusterId(0xC0FFEE);
-        let rejected = Err(Rejected::BegunOtherwise(there));
+        let existing = ClusterId(0xC0FFEE);
+        let rejected = Err(Rejected::BegunOtherwise(existing));
         assert_eq!(enter(&mut cluster, Change::Form { genesis: other }), rejected);
         assert_eq!(cluster, first);
     }

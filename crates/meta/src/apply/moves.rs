@@ -1,4 +1,4 @@
-//! Begins and ends moves of replicas, and changes preferred leaders.
+//! Starts and finishes replica moves, and changes preferred leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,20 +16,23 @@ pub(super) fn start(cluster: &mut ClusterState, based_on: u64, moves: &[Move]) -
     if cluster.rebalance.paused {
         return Err(Rejected::Paused);
     }
+
     let mut groups = BTreeSet::new();
-    for wanted in moves {
-        if !groups.insert(wanted.group) {
-            return Err(Rejected::GroupMoves(wanted.group));
+    for planned in moves {
+        if !groups.insert(planned.group) {
+            return Err(Rejected::GroupMoves(planned.group));
         }
-        check_move(cluster, wanted)?;
+        check_move(cluster, planned)?;
     }
-    let together = cluster.running_jobs().count() + moves.len();
+
+    let total = cluster.running_jobs().count() + moves.len();
     let max = cluster.rebalance.max_moves;
-    if u32::try_from(together).is_ok_and(|together| together > max) {
-        return Err(Rejected::TooManyMoves { moves: together, max });
+    if u32::try_from(total).is_ok_and(|total| total > max) {
+        return Err(Rejected::TooManyMoves { moves: total, max });
     }
-    for wanted in moves {
-        begin(cluster, wanted);
+
+    for planned in moves {
+        begin(cluster, planned);
     }
     Ok(Effect::Changed)
 }
@@ -38,6 +41,7 @@ fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<()> {
     let &Move { group, add, remove } = wanted;
     let replicas = check_group(cluster, group)?;
     check_idle(cluster, group)?;
+
     if let Some(node) = add {
         check_serves(cluster, node)?;
         if replicas.iter().any(|placement| placement.node == node) {
@@ -47,6 +51,7 @@ fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<()> {
     if let Some(replica) = remove {
         check_replica(cluster, group, replica)?;
     }
+
     let replication_factor = cluster.replication_factor;
     let wanted = usize::from(replication_factor);
     let (replicas, fits) = match (add, remove) {
@@ -58,7 +63,7 @@ fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<()> {
     if fits { Ok(()) } else { Err(Rejected::ReplicaCount { group, replicas, replication_factor }) }
 }
 
-/// Begins a move that was validated.
+/// Starts a move that has already been validated.
 fn begin(cluster: &mut ClusterState, wanted: &Move) {
     let add = wanted.add.map(|node| {
         let replica = cluster.next_replica_id;
@@ -84,8 +89,8 @@ pub(super) fn undo(cluster: &mut ClusterState, group: GroupId, id: u64) -> Effec
     }
 }
 
-/// Ends a move. Whether it was done or undone depends on the group's configuration, not on what was
-/// requested.
+/// Finishes a move. The group's configuration determines whether the move completed or was rolled
+/// back, regardless of what was requested.
 pub(super) fn finish(
     cluster: &mut ClusterState,
     group: GroupId,
@@ -97,11 +102,13 @@ pub(super) fn finish(
     let Some(job) = cluster.jobs.get(&group).filter(|job| job.id == id).copied() else {
         return Effect::Nothing;
     };
+
     cluster.jobs.remove(&group);
     set_known(cluster, group, as_of);
     if undone {
         return Effect::Changed;
     }
+
     if let Some(replicas) = cluster.replicas_mut(group) {
         let place = replicas.iter().position(|placement| Some(*placement) == job.remove);
         match (job.add, place) {
@@ -111,6 +118,7 @@ pub(super) fn finish(
             (None, None) => {}
         }
     }
+
     if job.add.is_some() {
         cluster.moved.replicas += cluster.weight(group) as u64;
         cluster.moved.bytes = cluster.moved.bytes.saturating_add(bytes);
@@ -124,20 +132,24 @@ pub(super) fn adopt_voters(
     voters: &[Placement],
     as_of: Position,
 ) -> Result {
-    // The end of a running job reports the voters, and a report from before the end of the last one
-    // is out of date.
+    // A running job reports the voters itself when it finishes, and a report from before the last
+    // job finished is stale.
     if cluster.jobs.contains_key(&group) || cluster.is_overtaken(group, as_of) {
         return Ok(Effect::Nothing);
     }
+
     if cluster.replicas_of(group).is_empty() || voters.is_empty() {
         return Err(Rejected::UnknownGroup(group));
     }
     if let Some(voter) = voters.iter().find(|voter| !cluster.members.contains_key(&voter.node)) {
         return Err(Rejected::UnknownMember(voter.node));
     }
-    if let Some(unborn) = voters.iter().find(|voter| voter.replica >= cluster.next_replica_id) {
-        return Err(Rejected::UnknownReplica { group, replica: unborn.replica });
+    if let Some(unassigned) = voters.iter().find(|voter| voter.replica >= cluster.next_replica_id) {
+        return Err(Rejected::UnknownReplica { group, replica: unassigned.replica });
     }
+
+    // Keep the remaining replicas in their existing order, since the first one is the preferred
+    // leader.
     let Some(replicas) = cluster.replicas_mut(group) else { return Ok(Effect::Nothing) };
     let stays = replicas.iter().filter(|placed| voters.contains(placed));
     let new = voters.iter().filter(|voter| !replicas.contains(voter));
@@ -149,7 +161,7 @@ pub(super) fn adopt_voters(
     Ok(effect)
 }
 
-/// Stores the position of the group's log at which its placement was reported.
+/// Records the log position at which the group's placement was reported.
 fn set_known(cluster: &mut ClusterState, group: GroupId, as_of: Position) {
     let known = cluster.known.entry(group).or_default();
     *known = as_of.max(*known);
@@ -164,6 +176,7 @@ pub(super) fn prefer_leaders(
     for (group, replica) in leaders {
         check_serves(cluster, check_replica(cluster, *group, *replica)?)?;
     }
+
     let mut effect = Effect::Nothing;
     for (group, replica) in leaders {
         let Some(replicas) = cluster.replicas_mut(*group) else { continue };
@@ -181,7 +194,7 @@ pub(super) fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<()
     if based_on == actual { Ok(()) } else { Err(Rejected::Stale { based_on, actual }) }
 }
 
-/// Checks that a group is neither moved nor part of a hand-over.
+/// Checks that a group is neither being moved nor taking part in a handover.
 pub(super) fn check_idle(cluster: &ClusterState, group: GroupId) -> Result<()> {
     if cluster.jobs.contains_key(&group) {
         return Err(Rejected::GroupMoves(group));
@@ -197,13 +210,13 @@ fn check_serves(cluster: &ClusterState, node: NodeId) -> Result<()> {
     }
 }
 
-/// The replicas of a group that has to exist.
+/// Checks that a group exists, and returns its replicas.
 fn check_group(cluster: &ClusterState, group: GroupId) -> Result<&[Placement]> {
     let replicas = cluster.replicas_of(group);
     if replicas.is_empty() { Err(Rejected::UnknownGroup(group)) } else { Ok(replicas) }
 }
 
-/// The node of a replica in its group's placement.
+/// Checks that a replica is in its group's placement, and returns its node.
 fn check_replica(cluster: &ClusterState, group: GroupId, replica: ReplicaId) -> Result<NodeId> {
     let placed = check_group(cluster, group)?.iter().find(|placement| placement.replica == replica);
     placed.map(|p| p.node).ok_or(Rejected::UnknownReplica { group, replica })
@@ -218,7 +231,8 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
-    /// A cluster whose partition 0 is on nodes 1, 2 and 3 in this order, with replicas 4, 5 and 6.
+    /// Returns a cluster whose partition 0 has replicas 4, 5 and 6 on nodes 1, 2 and 3, in that
+    /// order.
     fn cluster() -> ClusterState {
         let cluster = begun(8, 3, 5);
         let placed: Vec<_> =
@@ -270,16 +284,19 @@ mod tests {
             voters: voters.to_vec(),
             as_of,
         };
+
         let begin = start(&cluster, &[to(Some(4), Some(4))]);
         run(&mut cluster, begin).expect("a good move");
         run(&mut cluster, finish(1, false)).expect("no error");
         let after = cluster.replicas_of(GROUP).to_vec();
+
         for overtaken in [at(3, 99), at(2, 200)] {
             assert_eq!(run(&mut cluster, adopt(&before, overtaken)), Ok(false));
         }
         assert_eq!(cluster.replicas_of(GROUP), after);
-        // What is said later is true, even if it is what was before; and from then on that is what
-        // is known.
+
+        // A later report wins even if it restores the old voters, and its position becomes the new
+        // cutoff for stale reports.
         assert_eq!(run(&mut cluster, adopt(&before, at(4, 90))), Ok(true));
         assert_eq!(run(&mut cluster, adopt(&after, at(3, 101))), Ok(false));
     }
@@ -332,6 +349,7 @@ mod tests {
         let nothing = |_: &mut ClusterState| {};
         let of = |group| Move { group: GroupId(group), ..to(Some(4), Some(4)) };
         type Prepare<'a> = &'a dyn Fn(&mut ClusterState);
+
         let cases: [(Prepare<'_>, Vec<Move>, &str); 14] = [
             (&nothing, vec![of(9)], "there is no group 9"),
             (&nothing, vec![to(None, None)], "neither adds nor removes"),
@@ -348,6 +366,7 @@ mod tests {
             (&|c| c.replication_factor = 5, vec![to(None, Some(4))], "replicationFactor is 5"),
             (&|c| c.replication_factor = 1, vec![to(Some(4), None)], "replicationFactor is 1"),
         ];
+
         for (prepare, moves, reason) in cases {
             let mut cluster = cluster();
             prepare(&mut cluster);
@@ -404,6 +423,7 @@ mod tests {
         let meta = Move { group: GroupId::META, add: Some(NodeId(4)), remove: Some(ReplicaId(1)) };
         let begin = start(&cluster, &[meta]);
         assert!(refused(&mut cluster, begin).contains("2 moves at a time are more than 1"));
+
         cluster.replicas_mut(GROUP).unwrap()[0].node = NodeId(5);
         for node in [5, 2] {
             run(&mut cluster, Change::SetLost { node: NodeId(node), lost: true }).expect("serves");

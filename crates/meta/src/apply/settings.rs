@@ -1,4 +1,4 @@
-//! What people may change about a running cluster.
+//! Applies changes to the settings of a running cluster.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ pub(super) fn set_rebalance(cluster: &mut ClusterState, settings: RebalanceSetti
     Ok(set(&mut cluster.rebalance, settings))
 }
 
-/// Checks that a node which knows `known` can read what the cluster uses.
+/// Checks that a node which supports feature level `known` can read the formats that the cluster
+/// uses.
 pub(super) fn check_feature_level(cluster: &ClusterState, known: FeatureLevel) -> Result<()> {
     let needed = cluster.feature_level;
     if known < needed { Err(Rejected::TooOld { known, needed }) } else { Ok(()) }
@@ -44,7 +45,8 @@ pub(super) fn set_feature_level(
     if let Some((node, _)) = members.find(|(node, _)| !prepared.contains(node)) {
         return Err(Rejected::NotPrepared { node: *node, level });
     }
-    // A level never falls: what was written since could not be read.
+
+    // The level never decreases, because data written at the higher level would become unreadable.
     let raised = level.max(cluster.feature_level);
     let reaches_third =
         cluster.feature_level < FeatureLevel::THIRD && raised >= FeatureLevel::THIRD;
@@ -74,7 +76,8 @@ pub(super) fn set_key_families(
         return Err(Rejected::FixedKeyFamilies(cluster.key_families.clone()));
     }
 
-    // No node serves before it knows that the cluster is formed, and so knows these families too.
+    // A forming cluster needs no confirmation. No node serves until it knows that the cluster has
+    // formed, and by then it knows these families too.
     cluster.has_unconfirmed_families = cluster.formed;
     Ok(set(&mut cluster.key_families, families.clone()))
 }

@@ -1,4 +1,4 @@
-//! Changes of what the cluster state records about the workload.
+//! Applies changes to the workload that is recorded in the cluster state.
 
 use crate::apply::moves::check_revision;
 use crate::apply::{Result, set};

@@ -1,10 +1,12 @@
-//! The number of groups follows the nodes: a group is all partitions with one set of nodes. If
-//! these are more than one node should lead, they form several groups, unless all nodes have all
-//! partitions anyway. The [home set](super::home) and each hot partition have a group of their own.
+//! Plans the layout when the number of groups is derived from the nodes.
 //!
-//! While replicas have to move, a group is split if its partitions should end on different nodes.
-//! Groups are merged only once the layout is good enough, so a merge never takes back a split that
-//! a move still needs.
+//! All partitions that are on the same set of nodes form one group. If that is more than one node
+//! should lead, they form several groups, unless every node stores every partition anyway. The
+//! [home set](super::home) and each hot partition get their own group.
+//!
+//! While there are replicas to move, a group is split if its partitions should end up on different
+//! nodes. Groups are only merged once the layout is good enough, so a merge never reverts a split
+//! that a move still needs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +23,7 @@ pub(super) fn outline(state: &ClusterState) -> Outline {
     let groups = Expected::all(state);
     let candidates = Candidates::serving(state);
     if candidates.zones.is_empty() {
-        let goals = groups.iter().map(|one| (one.group, BTreeSet::new())).collect();
+        let goals = groups.iter().map(|expected| (expected.group, BTreeSet::new())).collect();
         return Outline::whole(&groups, goals);
     }
 
@@ -39,26 +41,30 @@ pub(super) fn outline(state: &ClusterState) -> Outline {
     outline
 }
 
-/// Gives each node its share of the partitions of `groups`.
+/// Spreads the partitions in `groups` so that each node gets its share.
 fn spread_groups(
     state: &ClusterState,
     groups: &[Expected],
     candidates: &Candidates,
     shares: &Shares,
 ) -> Outline {
-    let sized: Vec<_> =
-        groups.iter().map(|one| (candidates.replicas_of(state, one.group), one.size())).collect();
+    let sized: Vec<_> = groups
+        .iter()
+        .map(|expected| (candidates.replicas_of(state, expected.group), expected.size()))
+        .collect();
     match spread(&candidates.zones, &sized, candidates.replicas, shares) {
         Some(pieces) => splitting(groups, &pieces, candidates),
         None => regrouping(state, groups, candidates),
     }
 }
 
+/// Outlines the splits and moves that give each of the `pieces` its own nodes.
 fn splitting(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates) -> Outline {
-    let divide = |(one, pieces): (&Expected, &Vec<_>)| (one.group, parts(one, pieces, candidates));
+    let divide =
+        |(group, pieces): (&Expected, &Vec<_>)| (group.group, parts(group, pieces, candidates));
     let parts: BTreeMap<_, _> = groups.iter().zip(pieces).map(divide).collect();
     let mut splits: Vec<_> =
-        groups.iter().filter_map(|one| split(one, &parts[&one.group])).collect();
+        groups.iter().filter_map(|expected| split(expected, &parts[&expected.group])).collect();
     splits.sort_by_key(|split| Reverse(split.partitions.len()));
 
     let all = parts.values().flatten().count();
@@ -67,7 +73,7 @@ fn splitting(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates
     Outline { parts, handovers: splits, handovers_waiting, groups: sets }
 }
 
-/// Gives each piece neighbouring partitions, which keeps the ranges of slots and the JSON short.
+/// Assigns adjacent partitions to each piece, which keeps the slot ranges and the JSON short.
 fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<Part> {
     let mut partitions = group.partitions.iter().rev().copied();
     let part = |piece: &Piece| Part {
@@ -77,20 +83,21 @@ fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<Par
     pieces.iter().map(part).collect()
 }
 
-/// The split that gives the largest part which moves a group of its own.
+/// Returns the split that puts the largest moving part into its own group, if a split is needed.
 fn split(group: &Expected, parts: &[Part]) -> Option<PlannedHandover> {
     let moving = parts.iter().find(|part| part.nodes != group.nodes).filter(|_| parts.len() > 1)?;
     let partitions = moving.partitions.clone();
     Some(PlannedHandover { source: group.group, target: None, partitions })
 }
 
-/// Gives each set of nodes its number of groups.
+/// Outlines the splits and merges that give each set of nodes the right number of groups.
 fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates) -> Outline {
-    // Replicas on other nodes are left only if too few nodes serve. They go as soon as there is
-    // room.
-    let serving =
-        |one: &Expected| one.nodes.iter().copied().filter(|node| state.serves(*node)).collect();
-    let goals = groups.iter().map(|one| (one.group, serving(one))).collect();
+    // Replicas only remain on non-serving nodes if there are too few serving nodes. They are
+    // removed as soon as there is somewhere to put them.
+    let serving = |expected: &Expected| {
+        expected.nodes.iter().copied().filter(|node| state.serves(*node)).collect()
+    };
+    let goals = groups.iter().map(|expected| (expected.group, serving(expected))).collect();
 
     let mut outline = Outline { groups: 0, ..Outline::whole(groups, goals) };
     let hot = match state.groups_follow_workload() {
@@ -101,35 +108,41 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
     let cool = Expected::without(groups, &hot);
     let partitions = groups.iter().map(Expected::size).sum();
     let mut sorted: Vec<_> = cool.iter().collect();
-    sorted.sort_by_key(|one| (&one.nodes, one.size()));
-    for alike in sorted.chunk_by(|one, next| one.nodes == next.nodes) {
-        let size = alike.iter().map(|one| one.size()).sum();
+    sorted.sort_by_key(|expected| (&expected.nodes, expected.size()));
+    for alike in sorted.chunk_by(|expected, next| expected.nodes == next.nodes) {
+        let size = alike.iter().map(|expected| expected.size()).sum();
         let wanted = groups_wanted(size, partitions, candidates);
         outline.groups += wanted;
         outline.handovers_waiting += wanted.abs_diff(alike.len());
 
-        let idle: Vec<_> = alike.iter().filter(|one| state.is_idle(one.group)).collect();
-        // A hand-over pauses its partitions, so the smaller group is the source.
+        let idle: Vec<_> = alike.iter().filter(|expected| state.is_idle(expected.group)).collect();
+        // A handover pauses the partitions that it transfers, so use the smaller group as the
+        // source.
         let merges =
             idle.chunks_exact(2).map(|pair| pair[0].hand_over(pair[0].size(), Some(pair[1].group)));
         outline.handovers.extend(merges.take(alike.len().saturating_sub(wanted)));
-        let largest = idle.last().filter(|one| alike.len() < wanted && one.size() > size / wanted);
-        outline.handovers.extend(largest.map(|one| one.hand_over(size / wanted, None)));
+        let largest =
+            idle.last().filter(|expected| alike.len() < wanted && expected.size() > size / wanted);
+        outline.handovers.extend(largest.map(|expected| expected.hand_over(size / wanted, None)));
     }
 
-    // A hot partition gets a group of its own, so that any of its nodes can lead it alone.
+    // Give each hot partition its own group, so that any of its nodes can lead just that partition.
     outline.groups += hot.len();
-    for one in groups.iter().filter(|one| one.size() > 1) {
-        if let Some(partition) = one.partitions.intersection(&hot).next() {
+    for expected in groups.iter().filter(|expected| expected.size() > 1) {
+        if let Some(partition) = expected.partitions.intersection(&hot).next() {
             let partitions = [*partition].into();
-            outline.split_first(PlannedHandover { source: one.group, target: None, partitions });
+            outline.split_first(PlannedHandover {
+                source: expected.group,
+                target: None,
+                partitions,
+            });
         }
     }
     outline
 }
 
-/// How many groups `size` partitions with the same nodes form: one for each node's share of the
-/// leaders.
+/// Returns how many groups to form from `size` partitions on the same nodes. There is one group per
+/// node's share of the leadership.
 fn groups_wanted(size: usize, partitions: usize, candidates: &Candidates) -> usize {
     let nodes = candidates.nodes.len();
     let shares = (size * nodes + partitions / 2) / partitions;

@@ -1,11 +1,12 @@
-//! Evens out a layout by moving partitions in bundles, so that few different sets of nodes result.
+//! Evens out a layout by moving partitions in bundles, which keeps the number of distinct node sets
+//! small.
 //!
-//! Whole groups move first, as long as one fits into what a node has too much and another too
-//! little. Only then is a group cut, and each cut brings a node to its share. So a change of scale
-//! cuts about as many groups as there are nodes, and the piece that a split has produced moves
-//! whole in the next plan.
+//! Whole groups are moved first, as long as a group fits into both one node's surplus and another
+//! node's deficit. Only then are groups cut, and each cut brings one node to its share. Scaling
+//! therefore cuts about as many groups as there are nodes, and the piece that a split produces
+//! moves as a whole in the next plan.
 //!
-//! The search is greedy. Its result is only the start for the exact search in `cycle`.
+//! This search is greedy. Its result is only the starting point for the exact search in `cycle`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,29 +15,29 @@ use std::ops::Range;
 use super::layout::{CROWDED, Exchange, Layout};
 use flin_shares::Shares;
 
-/// For each so many partitions of a bundle, one may move without need, if that keeps the bundle
-/// whole.
+/// The number of partitions in a bundle that justifies moving one extra partition to keep the
+/// bundle whole.
 pub(super) const PARTITIONS_PER_NEEDLESS_MOVE: usize = 10;
 
-/// Partitions of one group that have the same nodes.
+/// A range of partitions in one group that are on the same nodes.
 #[derive(Clone, Debug)]
 struct Bundle {
     partitions: Range<usize>,
-    /// Whether it is a whole group, which moves without a split.
+    /// Whether the bundle is a whole group, and can therefore move without a split.
     is_group: bool,
 }
 
-/// Gives a node a replica of the first `count` partitions of a bundle.
+/// A step that gives a node replicas of the first `count` partitions in a bundle.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     bundle: usize,
     count: usize,
-    /// The node that loses its replicas; none if the partitions have too few.
+    /// The node that loses its replicas, or `None` if the partitions have too few replicas.
     from: Option<usize>,
     to: usize,
 }
 
-/// What a step may do.
+/// The kinds of steps that one pass of the search allows.
 #[derive(Clone, Copy, Debug)]
 struct Pass {
     cuts: bool,
@@ -53,14 +54,15 @@ const PASSES: [Pass; 4] = [
 struct Bundler<'a, 'b> {
     layout: &'a mut Layout<'b>,
     bundles: Vec<Bundle>,
-    /// The load that each node should end with.
+    /// The load that each node should end up with.
     targets: Vec<usize>,
-    /// How many partitions each set of nodes has.
+    /// The number of partitions on each set of nodes.
     sizes: BTreeMap<Vec<usize>, usize>,
 }
 
-/// Gives each partition `replicas` nodes, and brings nodes close to their share. No partition has
-/// more nodes than that. `groups` has the partitions of each group.
+/// Gives each partition `replicas` nodes, and brings the nodes close to their shares. No partition
+/// may have more than `replicas` nodes to begin with. `groups` holds the partition range of each
+/// group.
 pub(super) fn even_out(
     layout: &mut Layout<'_>,
     groups: &[Range<usize>],
@@ -78,12 +80,13 @@ pub(super) fn even_out(
     PASSES.into_iter().for_each(|pass| bundler.relieve_full_nodes(pass));
 }
 
-/// Cuts a large group into bundles of about as many partitions as one node should lead.
+/// Cuts a large group into bundles, each with about as many partitions as one node should lead.
 fn bundles_of(layout: &Layout<'_>, group: &Range<usize>) -> Vec<Bundle> {
     let size = group.len();
     let all = layout.sets.len();
     let count = ((size * layout.nodes() + all / 2) / all).clamp(1, size);
     let end = |bundle: usize| group.start + size * bundle / count;
+
     let mut bundles = Vec::new();
     for bundle in 0..count {
         let mut start = end(bundle);
@@ -109,7 +112,8 @@ impl Bundler<'_, '_> {
         self.targets[node].saturating_sub(self.layout.held(node).len())
     }
 
-    /// Adds missing replicas on nodes with room, for the largest bundles first.
+    /// Adds missing replicas on nodes that are below their target, starting with the largest
+    /// bundles.
     fn add_missing(&mut self, replicas: usize, pass: Pass) {
         self.bundles.sort_by_key(|bundle| Reverse(bundle.partitions.len()));
         let mut bundle = 0;
@@ -122,7 +126,7 @@ impl Bundler<'_, '_> {
         }
     }
 
-    /// Adds the replicas for which only full nodes are left. Those nodes pass other bundles on
+    /// Adds the missing replicas that only full nodes can take. Those nodes pass on other bundles
     /// afterwards.
     fn add_missing_anywhere(&mut self, replicas: usize) {
         for bundle in 0..self.bundles.len() {
@@ -138,7 +142,8 @@ impl Bundler<'_, '_> {
         }
     }
 
-    /// Moves bundles to nodes with room, always from the fullest node that has a step left.
+    /// Moves bundles to nodes that are below their target, always taking from the fullest node that
+    /// still has a possible step.
     fn relieve_full_nodes(&mut self, pass: Pass) {
         let mut full: Vec<_> = (0..self.layout.nodes()).collect();
         loop {
@@ -165,12 +170,14 @@ impl Bundler<'_, '_> {
         steps.min_by_key(|step| self.rank(*step))
     }
 
-    /// The step that moves as much of a bundle as the two nodes allow, if the pass permits it.
+    /// Returns the step that moves as much of a bundle as the two nodes allow, if `pass` permits
+    /// it.
     fn step(&self, bundle: usize, from: Option<usize>, to: usize, pass: Pass) -> Option<Step> {
         let needed = self.room(to).min(from.map_or(usize::MAX, |from| self.surplus(from)));
         if needed == 0 || self.set(bundle).contains(&to) {
             return None;
         }
+
         let size = self.bundles[bundle].partitions.len();
         let fits = size <= needed + usize::from(size >= PARTITIONS_PER_NEEDLESS_MOVE);
         let step = Step { bundle, count: if fits { size } else { needed }, from, to };
@@ -178,7 +185,7 @@ impl Bundler<'_, '_> {
         ((fits || pass.cuts) && (!crowds || pass.crowds_zones)).then_some(step)
     }
 
-    /// The cost of a step for each of its partitions.
+    /// Returns the cost of a step per partition.
     fn cost(&self, Step { bundle, from, to, .. }: Step) -> i64 {
         let partition = self.bundles[bundle].partitions.start;
         match from {
@@ -187,20 +194,22 @@ impl Bundler<'_, '_> {
         }
     }
 
-    /// Orders steps, the best first. Among the cheapest, it avoids sets with more partitions than
-    /// one node should lead, then splits, and then new sets.
+    /// Returns a sort key that puts the best step first. Among the cheapest steps, it first avoids
+    /// node sets with more partitions than one node should lead, then avoids splits, and then
+    /// avoids new node sets.
     fn rank(&self, step: Step) -> impl Ord + use<> {
         let bundle = &self.bundles[step.bundle];
         let (before, after) = self.sets_around(step);
         let size = |set: &Vec<usize>| self.sizes.get(set).copied().unwrap_or(0);
         let too_large = |size: usize| size * self.layout.nodes() * 2 > self.layout.sets.len() * 3;
+
         let whole = step.count == bundle.partitions.len();
         let for_leaders = (too_large(size(&after) + step.count), !too_large(size(&before)));
         let for_few_groups = (!bundle.is_group, Reverse(step.count), size(&after) == 0);
         (self.cost(step), !whole, for_leaders, for_few_groups, Reverse(self.room(step.to)))
     }
 
-    /// The nodes of a step's partitions before and after it.
+    /// Returns the nodes of a step's partitions before and after the step.
     fn sets_around(&self, step: Step) -> (Vec<usize>, Vec<usize>) {
         let before = sorted(self.set(step.bundle));
         let stay = before.iter().copied().filter(|node| Some(*node) != step.from);

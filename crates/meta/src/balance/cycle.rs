@@ -1,26 +1,27 @@
-//! Finds negative cycles: exchanges of replicas in a cycle of nodes that lower the total cost
-//! (Bellman-Ford).
+//! Uses the Bellman-Ford algorithm to find negative cycles, which are cycles of replica exchanges
+//! between nodes that reduce the total cost.
 
 use std::collections::BTreeSet;
 
 use super::layout::{Exchange, Layout};
 use flin_shares::Shares;
 
-/// The cheapest exchange from each node to each other one.
+/// The cheapest exchange from each node to every other node.
 pub(super) struct Exchanges {
     nodes: usize,
-    /// Cost and partition by `from * nodes + to`; none if each partition on the one is on the other
-    /// too.
+    /// The cost and partition of each exchange, indexed by `from * nodes + to`. `None` if every
+    /// partition on `from` is also on `to`.
     cheapest: Vec<Option<(i64, usize)>>,
 }
 
-/// An edge of the graph, by which a node is reached.
+/// The graph edge through which a node was reached.
 #[derive(Clone, Copy, Debug)]
 struct Edge {
-    /// The node, or the surplus.
+    /// The source of the edge, which is either a node or the virtual surplus node.
     from: usize,
-    /// The partition whose replica moves. None moves on an edge to or from the surplus: if the
-    /// replicas cannot be divided equally, any nodes may hold one more.
+    /// The partition whose replica moves. Edges to and from the surplus node move nothing. They
+    /// model the fact that, if the replicas do not divide evenly, any nodes may be the ones to hold
+    /// an extra replica.
     partition: Option<usize>,
 }
 
@@ -32,7 +33,8 @@ impl Exchanges {
         exchanges
     }
 
-    /// Updates the exchanges from the nodes in `from`, whose partitions have changed.
+    /// Recomputes the exchanges that start at the nodes in `from`, after their partitions have
+    /// changed.
     pub(super) fn refresh(&mut self, layout: &Layout<'_>, from: &BTreeSet<usize>) {
         for from in from.iter().copied() {
             let row = &mut self.cheapest[from * self.nodes..][..self.nodes];
@@ -51,34 +53,37 @@ impl Exchanges {
         }
     }
 
-    /// A cycle of exchanges that lowers the total cost and leaves every node with its share
-    /// or one more. The layout is even.
+    /// Finds a cycle of exchanges that reduces the total cost and leaves every node with its share
+    /// or one more. The layout must already be even.
     pub(super) fn cycle(&self, layout: &Layout<'_>, shares: &Shares) -> Option<Vec<Exchange>> {
         let surplus = self.nodes;
         let mut cost = vec![0_i64; self.nodes + 1];
         let mut reached_by: Vec<Option<Edge>> = vec![None; self.nodes + 1];
+
         loop {
             let mut cheaper = false;
-            let mut go = |from: usize, to: usize, more: i64, partition: Option<usize>| {
+            let mut relax = |from: usize, to: usize, more: i64, partition: Option<usize>| {
                 if cost[from] + more < cost[to] {
                     cost[to] = cost[from] + more;
                     reached_by[to] = Some(Edge { from, partition });
                     cheaper = true;
                 }
             };
+
             for from in 0..self.nodes {
                 for to in 0..self.nodes {
                     if let Some((more, partition)) = self.cheapest[from * self.nodes + to] {
-                        go(from, to, more, Some(partition));
+                        relax(from, to, more, Some(partition));
                     }
                 }
                 if layout.excess(from, shares) == 0 {
-                    go(from, surplus, 0, None);
+                    relax(from, surplus, 0, None);
                 }
             }
             for to in (0..self.nodes).filter(|node| layout.excess(*node, shares) > 0) {
-                go(surplus, to, 0, None);
+                relax(surplus, to, 0, None);
             }
+
             if !cheaper {
                 return None;
             }
@@ -89,8 +94,8 @@ impl Exchanges {
     }
 }
 
-/// The exchanges of a cycle among the edges by which the nodes were reached, if there is one. Only
-/// negative cycles occur there.
+/// Looks for a cycle in the edges through which the nodes were reached, and returns its exchanges.
+/// Any such cycle is negative.
 fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
     const UNSEEN: usize = usize::MAX;
     let mut seen_from = vec![UNSEEN; reached_by.len()];
@@ -101,6 +106,7 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
             let Some(edge) = reached_by[node] else { break };
             node = edge.from;
         }
+
         if seen_from[node] == start && reached_by[node].is_some() {
             return Some(walk(reached_by, node));
         }
@@ -108,7 +114,7 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
     None
 }
 
-/// The exchanges of the cycle that contains `end`.
+/// Returns the exchanges in the cycle that contains `end`.
 fn walk(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
     let mut cycle = Vec::new();
     let mut node = end;
@@ -123,7 +129,7 @@ fn walk(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
     cycle
 }
 
-/// Makes exchanges along negative cycles until there is none.
+/// Applies exchanges along negative cycles until no such cycle remains.
 pub(super) fn cheapen(layout: &mut Layout<'_>, shares: &Shares) {
     let mut exchanges = Exchanges::of(layout);
     while let Some(cycle) = exchanges.cycle(layout, shares) {
@@ -136,15 +142,16 @@ pub(super) fn cheapen(layout: &mut Layout<'_>, shares: &Shares) {
     }
 }
 
-/// The nodes of the partitions in `cycle`.
+/// Returns the nodes that host the partitions in `cycle`.
 fn nodes_of(layout: &Layout<'_>, cycle: &[Exchange]) -> BTreeSet<usize> {
     cycle.iter().flat_map(|exchange| &layout.sets[exchange.partition]).copied().collect()
 }
 
-/// Makes the exchanges of a cycle if that lowers the cost, or else those of a part that does.
+/// Applies the exchanges in a cycle if that reduces the cost. Otherwise, applies a subcycle that
+/// does. Returns whether the cost was reduced.
 ///
-/// The costs of two exchanges of one partition do not always add up. Then the cycle is split into
-/// two, each with one of these exchanges.
+/// The costs of two exchanges of the same partition are not always additive. In that case, the
+/// cycle is split into two subcycles that each contain one of those exchanges.
 fn exchange(layout: &mut Layout<'_>, cycle: &[Exchange]) -> bool {
     let partitions: BTreeSet<_> = cycle.iter().map(|exchange| exchange.partition).collect();
     let cost = |layout: &Layout<'_>| partitions.iter().map(|p| layout.cost(*p)).sum::<i64>();
@@ -153,17 +160,20 @@ fn exchange(layout: &mut Layout<'_>, cycle: &[Exchange]) -> bool {
     if cost(layout) < before {
         return true;
     }
+
+    // Roll back the exchanges, and try the subcycles instead.
     for Exchange { partition, from, to } in cycle.iter().rev().copied() {
         layout.apply(Exchange { partition, from: to, to: from });
     }
     parts(cycle).iter().any(|part| exchange(layout, part))
 }
 
-/// Splits a cycle in two at exchanges of the same partition.
+/// Splits a cycle in two at a pair of exchanges of the same partition.
 fn parts(cycle: &[Exchange]) -> Vec<Vec<Exchange>> {
     let mut pairs = (0..cycle.len()).flat_map(|a| (a + 1..cycle.len()).map(move |b| (a, b)));
     let twice = |(a, b): &(usize, usize)| cycle[*a].partition == cycle[*b].partition;
     let Some((a, b)) = pairs.find(twice) else { return Vec::new() };
+
     let first = cycle[a];
     let second = cycle[b];
     let mut inner = cycle[a + 1..b].to_vec();

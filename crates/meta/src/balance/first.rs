@@ -1,8 +1,8 @@
-//! The groups of a cluster that has no data yet.
+//! Computes the groups of a cluster that has no data yet.
 //!
-//! The nodes form a ring in which zones alternate. Each node leads one group, whose other replicas
-//! are on the next nodes of the ring. Neighbouring groups have their share of partitions together,
-//! within one, and so has each node.
+//! The nodes are arranged in a ring with alternating zones. Each node leads one group, whose other
+//! replicas are on the following nodes in the ring. Any run of adjacent groups has its share of the
+//! partitions, give or take one, and therefore so does each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,17 @@ use crate::{ClusterState, leadership};
 use flin_shares::Shares;
 use flin_storage::ids::{NodeId, PartitionId};
 
-/// The nodes of each group, the preferred leader first, and its partitions. All nodes get equal
-/// shares, so the balancer finds nothing to improve unless a zone has too many nodes.
+/// Returns the nodes and partitions of each group, with the preferred leader first. All nodes get
+/// equal shares, so the balancer has nothing to improve unless a zone has too many nodes.
 ///
-/// The state machine uses the result, so every version must compute the same once feature level 3
-/// is released.
+/// The state machine uses this result, so every version must compute the same layout once feature
+/// level 3 is released.
 pub(crate) fn first_layout(state: &ClusterState) -> Vec<(Vec<NodeId>, BTreeSet<PartitionId>)> {
     let mut candidates = Candidates::serving(state);
     if candidates.replicas < usize::from(state.replication_factor) {
         candidates = Candidates::new(state, state.members.keys().copied().collect());
     }
+
     let ring = ring_groups(&candidates, usize::from(state.partitions));
     let (mut sets, sizes): (Vec<_>, Vec<_>) =
         joined(separate_zones(&candidates, ring)).into_iter().unzip();
@@ -36,7 +37,7 @@ pub(crate) fn first_layout(state: &ClusterState) -> Vec<(Vec<NodeId>, BTreeSet<P
     sets.into_iter().zip(sizes).map(group).collect()
 }
 
-/// The nodes of a group, its leader first, and its number of partitions.
+/// A group's nodes, with the leader first, and its number of partitions.
 type SizedSet = (Vec<usize>, usize);
 
 fn ring_groups(candidates: &Candidates, partitions: usize) -> Vec<SizedSet> {
@@ -48,7 +49,7 @@ fn ring_groups(candidates: &Candidates, partitions: usize) -> Vec<SizedSet> {
     (0..ring.len()).map(group).filter(|(_, size)| *size > 0).collect()
 }
 
-/// All nodes in an order in which those of one zone are at equal distances.
+/// Orders all nodes so that each zone's nodes are evenly spaced.
 fn ring(zones: &[usize]) -> Vec<usize> {
     let alike =
         |node: usize, end: usize| zones[..end].iter().filter(|zone| **zone == zones[node]).count();
@@ -61,8 +62,8 @@ fn ring(zones: &[usize]) -> Vec<usize> {
     ring
 }
 
-/// Zones of different sizes can be neighbours in the ring. The balancer separates them as far as
-/// possible.
+/// Uses the balancer to spread replicas across zones as far as possible. This is needed because
+/// nodes in the same zone can be adjacent in the ring if the zones differ in size.
 fn separate_zones(candidates: &Candidates, groups: Vec<SizedSet>) -> Vec<SizedSet> {
     let settled = |(set, size): &SizedSet| {
         let phases = set.iter().map(|node| (*node, ReplicaPhase::Settled)).collect();
@@ -74,6 +75,7 @@ fn separate_zones(candidates: &Candidates, groups: Vec<SizedSet>) -> Vec<SizedSe
     let Some(pieces) = spread(&candidates.zones, &sized, candidates.replicas, &shares) else {
         return groups;
     };
+
     let mut separated = Vec::new();
     for ((before, _), pieces) in groups.iter().zip(pieces) {
         for mut piece in pieces {
@@ -84,14 +86,14 @@ fn separate_zones(candidates: &Candidates, groups: Vec<SizedSet>) -> Vec<SizedSe
     separated
 }
 
-/// Joins groups with the same nodes.
+/// Merges groups that are on the same nodes.
 fn joined(groups: Vec<SizedSet>) -> Vec<SizedSet> {
     let mut places: BTreeMap<BTreeSet<usize>, usize> = BTreeMap::new();
     let mut joined: Vec<SizedSet> = Vec::new();
     for (set, size) in groups {
         let place = *places.entry(set.iter().copied().collect()).or_insert(joined.len());
         match joined.get_mut(place) {
-            Some((_, together)) => *together += size,
+            Some((_, total)) => *total += size,
             None => joined.push((set, size)),
         }
     }

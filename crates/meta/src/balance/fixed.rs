@@ -1,15 +1,16 @@
-//! A fixed number of groups, with equally many partitions within one.
+//! Plans the layout for a fixed number of groups, which all have the same number of partitions,
+//! give or take one.
 //!
-//! The first stage that has work is planned:
-//! 1. Groups with missing replicas, or with replicas on nodes that do not serve, move whole.
+//! Only the first stage that has work to do is planned:
+//! 1. Groups with missing replicas, or with replicas on non-serving nodes, are moved as a whole.
 //! 2. Groups that are too large are split.
-//! 3. Groups that are too small fill each other where they share their nodes.
-//! 4. Each group beyond the number, the smallest ones, moves to the nearest group with room and
-//!    fills it.
-//! 5. The groups are spread over the nodes like partitions of equal size.
+//! 3. Groups that are too small and on the same nodes fill each other up.
+//! 4. The surplus groups, which are the smallest ones, each move to the nearest group with spare
+//!    capacity and fill it up.
+//! 5. The groups are spread over the nodes as if they were partitions of equal size.
 //!
 //! Stages 3 and 4 never make a group too large, and partitions only go to a group that is at least
-//! as large as their source. So the stages end.
+//! as large as their source, so the stages terminate.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,14 +19,14 @@ use super::goals::{Candidates, Goals};
 use super::outline::{Expected, Outline, pairs};
 use crate::{ClusterState, PlannedHandover};
 
-/// The sizes of the groups in the end.
+/// The target sizes of the groups.
 #[derive(Clone, Copy, Debug)]
 struct Sizes {
     groups: usize,
     partitions: usize,
-    /// The partitions of each group.
+    /// The minimum number of partitions per group.
     each: usize,
-    /// How many groups have one more.
+    /// The number of groups that have one extra partition.
     larger: usize,
 }
 
@@ -35,90 +36,105 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
     let sizes =
         Sizes { groups: count, partitions, each: partitions / count, larger: partitions % count };
     let mut groups = Expected::all(state);
-    let fits = |one: &Expected| (sizes.each..=sizes.each + 1).contains(&one.size());
+    let fits = |expected: &Expected| (sizes.each..=sizes.each + 1).contains(&expected.size());
     if groups.len() == count && groups.iter().all(fits) {
         return Outline::whole(&groups, place(state, &groups, sizes));
     }
 
-    // Until its move has ended. A later stage could want the group elsewhere, and would undo the
-    // move each time that it begins.
-    let misplaced = |one: &&Expected| {
-        [&one.nodes, &state.nodes_of(one.group)].into_iter().any(|nodes| {
+    // A group counts as misplaced until its move has finished. Otherwise, a later stage could want
+    // the group elsewhere, and would roll back the move every time it started.
+    let misplaced = |expected: &&Expected| {
+        [&expected.nodes, &state.nodes_of(expected.group)].into_iter().any(|nodes| {
             let serving = nodes.iter().filter(|node| state.serves(**node)).count();
             serving != nodes.len() || serving != usize::from(state.replication_factor)
         })
     };
-    let misplaced: BTreeSet<_> = groups.iter().filter(misplaced).map(|one| one.group).collect();
+    let misplaced: BTreeSet<_> =
+        groups.iter().filter(misplaced).map(|expected| expected.group).collect();
+
     let (goals, handovers) = if misplaced.is_empty() {
-        groups.sort_by_key(|one| Reverse(one.size()));
+        groups.sort_by_key(|expected| Reverse(expected.size()));
         regroup(state, &groups, sizes)
     } else {
-        let ids: Vec<_> = groups.iter().map(|one| one.group).collect();
+        let ids: Vec<_> = groups.iter().map(|expected| expected.group).collect();
         let mut goals = Candidates::serving(state).choose(state, &ids);
         goals.retain(|group, _| misplaced.contains(group));
         (goals, Vec::new())
     };
+
     let handovers_waiting = groups.len().abs_diff(count).max(handovers.len()).max(1);
     Outline { handovers, handovers_waiting, groups: count, ..Outline::whole(&groups, goals) }
 }
 
-/// Stage 5. A node with its share of groups can have many of the larger ones, which matters if
-/// groups are small. Then the two sizes are spread separately, which leaves nodes at most one group
-/// of each size apart.
+/// Runs stage 5. A node that has its share of the groups may still have many of the larger ones,
+/// which matters when groups are small. In that case, the two sizes are spread separately, so that
+/// nodes differ by at most one group of each size.
 fn place(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Goals {
     let candidates = Candidates::serving(state);
     let per_node = sizes.groups * candidates.replicas / candidates.nodes.len().max(1);
     let apart_if_mixed = per_node.min(sizes.larger).min(sizes.groups - sizes.larger);
     let separately = apart_if_mixed > 2 * sizes.each + 1;
     let place = |larger: bool| {
-        let alike = groups.iter().filter(|one| (separately && one.size() > sizes.each) == larger);
-        candidates.choose(state, &alike.map(|one| one.group).collect::<Vec<_>>())
+        let alike =
+            groups.iter().filter(|expected| (separately && expected.size() > sizes.each) == larger);
+        candidates.choose(state, &alike.map(|expected| expected.group).collect::<Vec<_>>())
     };
     place(false).into_iter().chain(place(true)).collect()
 }
 
-/// The new nodes of the groups that move, and the hand-overs.
+/// The new nodes of the groups that move, and the handovers to start.
 type Steps = (Goals, Vec<PlannedHandover>);
 
-/// Stages 2 to 4. The largest of `groups` is the first.
+/// Runs stages 2 to 4. `groups` must be sorted by size, largest first.
 fn regroup(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Steps {
     let splits = splits(groups, sizes);
     if !splits.is_empty() {
         return (BTreeMap::new(), splits);
     }
 
-    let small = || groups.iter().filter(|one| one.size() < sizes.each);
+    let small = || groups.iter().filter(|expected| expected.size() < sizes.each);
     if pairs(small()).is_empty() {
         return gather(groups, sizes);
     }
+
     let fill = |(large, small): (&Expected, &Expected)| {
         small.hand_over(small.size().min(sizes.each - large.size()), Some(large.group))
     };
-    let idle = small().filter(|one| state.is_idle(one.group));
+    let idle = small().filter(|expected| state.is_idle(expected.group));
     (BTreeMap::new(), pairs(idle).into_iter().map(fill).collect())
 }
 
 fn splits(groups: &[Expected], sizes: Sizes) -> Vec<PlannedHandover> {
     let most = sizes.partitions.div_ceil(sizes.groups);
-    let halve = |one: &Expected| {
-        let shares = one.size() * sizes.groups / sizes.partitions;
-        let count = if shares < 2 { one.size() - most } else { one.size() * (shares / 2) / shares };
-        one.hand_over(count, None)
+    let halve = |expected: &Expected| {
+        let shares = expected.size() * sizes.groups / sizes.partitions;
+        let count = if shares < 2 {
+            expected.size() - most
+        } else {
+            expected.size() * (shares / 2) / shares
+        };
+        expected.hand_over(count, None)
     };
-    let halves: Vec<_> = groups.iter().filter(|one| one.size() > most).map(halve).collect();
+    let halves: Vec<_> =
+        groups.iter().filter(|expected| expected.size() > most).map(halve).collect();
     if !halves.is_empty() {
         return halves;
     }
-    let too_many = groups.iter().filter(|one| one.size() > sizes.each).skip(sizes.larger);
-    too_many.map(|one| one.hand_over(1, None)).collect()
+
+    let too_many = groups.iter().filter(|expected| expected.size() > sizes.each).skip(sizes.larger);
+    too_many.map(|expected| expected.hand_over(1, None)).collect()
 }
 
-/// Stage 4. The closest pair of groups is matched first, so it stays matched while it comes closer.
+/// Runs stage 4. The closest pair of groups is matched first, so that the pair stays matched as the
+/// groups get closer.
 fn gather(groups: &[Expected], sizes: Sizes) -> Steps {
     let (kept, surplus) = groups.split_at(sizes.groups.min(groups.len()));
-    let mut may_grow = sizes.larger - kept.iter().filter(|one| one.size() > sizes.each).count();
+    let mut may_grow =
+        sizes.larger - kept.iter().filter(|expected| expected.size() > sizes.each).count();
     let mut matches = Vec::new();
-    for target in kept.iter().filter(|one| one.size() < sizes.each + usize::from(may_grow > 0)) {
+    for target in
+        kept.iter().filter(|expected| expected.size() < sizes.each + usize::from(may_grow > 0))
+    {
         for source in surplus {
             let distance = source.nodes.difference(&target.nodes).count();
             let overflow = (source.size() + target.size()).saturating_sub(sizes.each);

@@ -1,4 +1,4 @@
-//! From the state of the cluster to the nodes that whole groups should end on.
+//! Determines from the cluster state which nodes each whole group should end up on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +8,22 @@ use crate::ClusterState;
 use flin_shares::{Shares, zone_numbers};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
-/// The nodes that each group should end on.
+/// The nodes that each group should end up on.
 pub(super) type Goals = BTreeMap<GroupId, BTreeSet<NodeId>>;
 
-/// The nodes that can get replicas, numbered from 0. Their order decides between equally good ones.
+/// The nodes that can receive replicas, numbered from 0. Their order breaks ties between equally
+/// good nodes.
 pub(super) struct Candidates {
     pub(super) nodes: Vec<NodeId>,
     numbers: BTreeMap<NodeId, usize>,
     /// The zone of each node.
     pub(super) zones: Vec<usize>,
-    /// How many of them each group gets: the replication factor, or all if those are fewer.
+    /// The number of nodes per group. This is the replication factor, or the number of nodes if
+    /// that is lower.
     pub(super) replicas: usize,
-    /// Whether zones come before equal shares. Older nodes would move the replicas back whenever
-    /// they lead the meta group.
+    /// Whether spreading replicas across zones takes priority over equal shares. This depends on
+    /// the feature level, because older nodes would move the replicas back whenever they lead the
+    /// meta group.
     zones_first: bool,
 }
 
@@ -40,7 +43,8 @@ impl Candidates {
         Candidates::new(state, state.serving().collect())
     }
 
-    /// The shares of so many partitions, or groups of equal size. There is at least one node.
+    /// Returns each node's share of the given number of partitions, or of equally sized groups.
+    /// There must be at least one node.
     pub(super) fn shares(&self, partitions: usize) -> Shares {
         match self.zones_first {
             true => Shares::by_zones(&self.zones, partitions, self.replicas),
@@ -52,7 +56,8 @@ impl Candidates {
         set.iter().map(|number| self.nodes[*number]).collect()
     }
 
-    /// The nodes that each group should end on, so that each node holds its share of the groups.
+    /// Chooses the nodes that each group should end up on, so that every node hosts its share of
+    /// the groups.
     pub(super) fn choose(&self, state: &ClusterState, groups: &[GroupId]) -> Goals {
         if self.nodes.is_empty() {
             return groups.iter().map(|group| (*group, BTreeSet::new())).collect();
@@ -62,8 +67,8 @@ impl Candidates {
         groups.iter().copied().zip(sets.iter().map(|set| self.named(set))).collect()
     }
 
-    /// The replicas of a group, including those of a running move. A move that is being undone
-    /// does not count.
+    /// Returns a group's replicas, including the effects of a running move unless it is being
+    /// rolled back.
     pub(super) fn replicas_of(&self, state: &ClusterState, group: GroupId) -> PartitionReplicas {
         let job = state.jobs.get(&group).filter(|job| !job.undo);
         let leaving = job.and_then(|job| job.remove);
@@ -78,8 +83,8 @@ impl Candidates {
     }
 }
 
-/// The nodes that the meta group should end on. If it has to move, it uses the serving nodes with
-/// the least `loads`.
+/// Returns the nodes that the meta group should end up on. If the group has to move, it goes to the
+/// serving nodes with the lowest `loads`.
 pub(super) fn meta_goal(state: &ClusterState, loads: &BTreeMap<NodeId, usize>) -> BTreeSet<NodeId> {
     let mut nodes: Vec<_> = loads.keys().copied().collect();
     nodes.sort_by_key(|node| loads[node]);
@@ -87,8 +92,8 @@ pub(super) fn meta_goal(state: &ClusterState, loads: &BTreeMap<NodeId, usize>) -
     goals.remove(&GroupId::META).unwrap_or_default()
 }
 
-/// Chooses `replicas` nodes for each of `partitions`; there are at least as many nodes, and at
-/// least one. `zones` has the zone of each node.
+/// Chooses `replicas` nodes for each of the `partitions`. `zones` holds the zone of each node.
+/// There must be at least `replicas` nodes, and at least one.
 pub(super) fn choose(
     zones: &[usize],
     partitions: &[PartitionReplicas],
@@ -101,6 +106,7 @@ pub(super) fn choose(
     if full && cost == 0 && layout.is_even(shares) {
         return layout.sets;
     }
+
     (0..partitions.len()).for_each(|partition| layout.trim(partition, replicas, shares));
     (0..partitions.len()).for_each(|partition| layout.fill(partition, replicas, shares));
     layout.even_out(shares);

@@ -1,4 +1,4 @@
-//! Which of the wanted hand-overs to begin now, and what the others wait for.
+//! Decides which of the wanted handovers to start now, and explains what the rest are waiting for.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,12 @@ use super::work::GroupWork;
 use crate::{ClusterState, PlannedHandover};
 use flin_storage::ids::{GroupId, NodeId};
 
-/// The hand-overs to begin now: those whose groups are idle and have all their replicas up.
+/// Returns the handovers to start now, which are the ones whose groups are idle and have all their
+/// replicas up.
 ///
-/// A split that only prepares a move waits until there is room for that move. Each plan can divide
-/// the partitions differently, so a split far ahead of its move would often be in vain.
+/// A split that only prepares for a move waits until that move would fit within the limits. Each
+/// plan may divide the partitions differently, so a split that runs far ahead of its move would
+/// often be wasted.
 pub(super) fn next(
     state: &ClusterState,
     down: &BTreeSet<NodeId>,
@@ -28,6 +30,7 @@ pub(super) fn next(
             && !moving.contains(&group)
             && unreachable(state, down, group).next().is_none()
     };
+
     let mut next = Vec::new();
     for wanted in outline.handovers.iter().filter(|wanted| wanted.groups().all(ready)) {
         let moves = usize::from(outline.parts[&wanted.source].len() > 1);
@@ -42,7 +45,7 @@ pub(super) fn next(
     next
 }
 
-/// Why hand-overs are waiting, as texts.
+/// Returns a message for each reason why handovers are waiting.
 pub(super) fn blocked(
     state: &ClusterState,
     down: &BTreeSet<NodeId>,
@@ -70,7 +73,7 @@ pub(super) fn blocked(
     reasons
 }
 
-/// The nodes of a group that could not confirm a hand-over.
+/// Returns the nodes of a group that would be unable to confirm a handover.
 fn unreachable(
     state: &ClusterState,
     down: &BTreeSet<NodeId>,

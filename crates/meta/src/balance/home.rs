@@ -1,14 +1,15 @@
-//! Keeps the home set of partitions in a group of its own (ADR 70).
+//! Keeps the home set of partitions in a dedicated group (docs/internals/placement.md).
 //!
-//! The other partitions are *free*. They are planned as if the home set did not exist, except that
-//! its nodes get smaller shares. Each group then takes the next of these steps:
+//! All other partitions are *free*. They are planned as if the home set did not exist, except that
+//! the home set's nodes get smaller shares. Each group then takes the first of these steps that
+//! applies:
 //!
 //! 1. A group with both kinds of partitions is split.
-//! 2. A group of the home set moves to the nodes of the group that has most of that set.
-//! 3. Groups of the home set on those nodes are merged.
+//! 2. A group with home partitions moves to the nodes of the group that has most of the home set.
+//! 3. Groups with home partitions that are on those nodes are merged.
 //!
-//! No step takes a partition of the home set away from that group, so its nodes stay the same
-//! unless a repair, a drain or the zones move it.
+//! No step takes a home partition away from the group that has most of them, so that group's nodes
+//! only change because of a repair, a drain or zone constraints.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,18 +21,18 @@ use super::goals::Candidates;
 use super::outline::{Expected, Outline, Part, pairs};
 use crate::{ClusterState, PlannedHandover};
 
-/// The home set, and where it belongs.
+/// The home set and its target location.
 pub(super) struct Home<'a> {
     pub(super) partitions: &'a BTreeSet<PartitionId>,
-    /// The group that has most of these partitions.
+    /// The group that owns most of these partitions.
     group: GroupId,
-    /// The nodes on which that group should end.
+    /// The nodes that this group should end up on.
     nodes: BTreeSet<NodeId>,
 }
 
-/// The group that will have most of `partitions` once the running hand-overs have ended.
+/// Returns the group that will own most of `partitions` once the running handovers have finished.
 pub(crate) fn most_of(state: &ClusterState, partitions: &BTreeSet<PartitionId>) -> Option<GroupId> {
-    // Ties are broken by partition, because a split changes the id of a group.
+    // Use the partition id as the tiebreaker, because a split changes the group id.
     let rank = |expected: &Expected| {
         let owned = &expected.partitions & partitions;
         Some((owned.len(), Reverse(*owned.first()?), expected.group))
@@ -40,7 +41,7 @@ pub(crate) fn most_of(state: &ClusterState, partitions: &BTreeSet<PartitionId>) 
 }
 
 impl<'a> Home<'a> {
-    /// Returns `None` if the planner has no home set to respect.
+    /// Returns the home set, or `None` if the planner does not need to keep one together.
     pub(super) fn of(state: &'a ClusterState, candidates: &Candidates) -> Option<Self> {
         let partitions = &state.workload.home;
         if partitions.is_empty() || !state.groups_follow_workload() {
@@ -52,14 +53,14 @@ impl<'a> Home<'a> {
         Some(Home { partitions, group, nodes })
     }
 
-    /// Each node's share of the `free` partitions.
+    /// Returns each node's share of the `free` partitions.
     pub(super) fn shares(&self, candidates: &Candidates, free: usize) -> Shares {
         let held = |node| if self.nodes.contains(node) { self.partitions.len() } else { 0 };
         let others: Vec<_> = candidates.nodes.iter().map(held).collect();
         Shares::on_top_of(&others, &candidates.zones, free, candidates.replicas)
     }
 
-    /// Adds the home set to an `outline` of the free partitions of `groups`.
+    /// Adds the home set to an `outline` that covers only the free partitions of `groups`.
     pub(super) fn add_to(&self, outline: &mut Outline, state: &ClusterState, groups: &[Expected]) {
         let mut arrived = Vec::new();
         let mut members = 0;
@@ -77,7 +78,8 @@ impl<'a> Home<'a> {
                 arrived.push(expected);
             }
 
-            // A repair that cannot wait for the split moves the whole group with its first part.
+            // The order matters, because a repair that cannot wait for the split moves the whole
+            // group to the nodes of its first part.
             let parts = outline.parts.entry(expected.group).or_default();
             let is_larger = |part: &Part| part.partitions.len() > partitions.len();
             let position =
@@ -94,8 +96,8 @@ impl<'a> Home<'a> {
     }
 }
 
-/// The split of a group into `tied` and free partitions. A hand-over pauses its partitions, so the
-/// smaller side gets the new group.
+/// Returns the split that separates a group's `tied` and free partitions. A handover pauses the
+/// partitions that it transfers, so the smaller side goes to the new group.
 fn separate(group: &Expected, tied: &BTreeSet<PartitionId>) -> PlannedHandover {
     let free = &group.partitions - tied;
     let partitions = if free.len() <= tied.len() { free } else { tied.clone() };

@@ -1,45 +1,53 @@
-//! The best layout of partitions on nodes, and the one that needs the fewest moves.
+//! Searches for the best layout of partitions on nodes, choosing the one that needs the fewest
+//! moves.
 //!
-//! In order of importance: every partition has its number of replicas on different nodes; each node
-//! holds its [share](super::share) of the replicas, or one more; as few replicas as possible share
-//! a zone with another one of their partition; and as few as possible are moved. This is a
-//! minimum-cost flow from partitions over zones to nodes. As usual for such a problem, the search
-//! begins with any layout within the shares and exchanges replicas along negative cycles until
-//! there is none.
+//! The goals, in order of importance, are:
+//!
+//! 1. Every partition has the right number of replicas, all on different nodes.
+//! 2. Each node holds its [share](super::share) of the replicas, or one more.
+//! 3. As few replicas as possible share a zone with another replica of the same partition.
+//! 4. As few replicas as possible are moved.
+//!
+//! This is a minimum-cost flow problem, with flow going from partitions through zones to nodes. As
+//! usual for such problems, the search starts from any layout that satisfies the shares, and
+//! exchanges replicas along negative cycles until no such cycle remains.
 //!
 //! The best layout depends only on the nodes, not on the progress of moves, and every finished move
-//! lowers the remaining cost by that of the move. So plans that are made again after every step
-//! converge, with no more moves than the first plan had.
+//! reduces the remaining cost by that move's cost. Replanning after every step therefore converges,
+//! and never needs more moves than the first plan.
 
 use std::collections::BTreeSet;
 
 use flin_shares::Shares;
 
-/// The cost of two replicas of a partition in one zone: more than that of all moves together.
+/// The cost of having two replicas of a partition in the same zone. It exceeds the cost of all
+/// moves combined.
 pub(super) const CROWDED: i64 = 1 << 20;
 
-/// What a partition has on a node. It determines the cost of a replica there.
+/// The state of a partition's replica on a node, which determines the cost of placing a replica
+/// there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaPhase {
     /// A replica that is not being moved.
     Settled,
-    /// A replica that a running move adds.
+    /// A replica that a running move is adding.
     Arriving,
-    /// A replica that a running move removes.
+    /// A replica that a running move is removing.
     Leaving,
 }
 
-/// The replicas of a partition on nodes that can hold replicas. Nodes are numbered from 0.
+/// A partition's replicas on the nodes that can host replicas. Nodes are numbered from 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionReplicas {
-    /// Nodes and what the partition has there.
+    /// The node and phase of each replica.
     pub(super) phases: Vec<(usize, ReplicaPhase)>,
 }
 
 impl PartitionReplicas {
-    /// It is cheapest to finish a move, then to undo it, then to begin another one.
+    /// Returns the cost of placing a replica on `node`. Finishing a move is cheapest, followed by
+    /// rolling it back, and then by starting a new move.
     pub(super) fn cost(&self, node: usize) -> i64 {
-        match self.phases.iter().find(|(there, _)| *there == node) {
+        match self.phases.iter().find(|(host, _)| *host == node) {
             Some((_, ReplicaPhase::Settled)) => 0,
             Some((_, ReplicaPhase::Arriving)) => 1,
             Some((_, ReplicaPhase::Leaving)) => 2,
@@ -47,14 +55,14 @@ impl PartitionReplicas {
         }
     }
 
-    /// The nodes of its replicas once the running move is done.
+    /// Returns the nodes that will have a replica once the running move is done.
     pub(super) fn after_move(&self) -> Vec<usize> {
         let stays = |phase: ReplicaPhase| phase != ReplicaPhase::Leaving;
         self.phases.iter().filter(|(_, phase)| stays(*phase)).map(|(node, _)| *node).collect()
     }
 }
 
-/// Moves one replica of a partition from one node to another.
+/// A move of one partition replica from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Exchange {
     pub(super) partition: usize,
@@ -62,15 +70,15 @@ pub(super) struct Exchange {
     pub(super) to: usize,
 }
 
-/// Partitions on nodes.
+/// An assignment of partitions to nodes.
 pub(super) struct Layout<'a> {
     zones: &'a [usize],
     partitions: &'a [PartitionReplicas],
     /// The nodes of each partition.
     pub(super) sets: Vec<Vec<usize>>,
-    /// The partitions of each node.
+    /// The partitions on each node.
     held: Vec<BTreeSet<usize>>,
-    /// How many partitions two nodes share, by `one * nodes + other`.
+    /// The number of partitions that each pair of nodes shares, indexed by `one * nodes + other`.
     shared: Vec<usize>,
 }
 
@@ -102,52 +110,54 @@ impl<'a> Layout<'a> {
         self.sets[partition].contains(&node)
     }
 
-    /// How many replicas of the partition are in the zone of `node`, not counting one on `except`.
+    /// Returns how many of the partition's replicas are in the zone of `node`, ignoring any replica
+    /// on `except`.
     fn crowd(&self, partition: usize, node: usize, except: usize) -> i64 {
         let alike = |other: &&usize| **other != except && self.zones[**other] == self.zones[node];
         self.sets[partition].iter().filter(alike).count() as i64
     }
 
-    /// By how much an exchange raises the total cost.
+    /// Returns how much an exchange increases the total cost.
     pub(super) fn cost_of(&self, Exchange { partition, from, to }: Exchange) -> i64 {
         let partition_replicas = &self.partitions[partition];
         let crowd = self.crowd(partition, to, from) - self.crowd(partition, from, from);
         crowd * CROWDED + partition_replicas.cost(to) - partition_replicas.cost(from)
     }
 
-    /// By how much a further replica of a partition on `to` raises the total cost.
+    /// Returns how much the total cost increases if the partition gets an additional replica on
+    /// `to`.
     pub(super) fn cost_of_adding(&self, partition: usize, to: usize) -> i64 {
         self.crowd(partition, to, to) * CROWDED + self.partitions[partition].cost(to)
     }
 
-    /// How many pairs of a partition's replicas share a zone.
+    /// Returns how many pairs of a partition's replicas share a zone.
     pub(super) fn crowded_in(&self, partition: usize) -> i64 {
         self.sets[partition].iter().map(|node| self.crowd(partition, *node, *node)).sum::<i64>() / 2
     }
 
-    /// As [`Layout::crowded_in`], for all partitions.
+    /// Returns the sum of [`Layout::crowded_in`] over all partitions.
     pub(super) fn crowded(&self) -> i64 {
         (0..self.sets.len()).map(|partition| self.crowded_in(partition)).sum()
     }
 
-    /// How many partitions each node holds.
+    /// Returns the number of partitions on each node.
     pub(super) fn loads(&self) -> Vec<usize> {
         self.held.iter().map(BTreeSet::len).collect()
     }
 
-    /// The cost of a partition's replicas.
+    /// Returns the cost of a partition's replicas.
     pub(super) fn cost(&self, partition: usize) -> i64 {
         let set = &self.sets[partition];
         let moved: i64 = set.iter().map(|node| self.partitions[partition].cost(*node)).sum();
         self.crowded_in(partition) * CROWDED + moved
     }
 
-    /// How much more than its share a node holds.
+    /// Returns how many replicas a node holds beyond its share.
     pub(super) fn excess(&self, node: usize, shares: &Shares) -> isize {
         shares.excess(node, self.held[node].len())
     }
 
-    /// Whether each node holds its share, or one more.
+    /// Returns whether each node holds its share, or one more.
     pub(super) fn is_even(&self, shares: &Shares) -> bool {
         (0..self.nodes()).all(|node| (0..=1).contains(&self.excess(node, shares)))
     }
@@ -170,9 +180,9 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// How many partitions the other nodes of this partition share with `node`. Nodes that share
-    /// few are preferred, so that the load of a failed node is spread over many others, and a
-    /// drained node finds more nodes that lack its partitions.
+    /// Returns how many partitions `node` shares with this partition's other nodes. Nodes that
+    /// share few partitions are preferred. This spreads a failed node's load over many nodes, and
+    /// gives a draining node more targets that do not already have its partitions.
     fn together(&self, partition: usize, node: usize) -> usize {
         self.sets[partition].iter().map(|other| self.shared[node * self.zones.len() + other]).sum()
     }
@@ -182,7 +192,7 @@ impl<'a> Layout<'a> {
         self.add(partition, to);
     }
 
-    /// Removes replicas until at most `replicas` are left, from the fullest nodes first.
+    /// Removes replicas until at most `replicas` remain, starting with the fullest nodes.
     pub(super) fn trim(&mut self, partition: usize, replicas: usize, shares: &Shares) {
         while self.sets[partition].len() > replicas {
             let cost = |node: usize| {
@@ -197,7 +207,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Adds replicas until there are `replicas`, to the emptiest nodes first.
+    /// Adds replicas until the partition has `replicas` of them, starting with the emptiest nodes.
     pub(super) fn fill(&mut self, partition: usize, replicas: usize, shares: &Shares) {
         while self.sets[partition].len() < replicas {
             let cost = |node: usize| {
@@ -213,8 +223,9 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Moves the cheapest replicas from the nodes that are furthest above their share to those
-    /// furthest below it, until the layout is even. All partitions have equally many replicas.
+    /// Moves the cheapest replicas from the nodes that are furthest above their share to the nodes
+    /// that are furthest below it, until the layout is even. All partitions must have the same
+    /// number of replicas.
     pub(super) fn even_out(&mut self, shares: &Shares) {
         while !self.is_even(shares) {
             let excess = |node: &usize| self.excess(*node, shares);
@@ -232,7 +243,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// The exchanges that move one replica's worth from a node to one of `takers`.
+    /// Returns exchanges whose net effect is to move one replica from `from` to one of the
+    /// `takers`.
     fn path(&self, from: usize, takers: &[usize]) -> Option<Vec<Exchange>> {
         let mut cheapest: Option<(i64, Exchange)> = None;
         for to in takers {
@@ -240,17 +252,20 @@ impl<'a> Layout<'a> {
             if found.is_some_and(|(cost, _)| cheapest.is_none_or(|(least, _)| cost < least)) {
                 cheapest = found;
             }
-            // Another taker may be slightly better, but the search takes time.
+            // Settle for this taker. Another one may be slightly better, but searching is
+            // expensive.
             if cheapest.is_some_and(|(cost, _)| cost < CROWDED) {
                 break;
             }
         }
+
         if let Some((_, exchange)) = cheapest {
             return Some(vec![exchange]);
         }
 
-        // A taker with a larger share can have all partitions of `from`. Any partition that it
-        // lacks is then on a node that lacks one of those.
+        // There is no direct exchange if a taker with a larger share already has all the partitions
+        // of `from`. Go through a third node instead: any partition that the taker lacks is on a
+        // node that lacks one of the partitions of `from`.
         let to = *takers.first()?;
         let through = |third: usize| {
             let first = self.cheapest_between(from, third)?;
@@ -261,8 +276,8 @@ impl<'a> Layout<'a> {
     }
 
     fn cheapest_between(&self, from: usize, to: usize) -> Option<(i64, Exchange)> {
-        let able = self.held[from].iter().filter(|partition| !self.has(**partition, to));
-        let exchanges = able.map(|partition| Exchange { partition: *partition, from, to });
+        let movable = self.held[from].iter().filter(|partition| !self.has(**partition, to));
+        let exchanges = movable.map(|partition| Exchange { partition: *partition, from, to });
         exchanges
             .map(|exchange| (self.cost_of(exchange), exchange))
             .min_by_key(|(cost, exchange)| (*cost, self.together(exchange.partition, to)))
@@ -276,7 +291,7 @@ mod tests {
     use super::*;
     use crate::balance::goals::choose;
 
-    /// The least that any even layout costs, found by trying all.
+    /// Returns the minimum cost of any even layout, by exhaustive search.
     fn least(
         zones: &[usize],
         partitions: &[PartitionReplicas],
@@ -287,9 +302,11 @@ mod tests {
         let masks = masks.filter(|mask| mask.count_ones() as usize == replicas);
         let sets: Vec<Vec<usize>> =
             masks.map(|mask| (0..zones.len()).filter(|n| mask >> n & 1 == 1).collect()).collect();
+
         let mut layout = Layout::new(zones, &[]);
         layout.partitions = partitions;
         layout.sets = vec![Vec::new(); partitions.len()];
+
         fn rest(
             layout: &mut Layout<'_>,
             sets: &[Vec<usize>],
@@ -312,6 +329,7 @@ mod tests {
             });
             tries.min().expect("some set")
         }
+
         rest(&mut layout, &sets, 0, shares)
     }
 

@@ -1,17 +1,18 @@
-//! Changes of preferred leaders, so that every node leads its share of the load.
+//! Changes preferred leaders so that every node leads its share of the load.
 
 use std::collections::BTreeMap;
 
 use crate::{ClusterState, Placement, leadership};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
-/// The fewest changes of preferred leaders after which every serving node leads an equal weight of
-/// partitions, as far as its replicas and the sizes of groups allow that. Groups that are busy or
-/// have no majority keep their leaders. The meta group changes only if its preferred leader does
-/// not serve.
+/// Returns the fewest changes of preferred leaders that make every serving node lead the same
+/// weight of partitions, as far as its replicas and the group sizes allow. Groups that are busy or
+/// have no majority keep their leaders. The meta group's preferred leader only changes if it is not
+/// serving.
 pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
     let nodes: Vec<_> = state.serving().collect();
     let number = |node: NodeId| nodes.binary_search(&node).ok();
+
     let mut elsewhere = vec![0_usize; nodes.len()];
     let mut groups = Vec::new();
     let mut sets: Vec<Vec<usize>> = Vec::new();
@@ -25,10 +26,12 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
             sets.push(serving.collect());
         }
     }
+
     let weights: Vec<_> = groups.iter().map(|group| state.leader_weight(*group)).collect();
     leadership::elect(&elsewhere, &mut sets, &weights, |set| {
         state.preferred_leader(groups[set]).and_then(number).is_some()
     });
+
     let chosen = groups.iter().zip(&sets).map(|(group, set)| (*group, nodes[set[0]]));
     chosen
         .chain(meta_leader(state).map(|node| (GroupId::META, node)))
@@ -41,7 +44,7 @@ fn stays(state: &ClusterState, group: GroupId) -> bool {
     !state.is_idle(group) || !state.can_decide(group)
 }
 
-/// The first node of the meta group that serves.
+/// Returns the first serving node of the meta group, or `None` if the group must keep its leader.
 fn meta_leader(state: &ClusterState) -> Option<NodeId> {
     let nodes = state.meta.iter().map(|placement| placement.node);
     nodes.filter(|_| !stays(state, GroupId::META)).find(|node| state.serves(*node))

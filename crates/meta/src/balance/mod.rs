@@ -1,13 +1,14 @@
-//! The balancer: plans moves of replicas, splits and merges of groups, and changes of leaders, as a
-//! pure function of the cluster's state.
+//! The balancer, which plans replica moves, group splits and merges, and leader changes as a pure
+//! function of the cluster state.
 //!
-//! It runs again whenever the state has changed and keeps no state of its own: running and missing
-//! moves are derived from the cluster's state each time.
+//! The balancer runs whenever the cluster state changes and keeps no state of its own. Each run
+//! derives the running and outstanding moves from the cluster state.
 //!
-//! A plan has two steps. First an `outline` says where partitions should end and which hand-overs
-//! lead there: `automatic` if the number of groups follows the nodes, and `fixed` otherwise. Below
-//! feature level 3 the number is that of the partitions. `home` sets tied partitions aside before
-//! `automatic` spreads the others. Then `work` and `handovers` choose what begins now.
+//! Planning has two steps. First, an `outline` describes where partitions should end up and which
+//! handovers get them there. It is computed by `automatic` if the number of groups is derived from
+//! the nodes, and by `fixed` otherwise. Below feature level 3, the number of groups is fixed at the
+//! number of partitions. `home` sets the tied partitions aside before `automatic` spreads the rest.
+//! Second, `work` and `handovers` choose which moves and handovers to start now.
 
 mod automatic;
 mod bundle;
@@ -47,63 +48,66 @@ pub use self::zones::{exposed_to_zone, uneven_zones};
 use crate::{ClusterState, Move, PlannedHandover};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId, ReplicaId};
 
-/// The most replicas that are added to one node at a time.
+/// The maximum number of replicas that are added to one node concurrently.
 pub const ADDITIONS_PER_NODE_MAX: usize = 2;
 
-/// The input of the balancer besides the cluster's state.
+/// The balancer's input in addition to the cluster state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalancerInput {
-    /// The live data of each group in bytes; absent or 0 if unknown.
+    /// The size of each group's live data in bytes. Missing or 0 if unknown.
     pub bytes: BTreeMap<GroupId, u64>,
-    /// The members that have not reported lately.
+    /// The members that have not reported recently.
     pub down: BTreeSet<NodeId>,
 }
 
-/// The changes to make now, and how much work is left.
+/// The changes to make now, and a summary of the remaining work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Moves to begin now. Together with the running ones they are within all limits.
+    /// The moves to start now. They stay within all limits, even when combined with the running
+    /// moves.
     pub moves: Vec<Move>,
-    /// Running jobs to undo, because their result is not wanted any more: a drain was reversed, or
-    /// the node that gets the replica was lost.
+    /// The running jobs to roll back because their result is unwanted, either because a drain was
+    /// cancelled or because the target node was lost.
     pub undo: Vec<(GroupId, u64)>,
-    /// Changes of preferred leaders. None while replicas are being moved or groups are split or
-    /// merged, which changes leaders too.
+    /// The changes of preferred leaders. Empty while replicas are being moved or groups are being
+    /// split or merged, since those operations also change leaders.
     pub leaders: BTreeMap<GroupId, ReplicaId>,
-    /// Replicas of partitions still to be added or removed, running jobs included; one exchanged
-    /// for another counts once.
+    /// The number of partition replicas that remain to be added or removed, including running jobs.
+    /// Replacing one replica with another counts once.
     pub replicas_left: u32,
-    /// The live data of the replicas still to be added, running jobs included.
+    /// The size of the live data in the replicas that remain to be added, including running jobs.
     pub bytes_left: u64,
-    /// Whether every node holds and leads its share as far as the groups allow, and no hand-over is
-    /// left.
+    /// Whether every node stores and leads its share, as far as the groups allow, and no handovers
+    /// remain.
     pub balanced: bool,
-    /// Why necessary moves or hand-overs are not running, with numbers.
+    /// An explanation of why necessary moves or handovers are not running, with the relevant
+    /// numbers.
     pub blocked: Option<String>,
-    /// Splits and merges to begin now. None of their groups is in `moves`.
+    /// The splits and merges to start now. None of their groups appear in `moves`.
     pub handovers: Vec<PlannedHandover>,
-    /// An estimate of the splits and merges still to be done, running ones included.
+    /// The estimated number of remaining splits and merges, including the running ones.
     pub handovers_left: u32,
-    /// How many groups hold data once all work is done. While replicas move, it is an estimate.
+    /// The number of data groups once all work is done. This is an estimate while replicas are
+    /// moving.
     pub groups_wanted: u32,
-    /// Why the nodes do not hold the data evenly, or why tied partitions are in several groups.
+    /// The reason why the data is spread unevenly, or why tied partitions are in several groups.
     pub uneven: Option<Uneven>,
 }
 
-/// Plans the next moves and hand-overs.
+/// Plans the next moves and handovers.
 ///
-/// They are valid only for the revision of `state`, which
-/// [`Change::StartMoves`](super::Change::StartMoves) checks. Planned again after each change, the
-/// moves converge, whatever happens meanwhile; `layout`, `spread` and `fixed` explain why. A plan
-/// costs little more than sorting the replicas if the cluster is balanced, and some milliseconds
-/// otherwise.
-pub fn plan_moves(state: &ClusterState, sight: &BalancerInput) -> Plan {
+/// The plan is only valid for the revision of `state`, which
+/// [`Change::StartMoves`](super::Change::StartMoves) checks. As long as the caller replans after
+/// every change, the moves converge no matter what happens in between. The `layout`, `spread` and
+/// `fixed` modules explain why. Planning costs little more than sorting the replicas if the cluster
+/// is balanced, and takes a few milliseconds otherwise.
+pub fn plan_moves(state: &ClusterState, input: &BalancerInput) -> Plan {
     let outline = outline(state);
-    let work = all_work(state, sight, &outline);
+    let work = all_work(state, input, &outline);
     let (moves, handovers) = if state.rebalance.paused {
         (Vec::new(), Vec::new())
     } else {
-        (next_moves(state, &work), handovers::next(state, &sight.down, &outline, &work))
+        (next_moves(state, &work), handovers::next(state, &input.down, &outline, &work))
     };
 
     let running = state.running_jobs().next().is_some();
@@ -114,7 +118,7 @@ pub fn plan_moves(state: &ClusterState, sight: &BalancerInput) -> Plan {
     let left: usize = work.iter().map(GroupWork::replicas_left).sum();
     let handovers_left = outline.handovers_waiting + state.handovers.len();
     let mut reasons = blocked(state, &work);
-    reasons.extend(handovers::blocked(state, &sight.down, &outline));
+    reasons.extend(handovers::blocked(state, &input.down, &outline));
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     Plan {
         balanced: left == 0 && handovers_left == 0 && leaders.is_empty(),
@@ -139,19 +143,21 @@ fn outline(state: &ClusterState) -> Outline {
     }
 }
 
-/// The work of the meta group and of all parts, in the order of their groups.
-fn all_work(state: &ClusterState, sight: &BalancerInput, outline: &Outline) -> Vec<GroupWork> {
-    let bytes_of = |group| sight.bytes.get(&group).copied().unwrap_or(0);
-    // The partitions of one group are taken to be equally large.
+/// Returns the outstanding work for the meta group and for every part in the outline, in group
+/// order.
+fn all_work(state: &ClusterState, input: &BalancerInput, outline: &Outline) -> Vec<GroupWork> {
+    let bytes_of = |group| input.bytes.get(&group).copied().unwrap_or(0);
+    // Assume that all partitions in a group have the same size.
     let bytes = |part: &Part| {
         let owners = part.partitions.iter().map(|partition| state.group_of(*partition));
         let shares = owners.map(|group| bytes_of(group) / state.weight(group) as u64);
         shares.fold(0, u64::saturating_add)
     };
+
     let meta_goal = goals::meta_goal(state, &outline.loads(state));
     let mut work = vec![GroupWork::of(state, GroupId::META, &meta_goal, bytes_of(GroupId::META))];
     for (group, parts) in &outline.parts {
-        work.extend(GroupWork::of_parts(state, &sight.down, *group, parts, bytes));
+        work.extend(GroupWork::of_parts(state, &input.down, *group, parts, bytes));
     }
     work
 }
@@ -163,16 +169,18 @@ fn undo(work: &[GroupWork]) -> Vec<(GroupId, u64)> {
     jobs
 }
 
-/// All reasons why moves are waiting, as texts.
+/// Returns a message for each reason why moves are waiting.
 fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
     let mut reasons = Vec::new();
     let waiting: usize = work.iter().map(GroupWork::replicas_waiting).sum();
     if waiting == 0 {
         return reasons;
     }
+
     if state.rebalance.paused {
         reasons.push(format!("moves are paused, {waiting} replicas wait"));
     }
+
     let serving = state.serving().count();
     if serving < usize::from(state.replication_factor) {
         reasons.push(format!(
@@ -180,6 +188,7 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
             state.replication_factor
         ));
     }
+
     let without_majority: BTreeSet<_> =
         work.iter().filter(|work| !work.can_decide).map(|w| w.group).collect();
     if let Some(first) = without_majority.first() {

@@ -1,5 +1,5 @@
-//! What the balancer wants for the groups that hold data, before limits and unreachable nodes are
-//! considered.
+//! Describes the balancer's goal for the data groups, before limits and unreachable nodes are taken
+//! into account.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,42 +7,41 @@ use super::goals::Goals;
 use crate::{ClusterState, PlannedHandover};
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
-/// The most hand-overs that are open at a time.
+/// The maximum number of handovers that can be open at the same time.
 pub const HANDOVERS_MAX: usize = 32;
 
-/// Where partitions should end, and the hand-overs on the way.
+/// The nodes that partitions should end up on, and the handovers that are needed to get there.
 #[derive(Debug, Default)]
 pub(super) struct Outline {
-    /// The parts of each group, the largest first. A group with several parts is split before it
-    /// moves.
+    /// The parts of each group, largest first. A group with several parts is split before it moves.
     pub(super) parts: BTreeMap<GroupId, Vec<Part>>,
-    /// The next hand-overs, the most useful first; no group is named twice. Their groups may still
-    /// be busy.
+    /// The next handovers, most useful first. No group appears twice, but the groups may still be
+    /// busy.
     pub(super) handovers: Vec<PlannedHandover>,
-    /// An estimate of all hand-overs that have not begun.
+    /// The estimated total number of handovers that have not started yet.
     pub(super) handovers_waiting: usize,
-    /// The number of groups in the end.
+    /// The final number of groups.
     pub(super) groups: usize,
 }
 
-/// Partitions of one group that should end on the same nodes.
+/// The partitions of one group that should end up on the same nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
     pub(super) partitions: BTreeSet<PartitionId>,
     pub(super) nodes: BTreeSet<NodeId>,
 }
 
-/// A group as it will be once its hand-over or its move has succeeded.
+/// A group as it will be once its running handover or move has succeeded.
 #[derive(Clone, Debug)]
 pub(super) struct Expected {
     pub(super) group: GroupId,
-    /// At least one.
+    /// The group's partitions. There is at least one.
     pub(super) partitions: BTreeSet<PartitionId>,
     pub(super) nodes: BTreeSet<NodeId>,
 }
 
 impl Expected {
-    /// All groups that will have partitions, in order.
+    /// Returns all groups that will have partitions, in id order.
     pub(super) fn all(state: &ClusterState) -> Vec<Expected> {
         let expected = state.data_groups().map(|group| Expected::of(state, group));
         expected.filter(|expected| expected.size() > 0).collect()
@@ -67,17 +66,18 @@ impl Expected {
         self.partitions.len()
     }
 
-    /// The same `groups` without the `excluded` partitions, as far as they have others.
+    /// Returns `groups` without the `excluded` partitions, omitting any group that has no other
+    /// partitions.
     pub(super) fn without(groups: &[Expected], excluded: &BTreeSet<PartitionId>) -> Vec<Expected> {
-        let reduce = |one: &Expected| Expected {
-            group: one.group,
-            partitions: &one.partitions - excluded,
-            nodes: one.nodes.clone(),
+        let reduce = |expected: &Expected| Expected {
+            group: expected.group,
+            partitions: &expected.partitions - excluded,
+            nodes: expected.nodes.clone(),
         };
-        groups.iter().map(reduce).filter(|one| one.size() > 0).collect()
+        groups.iter().map(reduce).filter(|expected| expected.size() > 0).collect()
     }
 
-    /// The hand-over of its last `count` partitions.
+    /// Returns a handover of the group's last `count` partitions.
     pub(super) fn hand_over(&self, count: usize, target: Option<GroupId>) -> PlannedHandover {
         let partitions = self.partitions.iter().rev().take(count).copied().collect();
         PlannedHandover { source: self.group, target, partitions }
@@ -85,24 +85,24 @@ impl Expected {
 }
 
 impl Outline {
-    /// Keeps every group as it is, and moves it to its nodes in `goals`.
+    /// Creates an outline that keeps every group whole, and moves it to its nodes in `goals`.
     pub(super) fn whole(groups: &[Expected], mut goals: Goals) -> Outline {
-        let part = |one: &Expected| {
-            let nodes = goals.remove(&one.group).unwrap_or_else(|| one.nodes.clone());
-            (one.group, vec![Part { partitions: one.partitions.clone(), nodes }])
+        let part = |expected: &Expected| {
+            let nodes = goals.remove(&expected.group).unwrap_or_else(|| expected.nodes.clone());
+            (expected.group, vec![Part { partitions: expected.partitions.clone(), nodes }])
         };
         let parts = groups.iter().map(part).collect();
         Outline { parts, groups: groups.len(), ..Outline::default() }
     }
 
-    /// Makes `split` the next hand-over of its group, in place of any other.
+    /// Makes `split` the next handover of its group, replacing any other handover for that group.
     pub(super) fn split_first(&mut self, split: PlannedHandover) {
         self.handovers.retain(|other| other.groups().all(|group| group != split.source));
         self.handovers.insert(0, split);
         self.handovers_waiting += 1;
     }
 
-    /// How many partitions each serving node holds in the end.
+    /// Returns the number of partitions that each serving node will end up with.
     pub(super) fn loads(&self, state: &ClusterState) -> BTreeMap<NodeId, usize> {
         let mut loads: BTreeMap<_, _> = state.serving().map(|node| (node, 0)).collect();
         for part in self.parts.values().flatten() {
@@ -114,12 +114,13 @@ impl Outline {
     }
 }
 
-/// Pairs of groups with the same nodes, the larger one first. No group is in two pairs.
+/// Pairs up groups that are on the same nodes, with the larger group first. No group is in more
+/// than one pair.
 pub(super) fn pairs<'a>(
     groups: impl Iterator<Item = &'a Expected>,
 ) -> Vec<(&'a Expected, &'a Expected)> {
     let mut groups: Vec<_> = groups.collect();
-    groups.sort_by_key(|one| (&one.nodes, std::cmp::Reverse(one.size())));
-    let alike = groups.chunk_by(|one, next| one.nodes == next.nodes);
+    groups.sort_by_key(|expected| (&expected.nodes, std::cmp::Reverse(expected.size())));
+    let alike = groups.chunk_by(|expected, next| expected.nodes == next.nodes);
     alike.flat_map(|alike| alike.chunks_exact(2)).map(|pair| (pair[0], pair[1])).collect()
 }

@@ -1,4 +1,4 @@
-//! What holds whatever happens to a cluster.
+//! Property tests that check the balancer under arbitrary sequences of events.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::simulation::Simulation;
 use crate::Change;
 use flin_storage::ids::{GroupId, NodeId};
 
-/// What may happen to a cluster.
+/// An event that can happen to a cluster.
 #[derive(Clone, Debug)]
 enum Event {
     Join(&'static str),
@@ -16,10 +16,10 @@ enum Event {
     Replicate(u8),
     Pause(bool),
     FixGroups(Option<u16>),
-    /// Exactly these nodes do not respond.
+    /// These nodes become unresponsive, and all other nodes respond.
     Down(Vec<u64>),
     Upgrade,
-    /// So many jobs or hand-overs end.
+    /// The given number of jobs or handovers finish.
     Work(usize),
 }
 
@@ -47,7 +47,7 @@ fn any_event_of_level_3() -> impl Strategy<Value = Event> {
 }
 
 impl Simulation {
-    /// Ends all faults and lets the cluster settle.
+    /// Clears all faults and lets the cluster settle.
     fn recover(&mut self) {
         let all: Vec<_> = self.state.members.keys().copied().collect();
         for node in all {
@@ -58,19 +58,19 @@ impl Simulation {
         self.settle();
     }
 
-    /// Lets it happen; what the rules refuse does not.
+    /// Applies an event. Events that the state machine rejects are ignored.
     fn happen(&mut self, event: Event) {
-        let _refused = match event {
+        let _rejected = match event {
             Event::Join(zone) => {
                 self.join(zone);
                 Ok(())
             }
             Event::Drain(nodes) => {
-                let there: Vec<_> = nodes
+                let members: Vec<_> = nodes
                     .into_iter()
                     .filter(|n| self.state.members.contains_key(&NodeId(*n)))
                     .collect();
-                self.drain(there)
+                self.drain(members)
             }
             Event::Lose(node) => self.change(Change::SetLost { node: NodeId(node), lost: true }),
             Event::Find(node) => self.change(Change::SetLost { node: NodeId(node), lost: false }),
@@ -130,6 +130,7 @@ proptest! {
             (simulation.state.members.len()..scale).for_each(|_| simulation.join(""));
             let surplus: Vec<_> = simulation.state.members.keys().skip(scale).map(|n| n.0).collect();
             simulation.drain(surplus).expect("enough remain");
+
             let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
             let needed = simulation.additions_needed();
             let planned = simulation.additions_planned();
@@ -174,6 +175,7 @@ proptest! {
         let begin = if fresh { Simulation::fresh } else { Simulation::new };
         let mut simulation = begin(partitions, if zones.len() < 5 { factor.min(3) } else { factor }, &zones, seed);
         simulation.called_off_percent = 25;
+
         events.into_iter().for_each(|event| simulation.happen(event));
         simulation.upgrade();
         simulation.recover();
@@ -207,7 +209,7 @@ proptest! {
         let simulation = Simulation::fresh(partitions, factor, &zones, 0);
         let plan = simulation.plan();
         prop_assert!(plan.moves.iter().all(|planned| planned.group == GroupId::META), "{:?}", plan);
-        // Where partitions do not divide evenly, a group may still be split for the sake of the
+        // If the partitions do not divide evenly, a group may still be split to balance the
         // leaders.
         let only_splits = plan.handovers.iter().all(|planned| planned.target.is_none());
         prop_assert!(plan.leaders.is_empty() && only_splits, "{:?}", plan);
@@ -228,6 +230,7 @@ proptest! {
             let groups = simulation.sizes().len();
             let nodes = simulation.state.members.len().max(scale);
             simulation.scale(scale);
+
             let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
             let needed = simulation.additions_needed();
             let moved = simulation.settle() - meta;

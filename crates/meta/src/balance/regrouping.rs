@@ -1,4 +1,4 @@
-//! Stories of single clusters whose groups are split and merged.
+//! Scenario tests for splitting and merging groups.
 
 use super::simulation::Simulation;
 use super::*;
@@ -36,13 +36,15 @@ fn up_and_down_again_moves_little_and_ends_with_one_group() {
 
 #[test]
 fn every_node_leads_about_its_share_after_scaling_out() {
-    for (partitions, nodes) in
-        [15, 64, 256].into_iter().flat_map(|it| (4..=9).map(move |nodes| (it, nodes)))
+    for (partitions, nodes) in [15, 64, 256]
+        .into_iter()
+        .flat_map(|partitions| (4..=9).map(move |nodes| (partitions, nodes)))
     {
         let mut simulation = Simulation::fresh(partitions, 3, &[""; 3], nodes as u64);
         simulation.scale(nodes);
         simulation.settle();
         simulation.assert_regrouped();
+
         let leads = leads(&simulation);
         let share = usize::from(partitions).div_ceil(nodes);
         assert!(leads.iter().all(|leads| (1..=share * 3 / 2 + 1).contains(leads)), "{leads:?}");
@@ -59,6 +61,7 @@ fn a_new_cluster_of_five_has_a_ring_of_groups_that_are_born_with_their_partition
         let nodes: Vec<_> = replicas.iter().map(|placed| placed.node.0).collect();
         format!("{group} {nodes:?} from {}", birth.partitions.first().unwrap())
     };
+
     let expected = [
         "1025 [1, 2, 3] from 0",
         "1026 [2, 3, 4] from 12",

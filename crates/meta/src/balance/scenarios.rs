@@ -1,4 +1,4 @@
-//! Stories of single clusters.
+//! Scenario tests for replica moves and leader changes.
 
 use super::simulation::Simulation;
 use super::*;
@@ -21,7 +21,7 @@ fn up_and_down_again_moves_what_it_must_and_no_more() {
     assert_eq!(simulation.state.moved.bytes, 2_480);
 }
 
-/// A cluster of 1024 partitions on 50 nodes that grows to 100.
+/// Returns a cluster with 1024 partitions that has just grown from 50 to 100 nodes.
 fn large(zone: impl Fn(usize) -> &'static str) -> Simulation {
     let zones: Vec<_> = (0..50).map(&zone).collect();
     let mut simulation = Simulation::new(1024, 3, &zones, 7);
@@ -33,10 +33,12 @@ fn large(zone: impl Fn(usize) -> &'static str) -> Simulation {
 fn the_largest_clusters_are_planned_for() {
     let simulation = large(|_| "");
     assert_eq!(simulation.additions_planned(), simulation.additions_needed());
+
     let simulation = large(|node| ["a", "b", "c"][node % 3]);
     let planned = simulation.additions_planned();
     let needed = simulation.additions_needed();
     assert!(planned * 10 <= needed * 11, "{planned} of {needed}");
+
     let mut simulation = large(|node| ["a", "b", "c", "d"][node % 4]);
     simulation.drain((60..80).chain([1, 2, 3])).expect("enough remain");
     let planned = simulation.additions_planned();
@@ -59,10 +61,12 @@ fn a_drain_that_is_reversed_takes_running_moves_back() {
     simulation.drain([4]).expect("three remain");
     simulation.follow();
     assert_eq!(simulation.state.jobs.len(), 4);
+
     simulation.drain([]).expect("nobody leaves");
     let plan = simulation.plan();
     let jobs: Vec<_> = simulation.state.jobs.iter().map(|(group, job)| (*group, job.id)).collect();
     assert_eq!((plan.undo, plan.moves), (jobs, Vec::new()));
+
     while !simulation.state.jobs.is_empty() {
         simulation.follow();
         simulation.end_one_job();
@@ -79,8 +83,10 @@ fn a_move_to_a_lost_node_is_taken_back_and_what_it_holds_copied() {
     simulation.follow();
     let added = simulation.state.jobs.values().filter_map(|job| job.add);
     assert!(added.clone().count() > 0 && added.clone().all(|added| added.node == NodeId(5)));
+
     simulation.change(Change::SetLost { node: NodeId(5), lost: true }).expect("it serves");
     assert_eq!(simulation.plan().undo.len(), simulation.state.jobs.len());
+
     simulation.change(Change::SetLost { node: NodeId(4), lost: true }).expect("it serves");
     simulation.settle();
     simulation.assert_settled();
@@ -145,15 +151,17 @@ fn groups_without_a_majority_do_not_keep_others_from_being_repaired() {
     for node in [1, 2] {
         simulation.change(Change::SetLost { node: NodeId(node), lost: true }).expect("it serves");
     }
+
     simulation.settle();
     let plan = simulation.plan();
     assert!(plan.blocked.is_some_and(|reason| reason.contains("lost most of their replicas")));
     let state = &simulation.state;
-    let silent = state.groups().filter(|group| !state.can_decide(*group)).count();
-    assert!(silent > 1);
+    let without_majority = state.groups().filter(|group| !state.can_decide(*group)).count();
+    assert!(without_majority > 1);
     for group in state.groups().filter(|group| state.can_decide(*group)) {
         assert!(state.replicas_of(group).iter().all(|p| state.serves(p.node)), "group {group}");
     }
+
     for node in [1, 2] {
         simulation.change(Change::SetLost { node: NodeId(node), lost: false }).expect("it is back");
     }
@@ -165,17 +173,20 @@ fn groups_without_a_majority_do_not_keep_others_from_being_repaired() {
 fn bytes_are_counted_for_what_is_still_to_be_added() {
     let mut simulation = Simulation::new(8, 3, &[""; 3], 7);
     simulation.join("");
-    let sight = BalancerInput {
+    let input = BalancerInput {
         bytes: (0..9).map(|group| (GroupId(group), 100)).collect(),
         down: BTreeSet::new(),
     };
-    let plan = plan_moves(&simulation.state, &sight);
+
+    let plan = plan_moves(&simulation.state, &input);
     assert_eq!((plan.replicas_left, plan.bytes_left), (6, 600));
+
     simulation.follow();
-    let plan = plan_moves(&simulation.state, &sight);
+    let plan = plan_moves(&simulation.state, &input);
     assert_eq!((plan.replicas_left, plan.bytes_left), (6, 600));
+
     simulation.end_one_job();
-    let plan = plan_moves(&simulation.state, &sight);
+    let plan = plan_moves(&simulation.state, &input);
     assert_eq!((plan.replicas_left, plan.bytes_left), (5, 500));
 }
 
@@ -187,15 +198,18 @@ fn leaders_wait_for_replicas_and_then_change_as_little_as_possible() {
     let led_before = |state: &ClusterState| -> Vec<_> {
         state.data_groups().map(|group| state.preferred_leader(group)).collect()
     };
+
     while !simulation.plan().moves.is_empty() || !simulation.state.jobs.is_empty() {
         simulation.follow();
         simulation.end_one_job();
     }
+
     let before = led_before(&simulation.state);
     let mut leads = simulation.count(|placed, node| placed[0].node == node);
     leads.sort_unstable_by(|a, b| b.cmp(a));
     let needed: usize =
         leads.iter().zip([8, 8, 7, 7]).map(|(leads, share)| leads.saturating_sub(share)).sum();
+
     simulation.follow();
     let changed = before.iter().zip(led_before(&simulation.state)).filter(|(a, b)| *a != b).count();
     assert_eq!(changed, needed);

@@ -1,5 +1,5 @@
-//! A simulated cluster whose moves and hand-overs end one by one in random order, done or taken
-//! back.
+//! A simulated cluster in which moves and handovers finish one at a time in random order. Each one
+//! either completes or is rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::genesis::tests::genesis;
 use crate::{Change, Member, MemberState, Placement, Position, RebalanceSettings, Rejected};
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 
-/// A random number generator that is the same for the same seed.
+/// A deterministic, seeded random number generator.
 struct Random(u64);
 
 impl Random {
@@ -23,11 +23,11 @@ impl Random {
 pub(super) struct Simulation {
     pub(super) state: ClusterState,
     random: Random,
-    /// Replicas of partitions that were added by moves that ended done.
+    /// The number of partition replicas that completed moves have added.
     pub(super) added: usize,
     /// The nodes that do not respond.
     pub(super) down: BTreeSet<NodeId>,
-    /// Of a hundred hand-overs, how many are called off.
+    /// The percentage of handovers that are aborted.
     pub(super) called_off_percent: usize,
 }
 
@@ -44,7 +44,7 @@ impl Simulation {
         }
     }
 
-    /// A cluster that reached feature level 3 before it was formed.
+    /// Creates a cluster that reached feature level 3 before it was formed.
     pub(super) fn fresh(
         partitions: u16,
         replication_factor: u8,
@@ -64,21 +64,21 @@ impl Simulation {
             .expect("prepared");
     }
 
-    /// Reaches the feature level from which zones come before equal shares.
+    /// Raises the feature level to the one at which zones take priority over equal shares.
     pub(super) fn finalize(&mut self) {
         let prepared = self.state.members.keys().copied().collect();
         self.change(Change::SetFeatureLevel { level: FeatureLevel::FOURTH, prepared })
             .expect("prepared");
     }
 
-    /// Reaches the feature level from which the layout follows the workload.
+    /// Raises the feature level to the one at which the layout adapts to the workload.
     pub(super) fn finalize_newest(&mut self) {
         let prepared = self.state.members.keys().copied().collect();
         self.change(Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared })
             .expect("prepared");
     }
 
-    /// Joins or drains nodes until `nodes` serve; the last ones leave.
+    /// Adds or drains nodes until exactly `nodes` are serving. The newest nodes are drained first.
     pub(super) fn scale(&mut self, nodes: usize) {
         (self.state.members.len()..nodes).for_each(|_| self.join(""));
         let surplus: Vec<_> = self.state.members.keys().skip(nodes).map(|node| node.0).collect();
@@ -89,7 +89,7 @@ impl Simulation {
         self.change(Change::SetRaftGroups { count })
     }
 
-    /// The number of partitions of each group.
+    /// Returns the number of partitions in each group.
     pub(super) fn sizes(&self) -> Vec<usize> {
         self.state.data_groups().map(|group| self.state.partitions_of(group).len()).collect()
     }
@@ -105,10 +105,10 @@ impl Simulation {
 
     pub(super) fn change(&mut self, change: Change) -> Result<(), Rejected> {
         let mut cluster = Some(self.state.clone());
-        let answer = apply_change(&mut cluster, &change);
+        let result = apply_change(&mut cluster, &change);
         self.state = cluster.expect("begun");
         self.assert_one_owner_each();
-        answer
+        result
     }
 
     pub(super) fn join(&mut self, zone: &str) {
@@ -150,12 +150,13 @@ impl Simulation {
         )
     }
 
-    /// Does what the plan says; the state machine's rules hold for it.
+    /// Applies the current plan, and checks that the state machine accepts it.
     pub(super) fn follow(&mut self) -> Plan {
         let plan = self.plan();
         let based_on = self.state.revision;
         self.change(Change::StartMoves { based_on, moves: plan.moves.clone() })
             .expect("a good plan");
+
         for wanted in &plan.handovers {
             let nodes = self.state.nodes_of(wanted.source);
             assert!(
@@ -167,12 +168,14 @@ impl Simulation {
             let handovers = plan.handovers.clone();
             self.change(Change::StartHandovers { based_on, handovers }).expect("good hand-overs");
         }
+
         for (group, job) in plan.undo.clone() {
             self.change(Change::UndoMove { group, job }).expect("no error");
         }
         let based_on = self.state.revision;
         let leaders = plan.leaders.clone();
         self.change(Change::PreferLeaders { based_on, leaders }).expect("good leaders");
+
         let mut incoming = BTreeMap::new();
         let state = &self.state;
         let running = state.jobs.iter().filter(|(group, _)| state.can_decide(**group));
@@ -184,16 +187,17 @@ impl Simulation {
         plan
     }
 
-    /// Ends one job of groups that can decide: one that is to be taken back is done at times all
-    /// the same.
+    /// Finishes one random job in a group that has a majority. A job that should be rolled back
+    /// sometimes completes anyway.
     pub(super) fn end_one_job(&mut self) -> bool {
         let state = &self.state;
-        let able: Vec<_> =
+        let candidates: Vec<_> =
             state.jobs.iter().filter(|(group, _)| state.can_decide(**group)).collect();
-        if able.is_empty() {
+        if candidates.is_empty() {
             return false;
         }
-        let (group, job) = able[self.random.below(able.len())];
+
+        let (group, job) = candidates[self.random.below(candidates.len())];
         let group = *group;
         let job = *job;
         let target_lives = job.add.is_none_or(|added| {
@@ -205,6 +209,7 @@ impl Simulation {
         if !target_lives && !job.undo {
             return true;
         }
+
         let undone = job.undo && (!target_lives || self.random.below(5) > 0);
         self.added += usize::from(job.add.is_some() && !undone) * self.state.weight(group);
         let finish = Change::FinishMove {
@@ -218,16 +223,17 @@ impl Simulation {
         true
     }
 
-    /// Ends one hand-over of groups that can decide. It is called off if one of their nodes is
-    /// unreachable.
+    /// Finishes one random handover between groups that have a majority. The handover is aborted if
+    /// any of their nodes is unreachable.
     pub(super) fn end_one_handover(&mut self) -> bool {
         let state = &self.state;
-        let able: Vec<_> =
+        let candidates: Vec<_> =
             state.handovers.iter().filter(|(_, open)| state.can_decide(open.source)).collect();
-        if able.is_empty() {
+        if candidates.is_empty() {
             return false;
         }
-        let (id, open) = able[self.random.below(able.len())];
+
+        let (id, open) = candidates[self.random.below(candidates.len())];
         let up = state
             .nodes_of(open.source)
             .iter()
@@ -237,14 +243,14 @@ impl Simulation {
         true
     }
 
-    /// Ends one job or one hand-over.
+    /// Finishes one job or one handover.
     pub(super) fn end_one(&mut self) -> bool {
         let handover_first = !self.state.handovers.is_empty() && self.random.below(3) > 0;
         (handover_first && self.end_one_handover()) || self.end_one_job() || self.end_one_handover()
     }
 
-    /// Follows plans and ends jobs until neither is left, and returns how many replicas were added
-    /// meanwhile.
+    /// Applies plans and finishes jobs until there is nothing left to do. Returns the number of
+    /// replicas that were added in the process.
     pub(super) fn settle(&mut self) -> usize {
         let before = self.added;
         for _ in 0..20_000 {
@@ -266,14 +272,14 @@ impl Simulation {
         self.state.members.keys().copied().filter(|node| self.state.serves(*node)).collect()
     }
 
-    /// The replicas of each partition.
+    /// Returns the replicas of each partition.
     pub(super) fn placement(&self) -> impl Iterator<Item = &[Placement]> {
         let state = &self.state;
         (0..state.partitions)
             .map(|partition| state.replicas_of(state.group_of(PartitionId(partition))))
     }
 
-    /// For each node that serves how many partitions satisfy `counts` for it.
+    /// Counts, for each serving node, the partitions for which `counts` returns true.
     pub(super) fn count(&self, counts: impl Fn(&[Placement], NodeId) -> bool) -> Vec<usize> {
         let on = |node| self.placement().filter(|p| counts(p, node)).count();
         self.serving().into_iter().map(on).collect()
@@ -283,7 +289,8 @@ impl Simulation {
         self.count(|placed, node| placed.iter().any(|p| p.node == node))
     }
 
-    /// The fewest additions that bring every node that serves to its share.
+    /// Returns the minimum number of replicas that must be added to bring every serving node to its
+    /// share.
     pub(super) fn additions_needed(&self) -> usize {
         let mut held = self.held();
         held.sort_unstable_by(|a, b| b.cmp(a));
@@ -294,7 +301,7 @@ impl Simulation {
         held.iter().enumerate().map(|(place, held)| target(place).saturating_sub(*held)).sum()
     }
 
-    /// How many replicas the plan wants added.
+    /// Returns the number of replicas that the plan wants to add.
     pub(super) fn additions_planned(&self) -> usize {
         let bytes =
             self.state.groups().map(|group| (group, self.state.weight(group) as u64)).collect();
@@ -302,7 +309,7 @@ impl Simulation {
             as usize
     }
 
-    /// Pairs of replicas of one group that share a zone.
+    /// Returns the number of replica pairs that are in the same group and the same zone.
     pub(super) fn crowded(&self) -> usize {
         let zone = |node: NodeId| match self.state.members[&node].zone.as_str() {
             "" => format!("node {node}"),
@@ -329,17 +336,19 @@ impl Simulation {
         self.assert_at_rest();
     }
 
-    /// Checks a cluster of feature level 3 that has nothing left to do.
+    /// Checks the groups of a cluster at feature level 3 that has nothing left to do.
     pub(super) fn assert_regrouped(&self) {
         self.assert_at_rest();
         let sizes = self.sizes();
         let held = self.held();
+
         if let Some(count) = self.state.raft_groups {
             let each = usize::from(self.state.partitions / count);
             assert_eq!(sizes.len(), usize::from(count));
             assert!(sizes.iter().all(|size| (each..=each + 1).contains(size)), "{sizes:?}");
             return;
         }
+
         let mut alike = BTreeMap::<_, Vec<_>>::new();
         for group in self.state.data_groups() {
             alike.entry(self.state.nodes_of(group)).or_default().push(self.state.weight(group));
@@ -349,19 +358,20 @@ impl Simulation {
                 sizes.iter().sum::<usize>() * held.len() / usize::from(self.state.partitions);
             assert!(alike.len() > 1 && sizes.len() <= shares + 1, "too many groups: {alike:?}");
         }
+
         let all = held.iter().sum::<usize>();
         let nodes = held.len();
         assert!(held.iter().all(|held| (held * nodes).abs_diff(all) < 2 * nodes), "{held:?}");
     }
 
-    /// Checks that all groups have their replicas on serving nodes, and that the plan has nothing
-    /// left.
+    /// Checks that all replicas are on serving nodes, and that the plan has no work left.
     pub(super) fn assert_at_rest(&self) {
         for group in self.state.groups() {
             let nodes = self.state.nodes_of(group);
             assert_eq!(nodes.len(), usize::from(self.state.replication_factor), "group {group}");
             assert!(nodes.iter().all(|node| self.state.serves(*node)), "group {group}: {nodes:?}");
         }
+
         let plan = self.plan();
         let groups_wanted = self.sizes().len() as u32;
         let may_be_uneven =

@@ -1,13 +1,13 @@
-//! Spreads the partitions of groups over the nodes: evenly, with few moves, and on few different
-//! sets of nodes.
+//! Spreads the groups' partitions evenly over the nodes, using few moves and few distinct node
+//! sets.
 //!
-//! `bundle` proposes a layout, and the exact search of `layout` and `cycle` corrects it where it is
-//! not the cheapest. That can leave a few partitions of a group with other nodes than the rest.
-//! They follow the rest if the loads tolerate it.
+//! `bundle` proposes a layout, and the exact search in `layout` and `cycle` corrects it wherever it
+//! is not the cheapest. This can leave a few of a group's partitions on different nodes than the
+//! rest. Those partitions follow the rest of the group if the node loads stay within tolerance.
 //!
-//! Plans converge, however ties are broken: a group moves only when most of its partitions come
-//! closer to a cheapest layout, so each move lowers the remaining cost. Whether a layout is good
-//! enough depends only on the nodes of each partition, so no split or merge changes that.
+//! Plans converge regardless of how ties are broken. A group only moves when most of its partitions
+//! get closer to a cheapest layout, so each move reduces the remaining cost. Whether a layout is
+//! good enough depends only on the nodes of each partition, so splits and merges do not affect it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,24 +18,24 @@ use super::cycle::cheapen;
 use super::layout::{Layout, PartitionReplicas};
 use flin_shares::Shares;
 
-/// Partitions of one group that should end on the same nodes.
+/// The partitions of one group that should end up on the same nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Piece {
-    /// The nodes, in order.
+    /// The nodes, sorted.
     pub(super) set: Vec<usize>,
-    /// How many partitions.
+    /// The number of partitions.
     pub(super) size: usize,
-    /// How many of them have other nodes in the cheapest layout.
+    /// The number of these partitions that are on different nodes in the cheapest layout.
     followers: usize,
-    /// One of the others.
+    /// A representative partition that is not one of the followers.
     sample: usize,
 }
 
-/// Divides each of `groups`, given by its replicas and its number of partitions, into pieces, the
-/// largest first. `zones` has the zone of each node; there is at least one node, and as many as
-/// `replicas`.
+/// Divides each group into pieces, largest first. Each entry in `groups` holds a group's replicas
+/// and its number of partitions, and `zones` holds the zone of each node. There must be at least
+/// `replicas` nodes, and at least one.
 ///
-/// Returns `None` if the layout is good enough once the running moves are done.
+/// Returns `None` if the layout will be good enough once the running moves are done.
 pub(super) fn spread(
     zones: &[usize],
     groups: &[(PartitionReplicas, usize)],
@@ -62,7 +62,8 @@ pub(super) fn spread(
     bundle::even_out(&mut layout, &ranges, replicas, shares);
     layout.even_out(shares);
     cheapen(&mut layout, shares);
-    // The search can end early. A layout is not changed for one that separates zones no better.
+
+    // The search can stop early. Keep a tolerable layout unless the new one separates zones better.
     if tolerable && crowded <= layout.crowded() {
         return None;
     }
@@ -71,11 +72,11 @@ pub(super) fn spread(
     Some(ranges.into_iter().map(|group| rounding.pieces(group)).collect())
 }
 
-/// Lets small pieces follow larger ones of their group.
+/// Folds small pieces into larger pieces of the same group.
 struct Rounding<'a> {
     layout: &'a Layout<'a>,
     shares: &'a Shares,
-    /// The load of each node, with the pieces that have followed others so far.
+    /// The load of each node, including the pieces that have been folded so far.
     loads: Vec<usize>,
 }
 

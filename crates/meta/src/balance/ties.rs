@@ -1,4 +1,4 @@
-//! Clusters whose layout follows a simulated workload.
+//! Tests for how the layout adapts to a simulated workload.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,7 +16,7 @@ const GIB: u64 = 1 << 30;
 const HOUR_S: u64 = 3_600;
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// A cluster under a load that tests change.
+/// A simulated cluster under a load that the tests can change.
 struct Loaded {
     simulation: Simulation,
     partitions: Vec<PartitionUsage>,
@@ -83,8 +83,8 @@ impl Loaded {
         usage
     }
 
-    /// Runs the balancer for `seconds` in `steps`. Returns how many moves and hand-overs have
-    /// begun.
+    /// Runs the balancer for `seconds`, divided into `steps`. Returns the number of moves and
+    /// handovers that were started.
     fn run(&mut self, seconds: u64, steps: u64) -> u64 {
         let begun = |simulation: &Simulation| {
             simulation.state.next_job_id + simulation.state.next_handover_id.0
@@ -282,9 +282,9 @@ fn advice_names_a_hot_key_and_a_family_that_outgrows_its_node() {
 enum Event {
     Scale(usize),
     Lose(u64),
-    /// These partitions get a rate of operations, a rate of joint work, and mebibytes of data.
+    /// Sets the operation rate, joint work rate and data size in MiB of the given partitions.
     Load(Range<usize>, u32, u32, u64),
-    /// The balancer takes this number of steps, which may leave its work unfinished.
+    /// Runs the given number of balancer steps, which may leave work unfinished.
     Work(usize),
     Hours(u64),
 }
@@ -328,7 +328,8 @@ impl Loaded {
         }
     }
 
-    /// One pass of the balancer, which must never divide home partitions that share a group.
+    /// Runs one pass of the balancer, and checks that it never separates home partitions that share
+    /// a group.
     fn step(&mut self) {
         let is_balanced = self.simulation.plan().balanced;
         if let Some(workload) = adapt(&self.simulation.state, &self.usage(), is_balanced) {

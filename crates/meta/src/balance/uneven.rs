@@ -1,33 +1,33 @@
-//! Explains a layout that stays uneven, or that separates tied partitions.
+//! Explains why a layout remains uneven or separates tied partitions.
 
 use super::goals::Candidates;
 use super::outline::Outline;
 use crate::{ClusterState, Separation};
 
-/// Why the layout is not what the nodes alone would suggest.
+/// An explanation of why the layout differs from what the nodes alone would suggest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uneven {
-    /// The cause.
+    /// The cause of the uneven layout.
     pub reason: UnevenReason,
-    /// The cause and its remedy, in lower case.
+    /// A description of the cause and its remedy, starting in lower case.
     pub message: String,
 }
 
 /// The causes of an [`Uneven`] layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnevenReason {
-    /// The fixed number of groups is too small for the nodes.
+    /// The fixed number of groups is too small for the number of nodes.
     TooFewRaftGroups,
     /// The home group is larger than a node's share.
     KeysUsedTogether,
     /// The disks of the home group cannot hold all tied partitions.
     SplitForSpace,
-    /// The leader of the home group cannot carry all tied partitions.
+    /// The leader of the home group cannot handle the load of all tied partitions.
     SplitForLoad,
 }
 
 impl UnevenReason {
-    /// The reason of a Kubernetes condition.
+    /// Returns the name to use as the reason in a Kubernetes condition.
     pub fn name(self) -> &'static str {
         match self {
             UnevenReason::TooFewRaftGroups => "TooFewRaftGroups",
@@ -92,8 +92,8 @@ fn because_of_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenRea
     }
 }
 
-/// The fewest and the most partitions that nodes end with, if some node is further from its share
-/// than a tenth and one partition.
+/// Returns the minimum and maximum number of partitions that any node ends up with. Returns `None`
+/// unless some node deviates from its share by more than 10% plus one partition.
 fn uneven_range(state: &ClusterState, outline: &Outline) -> Option<(usize, usize)> {
     let loads = outline.loads(state);
     let least = *loads.values().min()?;

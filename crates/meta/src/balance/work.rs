@@ -1,4 +1,4 @@
-//! The missing moves of each group, and which of them to begin now.
+//! Determines the outstanding moves of each group, and which of them to start now.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,47 +8,48 @@ use super::outline::Part;
 use crate::{ClusterState, Job, MemberState, Move, Placement};
 use flin_storage::ids::{GroupId, NodeId};
 
-/// The missing moves of a group, or of a part that is to be split off.
+/// The outstanding moves of a group, or of a part that will be split off.
 #[derive(Debug)]
 pub(super) struct GroupWork {
     pub(super) group: GroupId,
-    /// How many partitions it is for; 1 for the meta group.
+    /// The number of partitions that the moves cover, or 1 for the meta group.
     partitions: usize,
-    /// Their live data.
+    /// The size of these partitions' live data.
     bytes: u64,
-    /// Whether a split comes before its moves, or another part decides where the group goes.
+    /// Whether the moves are held back, because a split must come first or because another part
+    /// determines where the group goes.
     held_back: bool,
-    /// The running move.
+    /// The group's running move, if any.
     pub(super) job: Option<Job>,
-    /// Whether the running move should be undone.
+    /// Whether the running move should be rolled back.
     pub(super) unwanted: bool,
-    /// The number of replicas once the running move has ended.
+    /// The number of replicas once the running move has finished.
     replicas: usize,
-    /// The nodes that are still to get a replica.
+    /// The nodes that still need to receive a replica.
     add: Vec<NodeId>,
-    /// The replicas that are still to be removed, the least useful first.
+    /// The replicas that still need to be removed, least useful first.
     remove: Vec<Placement>,
     /// The priority of the moves.
     urgency: Urgency,
-    /// Whether a majority of its replicas is on members that are not lost.
+    /// Whether a majority of the group's replicas are on members that are not lost.
     pub(super) can_decide: bool,
 }
 
-/// Why a group is moved, the most important reason first.
+/// The reason for moving a group, from most to least urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// The meta group, without which nothing can be moved.
+    /// The group is the meta group, without which nothing else can be moved.
     Meta,
-    /// The group has too few replicas, or some on lost nodes.
+    /// The group has too few replicas, or has replicas on lost nodes.
     Repair,
-    /// The group has too many replicas, or some on draining nodes.
+    /// The group has too many replicas, or has replicas on draining nodes.
     Leave,
-    /// Only to balance nodes and separate zones.
+    /// The move only balances the nodes or spreads replicas across zones.
     Even,
 }
 
 impl GroupWork {
-    /// The work of each part of a group. `bytes` gives the live data of a part.
+    /// Returns the work for each part of a group. `bytes` returns the size of a part's live data.
     pub(super) fn of_parts(
         state: &ClusterState,
         down: &BTreeSet<NodeId>,
@@ -65,7 +66,9 @@ impl GroupWork {
         if let Some(largest) = work.first_mut() {
             largest.held_back = parts.len() > 1 && !cannot_wait_for_split(state, down, group);
         }
-        // A move that one part needs is finished. The other parts return after a split.
+
+        // Let the running move finish if any part needs it. The other parts move back after a
+        // split.
         if work.iter().any(|work| !work.unwanted) {
             work.iter_mut().for_each(|work| work.unwanted = false);
         }
@@ -80,23 +83,28 @@ impl GroupWork {
     ) -> GroupWork {
         let job = state.jobs.get(&group).copied();
         let unwanted = job.is_some_and(|job| !job.undo && leads_away(&job, goal));
-        let there = after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
-        let held: BTreeSet<_> = there.iter().map(|placement| placement.node).collect();
+        let replicas = after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
+
+        let held: BTreeSet<_> = replicas.iter().map(|placement| placement.node).collect();
         let add: Vec<_> = goal.difference(&held).copied().collect();
-        let out = there.iter().enumerate().filter(|(_, placement)| !goal.contains(&placement.node));
+
+        let out =
+            replicas.iter().enumerate().filter(|(_, placement)| !goal.contains(&placement.node));
         let mut out: Vec<_> =
             out.map(|(place, p)| (usefulness(state, p.node), place == 0, *p)).collect();
         out.sort_by_key(|(usefulness, leads, placement)| (*usefulness, *leads, placement.node));
+
         let first = out.first().map(|(usefulness, ..)| *usefulness);
         let wanted = usize::from(state.replication_factor);
         let urgency = match first {
             _ if group == GroupId::META => Urgency::Meta,
             Some(Usefulness::Useless) => Urgency::Repair,
-            _ if there.len() < wanted => Urgency::Repair,
+            _ if replicas.len() < wanted => Urgency::Repair,
             Some(Usefulness::Temporary) => Urgency::Leave,
-            _ if there.len() > wanted => Urgency::Leave,
+            _ if replicas.len() > wanted => Urgency::Leave,
             _ => Urgency::Even,
         };
+
         GroupWork {
             group,
             partitions: 1,
@@ -104,7 +112,7 @@ impl GroupWork {
             held_back: false,
             job,
             unwanted,
-            replicas: there.len(),
+            replicas: replicas.len(),
             add,
             remove: out.into_iter().map(|(_, _, placement)| placement).collect(),
             urgency,
@@ -112,38 +120,44 @@ impl GroupWork {
         }
     }
 
-    /// Replicas of partitions to be added or removed by moves that do not run yet; one exchanged
-    /// for another counts once.
+    /// Returns the number of partition replicas to be added or removed by moves that have not
+    /// started yet. Replacing one replica with another counts once.
     pub(super) fn replicas_waiting(&self) -> usize {
         self.add.len().max(self.remove.len()) * self.partitions
     }
 
-    /// As [`GroupWork::replicas_waiting`], including the running move.
+    /// Returns the same count as [`GroupWork::replicas_waiting`], but including the running move.
     pub(super) fn replicas_left(&self) -> usize {
         self.replicas_waiting() + usize::from(self.job.is_some()) * self.partitions
     }
 
-    /// The live data of the replicas still to be added, the one that is being added included.
+    /// Returns the size of the live data in the replicas that remain to be added, including the
+    /// replica that is currently being added.
     pub(super) fn bytes_left(&self) -> u64 {
         let adding = self.job.is_some_and(|job| job.add.is_some() && !job.undo && !self.unwanted);
         self.bytes.saturating_mul(self.add.len() as u64 + u64::from(adding))
     }
 
-    /// Whether a move of the group runs, or needs no split to begin.
+    /// Returns whether the group has a running move, or has a move that can start without a split.
     pub(super) fn is_under_way(&self) -> bool {
         let ready = !self.held_back && self.replicas_waiting() > 0;
         self.can_decide && (self.job.is_some() || ready)
     }
 
-    /// The next move: to a zone in which the group keeps no replica, and there to the node with the
-    /// fewest additions in `incoming`. None while a move runs, or if no node is available.
+    /// Returns the next move. It prefers a zone in which the group keeps no replica, and then the
+    /// node with the fewest additions in `incoming`. Returns `None` while a move is running, or if
+    /// no node is available.
     fn next(&self, state: &ClusterState, incoming: &BTreeMap<NodeId, usize>) -> Option<Move> {
         if self.job.is_some() || !self.can_decide || self.held_back {
             return None;
         }
+
         let getting = |node: &NodeId| incoming.get(node).copied().unwrap_or(0);
         let remove = self.remove.first().map(|placement| placement.replica);
-        let staying = state.replicas_of(self.group).iter().filter(|it| Some(it.replica) != remove);
+        let staying = state
+            .replicas_of(self.group)
+            .iter()
+            .filter(|placement| Some(placement.replica) != remove);
         let zones: Vec<_> = staying.filter_map(|placement| state.zone_of(placement.node)).collect();
         let is_crowded =
             |node: NodeId| state.zone_of(node).is_some_and(|zone| zones.contains(&zone));
@@ -160,17 +174,19 @@ impl GroupWork {
     }
 }
 
-/// The moves to begin now: the most urgent first, as many at a time as the settings and each node
-/// allow.
+/// Returns the moves to start now, most urgent first, within the cluster-wide and per-node limits
+/// on concurrent moves.
 pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> {
     let mut incoming = BTreeMap::new();
     for added in state.running_jobs().filter_map(|job| job.add) {
         *incoming.entry(added.node).or_insert(0) += 1;
     }
+
     let mut work: Vec<_> = work.iter().filter(|work| state.is_idle(work.group)).collect();
     work.sort_by_key(|work| (work.urgency, work.group));
     let limit = usize::try_from(state.rebalance.max_moves).unwrap_or(usize::MAX);
     let room = limit.saturating_sub(state.running_jobs().count());
+
     let mut moves = Vec::new();
     for work in work {
         if moves.len() == room {
@@ -185,11 +201,11 @@ pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> 
     moves
 }
 
-/// Whether a group moves whole although its partitions should end on different nodes. It is evened
-/// out afterwards.
+/// Returns whether a group must move as a whole even though its partitions should end up on
+/// different nodes. The layout is evened out afterwards.
 ///
-/// A split needs all replicas up. A lost node does not come back for it, and a draining one is
-/// never declared lost.
+/// A split requires all replicas to be up, so it could wait forever. A lost node will not come back
+/// for the split, and a draining node is never declared lost.
 fn cannot_wait_for_split(state: &ClusterState, down: &BTreeSet<NodeId>, group: GroupId) -> bool {
     let replicas = state.replicas_of(group);
     let must_go = |placement: &Placement| match usefulness(state, placement.node) {
@@ -200,7 +216,7 @@ fn cannot_wait_for_split(state: &ClusterState, down: &BTreeSet<NodeId>, group: G
     replicas.len() != usize::from(state.replication_factor) || replicas.iter().any(must_go)
 }
 
-/// Whether the result of a job is not wanted any more.
+/// Returns whether a job's result conflicts with the group's `goal`.
 fn leads_away(job: &Job, goal: &BTreeSet<NodeId>) -> bool {
     match (job.add, job.remove) {
         (Some(added), _) => !goal.contains(&added.node),
@@ -208,21 +224,21 @@ fn leads_away(job: &Job, goal: &BTreeSet<NodeId>) -> bool {
     }
 }
 
-/// The replicas once `job` is done.
+/// Returns the replicas that the group will have once `job` is done.
 fn after(placed: &[Placement], job: Option<Job>) -> Vec<Placement> {
     let removed = job.and_then(|job| job.remove);
     let stay = placed.iter().copied().filter(|placement| Some(*placement) != removed);
     stay.chain(job.and_then(|job| job.add)).collect()
 }
 
-/// How useful a replica is that is to be removed, by the state of its node.
+/// How useful a replica that is due for removal still is, based on the state of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Usefulness {
     /// The node is lost.
     Useless,
     /// The node is draining.
     Temporary,
-    /// The node serves.
+    /// The node is serving.
     Full,
 }
 

@@ -1,4 +1,4 @@
-//! What the zones of the nodes mean for the data, in words for the status.
+//! Describes how the nodes' zones affect the data, for the cluster status.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,17 @@ use flin_shares::zone_sizes;
 use flin_storage::ids::NodeId;
 
 impl ClusterState {
-    /// The zone of a member, if it has one.
+    /// Returns a member's zone, if it has one.
     pub(super) fn zone_of(&self, node: NodeId) -> Option<&str> {
         self.members.get(&node).map(|member| member.zone.as_str()).filter(|zone| !zone.is_empty())
     }
 }
 
-/// Says so if zones of different sizes give the nodes different shares of the data, with the
-/// remedy.
+/// Returns a message with a remedy if zones of different sizes cause nodes to store different
+/// shares of the data.
 pub fn uneven_zones(state: &ClusterState) -> Option<String> {
-    let candidates = Some(Candidates::serving(state)).filter(|it| !it.nodes.is_empty())?;
+    let candidates =
+        Some(Candidates::serving(state)).filter(|serving| !serving.nodes.is_empty())?;
     let each = candidates.shares(state.partitions.into()).each;
     let emptiest = (0..each.len()).min_by_key(|node| each[*node])?;
     let least = each[emptiest];
@@ -32,12 +33,13 @@ pub fn uneven_zones(state: &ClusterState) -> Option<String> {
     ))
 }
 
-/// Says so if the loss of one zone would take the majority of some partitions.
+/// Returns a warning if the loss of a single zone would cost some partitions their majority.
 pub fn exposed_to_zone(state: &ClusterState) -> Option<String> {
     let mut exposed = BTreeMap::<&str, usize>::new();
     for group in state.data_groups() {
         let replicas = state.replicas_of(group);
-        let zones: Vec<_> = replicas.iter().filter_map(|it| state.zone_of(it.node)).collect();
+        let zones: Vec<_> =
+            replicas.iter().filter_map(|placed| state.zone_of(placed.node)).collect();
         let has_majority = |zone: &&&str| {
             zones.iter().filter(|other| other == zone).count() > (replicas.len() / 2).max(1)
         };
@@ -69,15 +71,17 @@ mod tests {
         simulation
     }
 
-    /// Scales with the zones in turn, and checks after each step that no zone has a majority.
-    /// Returns the replicas that moved, and the fewest that the shares need.
+    /// Scales the cluster, assigning zones round-robin, and checks after each step that no zone has
+    /// a majority. Returns the number of replicas that moved, and the minimum number that the
+    /// shares require.
     fn scale(simulation: &mut Simulation, nodes: usize) -> (usize, usize) {
         for node in simulation.state.members.len()..nodes {
             simulation.join(ZONES[node % 3]);
         }
         simulation.scale(nodes);
         let needed = least_additions(simulation);
-        let meta = simulation.state.meta.iter().filter(|it| !simulation.state.serves(it.node));
+        let meta =
+            simulation.state.meta.iter().filter(|placed| !simulation.state.serves(placed.node));
         let before = simulation.added + meta.count();
 
         for _ in 0..10_000 {
@@ -87,13 +91,15 @@ mod tests {
             simulation.end_one();
             assert_eq!(exposed_to_zone(&simulation.state), None);
         }
+
         simulation.assert_at_rest();
         assert_eq!(simulation.crowded(), 0);
         simulation.remove_empty();
         (simulation.added.saturating_sub(before), needed)
     }
 
-    /// Each zone holds every partition once, evenly on its nodes.
+    /// Returns the minimum number of replicas to add so that each zone stores every partition once,
+    /// spread evenly over its nodes.
     fn least_additions(simulation: &Simulation) -> usize {
         let state = &simulation.state;
         let serving = state.members.keys().filter(|node| state.serves(**node));
@@ -117,12 +123,12 @@ mod tests {
         scale(&mut simulation, 5);
         let held = simulation.held();
         assert!(
-            held.iter().zip([32, 32, 64, 32, 32]).all(|(it, share)| it.abs_diff(share) <= 1),
+            held.iter().zip([32, 32, 64, 32, 32]).all(|(load, share)| load.abs_diff(share) <= 1),
             "{held:?}"
         );
-        let words = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes hold \
+        let message = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes hold \
                      from 32 to 64 partitions. For even data, give each zone equally many nodes";
-        assert_eq!(uneven_zones(&simulation.state).as_deref(), Some(words));
+        assert_eq!(uneven_zones(&simulation.state).as_deref(), Some(message));
 
         scale(&mut simulation, 6);
         assert_eq!(uneven_zones(&simulation.state), None);
@@ -132,9 +138,9 @@ mod tests {
     fn shares_are_equal_until_the_upgrade_is_final_and_the_status_names_the_zone() {
         let mut simulation = Simulation::fresh(64, 3, &["a", "b", "c", "a"], 7);
         simulation.settle();
-        let words =
+        let message =
             "32 of 64 partitions have their majority in zone a, and stop while that zone is down";
-        assert_eq!(exposed_to_zone(&simulation.state).as_deref(), Some(words));
+        assert_eq!(exposed_to_zone(&simulation.state).as_deref(), Some(message));
         assert_eq!(uneven_zones(&simulation.state), None);
 
         simulation.finalize();

@@ -1,4 +1,4 @@
-//! Reads and writes values with ordinary commands, a part at a time.
+//! Reads and writes values incrementally, using ordinary commands.
 
 mod reader;
 pub mod reply;

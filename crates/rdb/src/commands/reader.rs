@@ -11,37 +11,39 @@ use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamStat
 use crate::format::parse_number;
 use crate::request;
 
-/// The first page has as many elements as fit into a reply at their largest.
+/// The number of elements in the first page. This many elements fit in a reply even if they all
+/// have the maximum size.
 const PAGE_ELEMENTS_FIRST: usize = 3;
 const PAGE_ELEMENTS_MAX: usize = 1_000;
 const PAGE_BYTES_GOAL: usize = 1 << 20;
-/// How Flin refuses a page that does not fit into a reply.
+/// The error with which Flin rejects a page that does not fit in a reply.
 const REPLY_TOO_LARGE: &str = "ERR reply exceeds maximum allowed size";
 
-/// The server that has a value, and the receiver of its elements.
+/// The server that holds a value, combined with the receiver of the value's elements.
 pub trait ValueSource {
-    /// What ends the reading.
+    /// The error type that aborts reading.
     type Error;
 
-    /// Executes a request. An error of the command is a reply.
+    /// Executes a request. If the command fails, its error is returned as a reply.
     fn call(&mut self, request: Request) -> Result<Value, Self::Error>;
 
-    /// Takes the next element.
+    /// Receives the next element.
     fn emit(&mut self, element: Element) -> Result<(), Self::Error>;
 
-    /// The error for a value that cannot be read, from the text of an error reply.
+    /// Creates the error for an unreadable value from the text of an error reply.
     fn unreadable(reason: String) -> Self::Error;
 
-    /// The time in Unix milliseconds.
+    /// Returns the current Unix time in milliseconds.
     fn now_ms(&self) -> u64;
 
-    /// Whether the value has fields that expire, if that is known without asking for each.
+    /// Returns whether the value has expiring fields, if that is known without querying each field.
     fn has_expiring_fields(&self) -> Option<bool> {
         None
     }
 }
 
-/// Reads a value. Outside of a transaction its pages are from different moments.
+/// Reads a value. Unless the reader runs inside a transaction, the pages reflect different points
+/// in time.
 #[derive(Debug)]
 pub struct ValueReader<'a, S> {
     source: &'a mut S,
@@ -50,10 +52,10 @@ pub struct ValueReader<'a, S> {
 }
 
 impl<'a, S: ValueSource> ValueReader<'a, S> {
-    /// Emits the elements of `key`, for which `TYPE` returns `kind`.
+    /// Emits the elements of `key`. `kind` is the key's type, as returned by `TYPE`.
     ///
     /// # Errors
-    /// Those of `source`.
+    /// Returns any error from `source`.
     pub fn read(source: &'a mut S, key: Bytes, kind: &str) -> Result<(), S::Error> {
         let mut reader = Self { source, key, page_elements: PAGE_ELEMENTS_FIRST };
         match kind {
@@ -63,7 +65,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             }
             "list" => reader.list(),
             "set" => reader.scan("SSCAN", |reader, members| {
-                members.into_iter().try_for_each(|one| reader.source.emit(Element::Member(one)))
+                members.into_iter().try_for_each(|item| reader.source.emit(Element::Member(item)))
             }),
             "zset" => reader.scan("ZSCAN", Self::scored_members),
             "hash" => reader.hash(),
@@ -72,7 +74,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         }
     }
 
-    /// Pages overlap by one item, which shows if pushes or pops have shifted the others.
+    /// Reads a list. Consecutive pages overlap by one item, to detect whether pushes or pops have
+    /// shifted the items in the meantime.
     fn list(&mut self) -> Result<(), S::Error> {
         let mut start = 0;
         let mut last = None;
@@ -87,6 +90,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             if last.is_some() && page.first() != last.as_ref() {
                 return Err(S::unreadable("ERR the list changed while it was read".to_owned()));
             }
+
             (start, last) = (start + page.len() - overlap, page.last().cloned());
             let mut items = page.into_iter().skip(overlap);
             items.try_for_each(|item| self.source.emit(Element::Item(item)))?;
@@ -127,11 +131,13 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         if let Some(known) = self.source.has_expiring_fields() {
             return Ok(known);
         }
-        // Servers without this command have no such fields.
+
+        // Servers that lack this command do not support expiring fields.
         let probe = self.source.call(request!["HPEXPIRETIME", self.key, "FIELDS", "1", ""])?;
         if matches!(probe, Value::Error(error) if error.starts_with("ERR")) {
             return Ok(false);
         }
+
         let mut found = false;
         self.scan("HSCAN", |reader, page| {
             found = found || reader.expiries(&page)?.into_iter().any(|ms| unsigned(ms).is_some());
@@ -147,12 +153,14 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     }
 
     fn stream(&mut self) -> Result<(), S::Error> {
-        // Groups are read first, so that none is ahead of the entries.
+        // Read the consumer groups first, so that no group is ahead of the entries that are read
+        // later.
         let mut groups =
             self.query(request!["XINFO", "GROUPS", self.key], |all| list(all, group))?;
         for group in &mut groups {
             group.consumers = self.consumers(&group.name)?;
         }
+
         let state = self.query(request!["XINFO", "STREAM", self.key], stream_state)?;
         let mut next = Some(EntryId::default());
         while let Some(from) = next.take().filter(|from| *from <= state.last_id) {
@@ -164,6 +172,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
                 self.source.emit(Element::Entry(id, fields))?;
             }
         }
+
         self.source.emit(Element::StreamState(state))?;
         groups.into_iter().try_for_each(|group| self.source.emit(Element::Group(group)))
     }
@@ -180,6 +189,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
                 pending.entry(name).or_default().push(entry);
             }
         }
+
         let now_ms = self.source.now_ms();
         let consumer = |reply| {
             let map = items(reply)?;
@@ -189,13 +199,15 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         };
         let mut consumers =
             self.query(request!["XINFO", "CONSUMERS", self.key, group], |all| list(all, consumer))?;
-        // What `XNACK` has released belongs to a consumer without a name, which is not listed.
+
+        // Entries released by `XNACK` belong to an unnamed consumer, which `XINFO CONSUMERS` does
+        // not list.
         let unlisted = pending.into_iter();
         consumers.extend(unlisted.map(|(name, pending)| Consumer { name, seen_ms: 0, pending }));
         Ok(consumers)
     }
 
-    /// Visits each page that is not empty.
+    /// Runs a scan command to completion, calling `visit` for each non-empty page.
     fn scan(
         &mut self,
         command: &'static str,
@@ -216,8 +228,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         }
     }
 
-    /// Reads a page with the `request` for a number of elements of the key, and adapts the next
-    /// page to the size of its elements.
+    /// Reads one page, calling `request` to build the command from the key and an element count.
+    /// Adjusts the size of the next page to the size of this page's elements.
     fn page<T>(
         &mut self,
         mut request: impl FnMut(&Bytes, usize) -> Request,
@@ -225,7 +237,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     ) -> Result<T, S::Error> {
         let reply = loop {
             match self.source.call(request(&self.key, self.page_elements))? {
-                // Large elements follow small ones.
+                // The elements are larger than the earlier ones, so retry with a smaller page.
                 Value::Error(reason)
                     if reason.starts_with(REPLY_TOO_LARGE) && self.page_elements > 1 =>
                 {
@@ -234,6 +246,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
                 reply => break reply,
             }
         };
+
         let fitting = self.page_elements * PAGE_BYTES_GOAL / reply.approximate_bytes();
         self.page_elements = fitting.clamp(1, PAGE_ELEMENTS_MAX);
         Self::parsed(reply, parse)
@@ -271,7 +284,7 @@ fn entry(reply: Value) -> Option<(EntryId, Vec<Bytes>)> {
 fn pending_entry(reply: Value, now_ms: u64) -> Option<(Bytes, PendingEntry)> {
     let [name, consumer, idle_ms, deliveries] = tuple(reply)?;
     let delivered_ms = match idle_ms {
-        // `XNACK` has released it.
+        // The entry was released by `XNACK`.
         Value::Integer(-1) => 0,
         idle_ms => now_ms.saturating_sub(unsigned(idle_ms)?),
     };
@@ -289,7 +302,7 @@ fn group(reply: Value) -> Option<Group> {
     })
 }
 
-/// Redis 6 knows only the last id and the length.
+/// Parses the reply to `XINFO STREAM`. Redis 6 only reports the last id and the length.
 fn stream_state(reply: Value) -> Option<StreamState> {
     let map = items(reply)?;
     Some(StreamState {

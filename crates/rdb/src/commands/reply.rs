@@ -1,9 +1,9 @@
-//! Takes replies apart, whether they have the types of RESP2 or of RESP3.
+//! Helpers that destructure replies, whether they use RESP2 or RESP3 types.
 
 use bytes::Bytes;
 use flin_resp::Value;
 
-/// The items of an array; names and values of a map alternate.
+/// Returns the items of an array. A map is flattened into alternating names and values.
 pub fn items(reply: Value) -> Option<Vec<Value>> {
     match reply {
         Value::Array(items) | Value::Set(items) => Some(items),
@@ -14,17 +14,17 @@ pub fn items(reply: Value) -> Option<Vec<Value>> {
     }
 }
 
-/// An array of exactly `N` items.
+/// Returns the items of an array that has exactly `N` items.
 pub fn tuple<const N: usize>(reply: Value) -> Option<[Value; N]> {
     items(reply)?.try_into().ok()
 }
 
-/// An array whose items are all accepted by `item`.
+/// Converts each item of an array with `item`. Returns `None` if any conversion fails.
 pub fn list<T>(reply: Value, item: impl FnMut(Value) -> Option<T>) -> Option<Vec<T>> {
     items(reply)?.into_iter().map(item).collect()
 }
 
-/// A string.
+/// Returns the contents of a string reply.
 pub fn string(reply: Value) -> Option<Bytes> {
     match reply {
         Value::Bulk(string) | Value::Verbatim(string) => Some(string),
@@ -33,18 +33,18 @@ pub fn string(reply: Value) -> Option<Bytes> {
     }
 }
 
-/// An integer that is not negative.
+/// Returns the value of a non-negative integer reply.
 pub fn unsigned(reply: Value) -> Option<u64> {
     if let Value::Integer(number) = reply { number.try_into().ok() } else { None }
 }
 
-/// The value with this name among the [`items`] of a map.
+/// Looks up the value for `name` in the flattened [`items`] of a map.
 pub fn field(map: &[Value], name: &'static str) -> Option<Value> {
     let found = map.as_chunks().0.iter().find(|[found, _]| *found == Value::text(name));
     found.map(|[_, value]| value.clone())
 }
 
-/// The next cursor and the strings of a reply to `SCAN` or one of its relatives.
+/// Returns the next cursor and the strings from a reply to `SCAN` or a related command.
 pub fn scan_page(reply: Value) -> Option<(Bytes, Vec<Bytes>)> {
     let [cursor, strings] = tuple(reply)?;
     Some((string(cursor)?, list(strings, string)?))

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::element::EntryId;
 
-/// The name of a command, and its arguments.
+/// A command name followed by its arguments.
 pub type Request = Vec<Bytes>;
 
 /// Builds a [`Request`] from [`Argument`]s.
@@ -16,9 +16,9 @@ macro_rules! request {
     }};
 }
 
-/// An argument of a command.
+/// A value that can be used as a command argument.
 pub trait Argument {
-    /// Its bytes in a request.
+    /// Returns the bytes that represent this value in a request.
     fn to_argument(&self) -> Bytes;
 }
 

@@ -1,4 +1,4 @@
-//! Turns elements into the requests that create them.
+//! Converts elements into the requests that create them.
 
 use std::mem;
 
@@ -8,9 +8,11 @@ use super::request::Request;
 use crate::element::{Element, Group, StreamState};
 use crate::request;
 
-/// Builds the requests that add elements to a key, which must not exist before the first of them.
+/// Builds the requests that add elements to a key. The key must not exist before the first request
+/// runs.
 ///
-/// A pending entry that was deleted from its stream cannot be created: its `XCLAIM` returns no id.
+/// A pending entry that was deleted from its stream cannot be recreated. Its `XCLAIM` request
+/// returns no id.
 #[derive(Debug, Default)]
 pub struct ValueWriter {
     key: Bytes,
@@ -19,7 +21,7 @@ pub struct ValueWriter {
 }
 
 impl ValueWriter {
-    /// A writer for `key`.
+    /// Creates a writer for `key`.
     pub fn new(key: Bytes) -> Self {
         Self { key, ..Self::default() }
     }
@@ -49,12 +51,12 @@ impl ValueWriter {
         }
     }
 
-    /// The requests for the elements since the last call.
+    /// Returns the requests for the elements that were pushed since the last call.
     pub fn take(&mut self) -> Vec<Request> {
         mem::take(&mut self.requests)
     }
 
-    /// Extends the one request that adds all elements.
+    /// Appends `arguments` to the single request that adds all the elements.
     fn append<const N: usize>(&mut self, command: &'static str, arguments: [Bytes; N]) {
         if self.requests.is_empty() {
             self.requests.push(request![command, self.key]);
@@ -66,7 +68,7 @@ impl ValueWriter {
         let key = &self.key;
         let requests = &mut self.requests;
         if !self.has_entries {
-            // Only a group creates a stream without using up an id.
+            // Creating a consumer group is the only way to create a stream without using up an id.
             requests.push(request!["XGROUP", "CREATE", key, "temporary", "0", "MKSTREAM"]);
             requests.push(request!["XGROUP", "DESTROY", key, "temporary"]);
         }
@@ -81,6 +83,7 @@ impl ValueWriter {
         let mut create = request!["XGROUP", "CREATE", key, group.name, group.last_id];
         create.extend(group.entries_read.iter().flat_map(|count| request!["ENTRIESREAD", count]));
         requests.push(create);
+
         for consumer in &group.consumers {
             requests.push(request!["XGROUP", "CREATECONSUMER", key, group.name, consumer.name]);
             for entry in &consumer.pending {

@@ -1,4 +1,4 @@
-//! Skips a sparse array of Redis 8.8, a type that Flin does not have.
+//! Skips Redis 8.8 sparse arrays, a data type that Flin does not support.
 
 use super::input::Input;
 use crate::element::Event;
@@ -9,7 +9,7 @@ const INTEGER: u64 = 1;
 const DOUBLE: u64 = 2;
 const SHORT_STRING: u64 = 3;
 
-/// Returns the event that names what was skipped.
+/// Skips an array, and returns an event that describes what was skipped.
 pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
     let count = input.length()?;
     let has_insert_position = input.length()? == 1;

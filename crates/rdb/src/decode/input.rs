@@ -1,4 +1,4 @@
-//! Reads lengths and strings, and computes the checksum of all that was read.
+//! Reads lengths and strings, and computes a checksum of everything that was read.
 
 use std::io::Read;
 
@@ -9,12 +9,13 @@ use crate::element::Element;
 use crate::error::Error;
 use crate::format::{CHECKSUM, COMPRESSED_STRING, LENGTH_32, LENGTH_64};
 
-/// The longest string of Redis.
+/// The maximum length of a Redis string.
 const STRING_BYTES_MAX: u64 = 512 << 20;
-/// The most memory that is allocated on the word of a length.
+/// The maximum amount of memory that is allocated based on a declared length, before the data has
+/// arrived.
 const ALLOCATION_BYTES_MAX: usize = 1 << 20;
 
-/// How far back a reference of LZF reaches.
+/// The maximum distance of an LZF back-reference.
 const LZF_WINDOW_BYTES: usize = 8 << 10;
 
 pub(super) type Emit<'a, E> = &'a mut dyn FnMut(Element) -> Result<(), E>;
@@ -23,7 +24,7 @@ pub(super) type EmitPart<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Error>;
 pub(super) struct Input<'a> {
     reader: &'a mut dyn Read,
     checksum: Digest,
-    /// How many bytes all further strings may have together.
+    /// The remaining byte budget for all further strings.
     bytes_left: u64,
 }
 
@@ -66,7 +67,8 @@ impl<'a> Input<'a> {
         })
     }
 
-    /// A string: an integer of 8, 16 or 32 bits, compressed, or plain.
+    /// Reads a string, which is encoded as an 8, 16 or 32-bit integer, as compressed data, or as
+    /// plain bytes.
     pub(super) fn string(&mut self) -> Result<Bytes, Error> {
         match self.byte()? {
             0xC0 => Ok(i8::from_le_bytes(self.array()?).to_string().into()),
@@ -84,7 +86,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Passes on the parts of a string after its mark [`COMPRESSED_STRING`].
+    /// Decompresses the string that follows a [`COMPRESSED_STRING`] marker, and passes it to `emit`
+    /// in parts.
     pub(super) fn decompress(&mut self, emit: EmitPart<'_>) -> Result<(), Error> {
         let compressed = self.length()?;
         let length = self.length()?;
@@ -112,7 +115,8 @@ impl<'a> Input<'a> {
         Ok(length as usize)
     }
 
-    /// Reads the checksum, which is 0 if the server has `rdbchecksum no`.
+    /// Reads and verifies the checksum. A checksum of 0 is accepted, because servers with
+    /// `rdbchecksum no` write that value.
     pub(super) fn verify_checksum(&mut self) -> Result<(), Error> {
         let computed = self.checksum.finalize();
         let stored = u64::from_le_bytes(self.array()?);
@@ -120,7 +124,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Decompresses LZF to `length` bytes, of which it keeps about a megabyte at a time.
+/// Decompresses LZF data to `length` bytes, keeping only about one megabyte in memory at a time.
 fn lzf(mut input: &[u8], length: usize, emit: EmitPart<'_>) -> Result<(), Error> {
     const MALFORMED: Error = Error::Malformed("a compressed string");
     let mut out = Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX));
@@ -135,7 +139,8 @@ fn lzf(mut input: &[u8], length: usize, emit: EmitPart<'_>) -> Result<(), Error>
     if emitted + out.len() == length && input.is_empty() { emit(&out) } else { Err(MALFORMED) }
 }
 
-/// Appends a run of literals, or a reference to earlier output.
+/// Decodes one LZF instruction, which is either a run of literals or a back-reference to earlier
+/// output.
 fn lzf_step(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     let byte = |input: &mut &[u8]| input.try_get_u8().ok().map(usize::from);
     let control = byte(input)?;
@@ -144,10 +149,11 @@ fn lzf_step(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
         7 => 9 + byte(input)?,
         short => 2 + short,
     };
+
     let distance = ((control & 0x1F) << 8 | byte(input)?) + 1;
     let start = out.len().checked_sub(distance)?;
     let end = out.len() + repeated;
-    // A reference may reach into its own output.
+    // A back-reference may overlap its own output.
     while out.len() < end {
         out.extend_from_within(start..out.len().min(start + end - out.len()));
     }

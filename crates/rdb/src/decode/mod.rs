@@ -1,5 +1,5 @@
-//! Reads files and payloads. Their lengths and counts are not trusted: memory grows only with the
-//! data that is really there.
+//! Reads files and payloads. Lengths and counts in the input are not trusted, so memory usage only
+//! grows with the data that is actually present.
 
 mod array;
 mod input;
@@ -19,14 +19,14 @@ use crate::format::{
 use crate::sparse::SparseString;
 use input::Input;
 
-/// Older files end without a checksum.
+/// The first RDB version whose files end with a checksum.
 const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
 
-/// Passes the content of a file to `emit`. It reads nothing beyond the file's end, and reads small
-/// pieces, so `reader` should have a buffer.
+/// Reads a file and passes its contents to `emit`. Nothing is read past the end of the RDB data.
+/// The reads are small, so `reader` should be buffered.
 ///
 /// # Errors
-/// The first error of `emit`, or an [`Error`]. The checksum is verified last.
+/// Returns the first error from `emit`, or an [`Error`]. The checksum is only verified at the end.
 pub fn read_file<E: From<Error>>(
     reader: &mut dyn Read,
     mut emit: impl FnMut(Event) -> Result<(), E>,
@@ -35,6 +35,7 @@ pub fn read_file<E: From<Error>>(
     let version = version(input)?;
     let mut database = 0;
     let mut expiry_ms = None;
+
     loop {
         match input.byte()? {
             opcode::END if version < FIRST_VERSION_WITH_CHECKSUM => return Ok(()),
@@ -51,7 +52,8 @@ pub fn read_file<E: From<Error>>(
             opcode::PROPERTY => emit(Event::Property(input.string()?, input.string()?))?,
             opcode::LIBRARY => emit(Event::Library(input.string()?))?,
             opcode::MODULE_DATA => emit(module::skip(input)?)?,
-            // The file has only some keys of those slots, and they still belong to another shard.
+            // The file contains only some of the keys in the migrating slots, and those slots still
+            // belong to another shard.
             opcode::VALKEY_SLOT_IMPORT if version == VERSION_VALKEY_9 => {
                 return Err(Error::SlotImport.into());
             }
@@ -88,17 +90,18 @@ fn known(version: u16) -> Result<u16, Error> {
     }
 }
 
-/// Refuses the tag of Valkey from Redis, whose release candidates of 7.4 had it for another
-/// encoding.
+/// Rejects Valkey's expiring hash tag in Redis data, because the Redis 7.4 release candidates used
+/// the same tag for a different encoding.
 fn checked(tag: u8, version: u16) -> Result<u8, Error> {
     let is_foreign = tag == tag::VALKEY_EXPIRING_HASH && version != VERSION_VALKEY_9;
     if is_foreign { Err(Error::UnknownType(tag)) } else { Ok(tag) }
 }
 
-/// The elements of a payload of `DUMP`; at least one.
+/// Decodes a `DUMP` payload into its elements. The result is never empty.
 ///
 /// # Errors
-/// [`Error::TooLarge`] if the elements have more than `bytes_max`, and those of damaged data.
+/// Returns [`Error::TooLarge`] if the elements exceed `bytes_max`, and other errors if the data is
+/// corrupted.
 pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Error> {
     let (mut content, version) = verify_payload(payload)?;
     let input = &mut Input::new(&mut content, bytes_max as u64);
@@ -109,17 +112,18 @@ pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Er
         elements.push(element);
         Ok::<_, Error>(())
     })?;
+
     if !content.is_empty() || matches!(elements[..], [] | [Element::ExpiringHash]) {
         return Err(Error::Malformed("the value"));
     }
     Ok(elements)
 }
 
-/// The string in a payload of `DUMP`, of which at most `stored_bytes_max` are no zeros; `None` for
-/// another data type.
+/// Decodes the string in a `DUMP` payload, storing at most `stored_bytes_max` bytes apart from runs
+/// of zeros. Returns `None` if the payload contains a different data type.
 ///
 /// # Errors
-/// As [`read_payload`].
+/// Returns the same errors as [`read_payload`].
 pub fn read_string_payload(
     payload: &[u8],
     stored_bytes_max: usize,
@@ -145,7 +149,8 @@ pub fn read_string_payload(
     if rest.is_empty() { Ok(Some(string)) } else { Err(Error::Malformed("the value")) }
 }
 
-/// Checks version and checksum, and returns what is before them and the version.
+/// Verifies a payload's version and checksum. Returns the content that precedes them, and the
+/// version.
 fn verify_payload(payload: &[u8]) -> Result<(&[u8], u16), Error> {
     let (covered, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
     let (content, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;

@@ -1,4 +1,4 @@
-//! Skips the data of a module, which only that module can interpret.
+//! Skips module data, which only the module that wrote it can interpret.
 
 use super::input::Input;
 use crate::element::Event;
@@ -14,9 +14,9 @@ const FLOAT: u64 = 3;
 const DOUBLE: u64 = 4;
 const STRING: u64 = 5;
 
-/// Returns the event that names what was skipped.
+/// Skips a module's data, and returns an event that describes what was skipped.
 pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
-    // The id has nine characters of 6 bits, and a version.
+    // The id consists of nine 6-bit characters and a version.
     let id = input.length()?;
     let character = |at: u32| char::from(NAME_ALPHABET[(id >> (58 - 6 * at)) as usize & 63]);
     let name: String = (0..9).map(character).collect();
@@ -24,8 +24,9 @@ pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
     Ok(Event::Unsupported(format!("data of the module type {name}")))
 }
 
-/// Skips what modules have attached to the next key: a count of classes, and for each an id of
-/// 4 bytes and its values. Returns the event that names it.
+/// Skips the metadata that modules have attached to the next key. It consists of a class count,
+/// followed by a 4-byte id and the values for each class. Returns an event that describes what was
+/// skipped.
 pub(super) fn skip_key_metadata(input: &mut Input<'_>) -> Result<Event, Error> {
     for _ in 0..input.length()? {
         input.array::<4>()?;

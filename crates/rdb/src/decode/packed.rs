@@ -1,7 +1,8 @@
-//! The compact encodings that keep several strings in one: listpack, ziplist and intset.
+//! Decodes listpacks, ziplists and intsets, the compact encodings that pack several strings into
+//! one.
 //!
-//! Every redundant size and count is checked, so that a misread entry is an error and not another
-//! value.
+//! Every redundant size and count is verified, so that a misread entry causes an error instead of
+//! producing a wrong value.
 
 use std::str::FromStr;
 
@@ -13,10 +14,10 @@ use crate::format::{BackLength, LISTPACK_HEADER_BYTES, PACK_END, UNKNOWN_COUNT, 
 const ZIPLIST_HEADER_BYTES: usize = 10;
 const MALFORMED: Error = Error::Malformed("a listpack, ziplist or intset");
 
-/// The strings that are left. Integers are returned in decimal.
+/// A cursor over the remaining strings. Integers are returned as decimal strings.
 pub(super) struct Packed {
     entries: Bytes,
-    /// Their number, if the header has it.
+    /// The number of remaining entries, if the header specifies a count.
     count: Option<u16>,
     encoding: Encoding,
 }
@@ -37,13 +38,15 @@ impl Packed {
         Self::framed(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist { previous_bytes: 0 })
     }
 
-    /// Both headers begin with the size of the whole, and end with the number of entries.
+    /// Parses a listpack or ziplist header. Both begin with the total size and end with the entry
+    /// count.
     fn framed(bytes: Bytes, header_bytes: usize, encoding: Encoding) -> Result<Self, Error> {
         let Some((&[a, b, c, d, .., low, high], [entries @ .., PACK_END])) =
             bytes.split_at_checked(header_bytes)
         else {
             return Err(MALFORMED);
         };
+
         let count = Some(u16::from_le_bytes([low, high])).filter(|count| *count != UNKNOWN_COUNT);
         let packed = Self { entries: bytes.slice_ref(entries), count, encoding };
         let has_its_size = u32::from_le_bytes([a, b, c, d]) as usize == bytes.len();
@@ -59,6 +62,7 @@ impl Packed {
         if u64::from(width) * u64::from(count) != entries.len() as u64 {
             return Err(MALFORMED);
         }
+
         let width = width as usize;
         let members = entries.chunks(width).map(|mut member| member.get_int_le(width));
         if !members.is_sorted_by(|earlier, later| earlier < later) {
@@ -100,6 +104,8 @@ impl Packed {
             tag @ 0xF1..=0xF4 => self.integer([2, 3, 4, 8][tag - 0xF1])?,
             _ => return None,
         };
+
+        // The back-length must match the entry's size, in either of its encodings.
         let size = before - self.entries.len();
         let is_next = |form: &BackLength| {
             let bytes = form.encode(size);
@@ -112,11 +118,12 @@ impl Packed {
 
     fn ziplist_entry(&mut self, previous_bytes: usize) -> Option<Bytes> {
         let before = self.entries.len();
-        // It begins with the size of the previous entry, in one or five bytes.
+        // An entry begins with the size of the previous entry, in one or five bytes.
         let stated_bytes = match self.byte()? {
             0xFE => self.entries.try_get_u32_le().ok()? as usize,
             short => short,
         };
+
         let entry = match self.byte()? {
             tag @ 0..0x40 => self.take(tag),
             tag @ 0x40..0x80 => self.byte().and_then(|low| self.take((tag & 0x3F) << 8 | low)),
@@ -129,6 +136,7 @@ impl Packed {
             tag @ 0xF1..=0xFD => Some((tag - 0xF1).to_string().into()),
             _ => None,
         };
+
         self.encoding = Encoding::Ziplist { previous_bytes: before - self.entries.len() };
         entry.filter(|_| stated_bytes == previous_bytes)
     }
@@ -141,7 +149,7 @@ impl Packed {
         (length <= self.entries.len()).then(|| self.entries.split_to(length))
     }
 
-    /// A signed little-endian integer of 1 to 8 `bytes`.
+    /// Reads a signed little-endian integer of 1 to 8 `bytes`.
     fn integer(&mut self, bytes: usize) -> Option<Bytes> {
         Some(decimal(self.entries.try_get_uint_le(bytes).ok()?, 8 * bytes))
     }

@@ -1,4 +1,4 @@
-//! Reads a stream: listpacks of entries, its counters, and its consumer groups.
+//! Reads a stream, which consists of listpacks of entries, counters and consumer groups.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use crate::error::Error;
 use crate::format::tag::{STREAM_1, STREAM_3, STREAM_4, STREAM_5};
 use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS};
 
-/// The most fields of an entry; each takes far more memory than input.
+/// The maximum number of fields in an entry. It is limited because a field uses far more memory
+/// than it occupies in the input.
 const FIELDS_MAX: usize = 1 << 19;
 const MALFORMED_STREAM: Error = Error::Malformed("a stream");
 
@@ -32,6 +33,7 @@ pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>
             return Err(MALFORMED_STREAM.into());
         }
     }
+
     emit(Element::StreamState(state(tag, length, input)?))?;
     (0..input.length()?).try_for_each(|_| emit(Element::Group(group(tag, input)?)))?;
     if tag >= STREAM_4 {
@@ -40,7 +42,7 @@ pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>
     Ok(())
 }
 
-/// Skips what `XADD IDMP` remembers: two limits, the recent entries of each producer, and two
+/// Skips the state that `XADD IDMP` keeps: two limits, each producer's recent entries, and two
 /// counters.
 fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
     input.skip_lengths(2)?;
@@ -54,10 +56,10 @@ fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
     input.skip_lengths(2)
 }
 
-/// Entries whose ids and field names are stored relative to those of the first.
+/// A block of entries whose ids and field names are stored relative to the first entry.
 struct Node {
     first_id: EntryId,
-    /// Their number, with the deleted ones.
+    /// The number of entries, including deleted entries.
     entries: u64,
     names: Vec<Bytes>,
     packed: Packed,
@@ -77,7 +79,7 @@ impl Node {
         Ok(Self { first_id: EntryId(u128::from_be_bytes(id)), entries, names, packed })
     }
 
-    /// The next entry, unless it is deleted.
+    /// Reads the next entry. Returns `None` if the entry is marked as deleted.
     fn entry(&mut self) -> Result<Option<(EntryId, Vec<Bytes>)>, Error> {
         let flags: i64 = self.packed.number()?;
         let ms = self.first_id.ms().wrapping_add_signed(self.packed.number()?);
@@ -88,7 +90,8 @@ impl Node {
             let pairs = self.names.iter().flat_map(|name| [Ok(name.clone()), self.packed.string()]);
             pairs.collect::<Result<_, _>>()?
         };
-        // An entry ends with the number of its parts.
+
+        // An entry ends with the number of listpack items that it consists of.
         let parts =
             if flags & ENTRY_SAME_FIELDS == 0 { 4 + fields.len() } else { 3 + self.names.len() };
         if self.packed.number::<usize>()? != parts {
@@ -98,7 +101,7 @@ impl Node {
     }
 }
 
-/// A number of fields, and their strings.
+/// Reads a field count, followed by `per_field` strings for each field.
 fn counted_strings(packed: &mut Packed, per_field: usize) -> Result<Vec<Bytes>, Error> {
     match packed.number()? {
         0 => Err(Error::Malformed("an entry of a stream")),
@@ -107,7 +110,7 @@ fn counted_strings(packed: &mut Packed, per_field: usize) -> Result<Vec<Bytes>, 
     }
 }
 
-/// The counters of a stream that has `length` entries.
+/// Reads the counters of a stream that has `length` entries.
 fn state(tag: u8, length: u64, input: &mut Input<'_>) -> Result<StreamState, Error> {
     if input.length()? != length {
         return Err(MALFORMED_STREAM);
@@ -126,6 +129,8 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
     let last_id = id(input)?;
     let entries_read = if tag == STREAM_1 { u64::MAX } else { input.length()? };
     let entries_read = Some(entries_read).filter(|count| count.cast_signed() >= 0);
+
+    // The group lists all pending entries first, and each consumer then lists the ids that it owns.
     let mut unassigned = BTreeMap::new();
     for _ in 0..input.length()? {
         let id = raw_id(input)?;
@@ -138,6 +143,7 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
         ids.map(|_| unassigned.remove(&raw_id(input)?).ok_or(MALFORMED))
             .collect::<Result<Vec<_>, _>>()
     };
+
     let mut consumers = Vec::new();
     for _ in 0..input.length()? {
         let name = input.string()?;
@@ -147,12 +153,14 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
         }
         consumers.push(Consumer { name, seen_ms, pending: assign(input)? });
     }
-    // What `XNACK` has released belongs to a consumer without a name, as `XPENDING` shows it. Any
-    // other can claim it at once.
+
+    // Entries released by `XNACK` belong to an unnamed consumer, which is how `XPENDING` shows
+    // them. Any other consumer can claim them immediately.
     let released = if tag >= STREAM_5 { assign(input)? } else { Vec::new() };
     if !released.is_empty() {
         consumers.push(Consumer { name: Bytes::new(), seen_ms: 0, pending: released });
     }
+
     let group = Group { name, last_id, entries_read, consumers };
     if unassigned.is_empty() { Ok(group) } else { Err(MALFORMED) }
 }

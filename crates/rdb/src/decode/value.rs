@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::format::parse_number;
 use crate::format::tag::*;
 
-/// The kinds of nodes of a list: one large item, or a listpack.
+/// The kinds of list nodes. A node holds either one large item or a listpack.
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
@@ -61,13 +61,14 @@ fn plain_element(tag: u8, input: &mut Input<'_>) -> Result<Element, Error> {
     }
 }
 
-/// The expiry is stored as 0 for none, else as 1 more than its distance from the earliest.
+/// Reads a hash field with an expiry. The expiry is stored as 0 if there is none, and otherwise as
+/// its offset from the earliest expiry plus 1.
 fn expiring_field(earliest_ms: u64, input: &mut Input<'_>) -> Result<Element, Error> {
     let expiry_ms = input.length()?.checked_sub(1).map(|ms| earliest_ms.saturating_add(ms));
     Ok(Element::Field { name: input.string()?, value: input.string()?, expiry_ms })
 }
 
-/// The expiry follows the value; it is -1 for none.
+/// Reads a Valkey hash field. The expiry follows the value, and is -1 if there is none.
 fn valkey_field(input: &mut Input<'_>) -> Result<Element, Error> {
     let name = input.string()?;
     let value = input.string()?;

@@ -1,5 +1,6 @@
-//! Writes a file. The size of a large value and the version of the file are known only afterwards,
-//! so the writer goes back to fill them in. The checksum is combined from those of the parts.
+//! Writes an RDB file. The size of a large value and the file's version are only known afterwards,
+//! so the writer seeks back to fill them in. The file's checksum is computed by combining the
+//! checksums of its parts.
 
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::mem;
@@ -18,7 +19,8 @@ use crate::format::{
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Writes events as a file. Redis refuses a file in which a key, member or field occurs twice.
+/// Writes events to an RDB file. Redis rejects a file that contains a duplicate key, member or
+/// field.
 #[derive(Debug)]
 pub struct FileWriter<F: Write> {
     file: BufWriter<F>,
@@ -27,21 +29,21 @@ pub struct FileWriter<F: Write> {
     /// The database of the last key that was written.
     database: Option<u64>,
     key: Key,
-    /// Whether the current key is left out.
+    /// Whether the current key is being omitted.
     is_discarded: bool,
     value: ValueEncoder,
-    /// Of all complete records.
+    /// The checksum of all complete records.
     checksum: Digest,
-    /// If a part of the current key is written: where it begins, and the checksum of what follows
-    /// its header.
+    /// Set if the current key has been partially written. Holds the key's file offset and the
+    /// checksum of the data after its header.
     partial: Option<(u64, Digest)>,
 }
 
 impl<F: Write + Seek> FileWriter<F> {
-    /// Begins to write an empty `file`.
+    /// Starts writing to an empty `file`.
     ///
     /// # Errors
-    /// Those of the file, as in all methods.
+    /// Returns any I/O error from the file, as do all other methods.
     pub fn new(file: F, flavor: Flavor) -> io::Result<Self> {
         let mut writer = Self {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
@@ -58,8 +60,8 @@ impl<F: Write + Seek> FileWriter<F> {
         Ok(writer)
     }
 
-    /// Writes the next event, and returns what the current key loses by it. Properties, and keys
-    /// that are empty or unsupported, are left out.
+    /// Writes the next event, and returns any data loss that this causes for the current key.
+    /// Properties, empty keys and unsupported keys are omitted.
     pub fn write(&mut self, event: Event) -> io::Result<Option<Loss>> {
         match event {
             Event::Key(key) => (self.key, self.is_discarded) = (key, false),
@@ -77,7 +79,7 @@ impl<F: Write + Seek> FileWriter<F> {
         Ok(None)
     }
 
-    /// Completes the file, and returns the length to which the caller must truncate it.
+    /// Finishes the file, and returns the length that the caller must truncate it to.
     pub fn finish(mut self) -> io::Result<u64> {
         self.append(&[opcode::END])?;
         let signature = self.signature();
@@ -85,6 +87,8 @@ impl<F: Write + Seek> FileWriter<F> {
         checksum.update(&signature);
         checksum.combine(&self.checksum);
         self.file.write_all(&checksum.finalize().to_le_bytes())?;
+
+        // Rewrite the signature, because the final version was not known at the start.
         let length = self.file.stream_position()?;
         self.file.rewind()?;
         self.file.write_all(&signature)?;
@@ -101,10 +105,12 @@ impl<F: Write + Seek> FileWriter<F> {
                 .map(|string| Loss::AmbiguousString { bytes: string.len() }),
             _ => None,
         };
+
         match loss {
             Some(loss) if loss.is_total() => self.discard_key()?,
             _ => self.value.push(element),
         }
+
         if self.value.body.len() >= BUFFER_BYTES {
             self.write_part()?;
         }
@@ -156,6 +162,7 @@ impl<F: Write + Seek> FileWriter<F> {
         } else {
             self.append(&self.header(put_length))?;
         }
+
         self.database = Some(self.key.database);
         self.version = self.version.max(self.value.version());
         let value = mem::replace(&mut self.value, ValueEncoder::new(self.flavor));

@@ -1,13 +1,13 @@
-//! The servers for which a file can be written, and what they cannot read.
+//! The servers that a file can be written for, and the data that they cannot read.
 
 use crate::format::BackLength;
 
-/// The server that is to load a file. Streams and fields that expire have no encoding that all
-/// read.
+/// The server that will load a file. This matters because streams and expiring fields have no
+/// encoding that all servers can read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Flavor {
-    /// An unknown one. Fields that expire need Redis 7.4 or later, and other servers refuse the
-    /// file.
+    /// An unknown server. If the file contains expiring fields, it requires Redis 7.4 or later, and
+    /// other servers reject it.
     #[default]
     Any,
     /// Redis 7.0 and 7.2.
@@ -20,22 +20,24 @@ pub enum Flavor {
     Valkey9_1,
 }
 
-/// What a file of some [`Flavor`] cannot hold.
+/// Data that a file of a given [`Flavor`] cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The whole stream: a name or value of this length would crash some servers, in either form.
+    /// An entire stream is lost, because a field name or value of this length would crash some
+    /// servers in either encoding.
     AmbiguousString {
-        /// The length.
+        /// The length of the name or value.
         bytes: usize,
     },
-    /// The whole stream: it has an entry without fields, which a topic can have and Redis cannot.
+    /// An entire stream is lost, because it has an entry without fields. Topics allow such entries,
+    /// but Redis does not.
     EmptyEntry,
-    /// The expiry times of the fields of a hash.
+    /// The expiry times of a hash's fields are lost.
     FieldExpiry,
 }
 
 impl Loss {
-    /// Whether nothing of the key is written.
+    /// Returns whether the entire key is omitted.
     pub fn is_total(self) -> bool {
         self != Self::FieldExpiry
     }

@@ -1,5 +1,6 @@
-//! Writes files and payloads, in plain encodings and with the oldest version that has their types:
-//! Redis 5 reads most, streams and functions need 7.0, and fields that expire need 7.4.
+//! Writes files and payloads, using plain encodings and the oldest RDB version that supports their
+//! data types. Redis 5 can read most data, but streams and functions require 7.0, and expiring
+//! fields require 7.4.
 
 mod file;
 mod flavor;

@@ -16,7 +16,7 @@ pub(crate) fn put_length(length: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes a length in a form whose size does not depend on it.
+/// Writes a length in a fixed-size encoding.
 pub(super) fn put_wide_length(length: u64, out: &mut Vec<u8>) {
     out.put_u8(LENGTH_64);
     out.put_u64(length);
@@ -27,7 +27,7 @@ pub(super) fn put_string(string: &[u8], out: &mut Vec<u8>) {
     out.put_slice(string);
 }
 
-/// Ends the payload in `out`.
+/// Appends the version and checksum that terminate the payload in `out`.
 pub(crate) fn put_trailer(version: u16, out: &mut Vec<u8>) {
     out.put_u16_le(version);
     out.put_u64_le(crc_fast::checksum(CHECKSUM, out));
@@ -36,7 +36,8 @@ pub(crate) fn put_trailer(version: u16, out: &mut Vec<u8>) {
 pub(super) struct Listpack {
     back_length: BackLength,
     entries: Vec<u8>,
-    /// The highest value means that readers have to count.
+    /// The number of entries. The maximum value means that readers have to count the entries
+    /// themselves.
     count: u16,
 }
 
@@ -45,8 +46,9 @@ impl Listpack {
         Self { back_length, entries: Vec::new(), count: 0 }
     }
 
-    /// Whether the entry for `string` depends on the form of the back-length. Strings of these
-    /// lengths have only one header, so no encoding avoids that.
+    /// Returns whether the entry for `string` depends on the back-length encoding. Strings of these
+    /// lengths have only one possible header, so the ambiguity cannot be avoided by encoding them
+    /// differently.
     pub(super) fn is_ambiguous(string: &[u8]) -> bool {
         const LONG_HEADER_BYTES: usize = 5;
         BackLength::is_ambiguous(LONG_HEADER_BYTES + string.len())
@@ -76,7 +78,7 @@ impl Listpack {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Writes it as a string.
+    /// Writes the listpack as a string.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         let bytes = LISTPACK_HEADER_BYTES + self.entries.len() + 1;
         put_length(bytes as u64, out);

@@ -1,4 +1,4 @@
-//! Writes a stream as Redis 7.0 does.
+//! Writes a stream in the Redis 7.0 format.
 
 use bytes::{BufMut, Bytes};
 
@@ -7,14 +7,14 @@ use super::output::{Listpack, put_length, put_string};
 use crate::element::{EntryId, Group, StreamState};
 use crate::format::ENTRY_SAME_FIELDS;
 
-// The defaults of Redis.
+// These limits match the Redis defaults.
 const NODE_ENTRIES_MAX: usize = 100;
 const NODE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct StreamEncoder {
     flavor: Flavor,
-    /// The entries that are not written yet, and their size.
+    /// The entries that have not been written yet. `node_bytes` is their total size.
     node: Vec<(EntryId, Vec<Bytes>)>,
     node_bytes: usize,
     nodes: u64,
@@ -39,7 +39,8 @@ impl StreamEncoder {
         }
     }
 
-    /// Writes the rest, and returns the number of nodes, which belongs before everything.
+    /// Writes the rest of the stream. Returns the number of nodes, which the caller must write
+    /// before everything else.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> u64 {
         self.put_node(out);
         put_length(self.length, out);
@@ -56,6 +57,7 @@ impl StreamEncoder {
         let Some((first_id, first_fields)) = self.node.first() else { return };
         let names = first_fields.iter().step_by(2);
         let mut pack = Listpack::new(self.flavor.back_length());
+
         let deleted = 0;
         let terminator = 0;
         pack.integer(self.node.len() as i64);
@@ -63,13 +65,14 @@ impl StreamEncoder {
         pack.integer(names.len() as i64);
         names.clone().for_each(|name| pack.string(name));
         pack.integer(terminator);
+
         for (id, fields) in &self.node {
             let is_same = fields.iter().step_by(2).eq(names.clone());
             let count = fields.len() as i64 / 2;
             pack.integer(if is_same { ENTRY_SAME_FIELDS } else { 0 });
             pack.integer(id.ms().wrapping_sub(first_id.ms()).cast_signed());
             pack.integer(id.sequence().wrapping_sub(first_id.sequence()).cast_signed());
-            // An entry ends with the number of its parts.
+            // An entry ends with the number of listpack items that it consists of.
             if is_same {
                 fields.iter().skip(1).step_by(2).for_each(|value| pack.string(value));
                 pack.integer(3 + count);
@@ -79,6 +82,7 @@ impl StreamEncoder {
                 pack.integer(4 + 2 * count);
             }
         }
+
         put_string(&first_id.0.to_be_bytes(), out);
         pack.put(out);
         self.nodes += 1;
@@ -91,6 +95,7 @@ fn put_group(group: &Group, out: &mut Vec<u8>) {
     put_string(&group.name, out);
     put_id(group.last_id, out);
     put_length(group.entries_read.unwrap_or(u64::MAX), out);
+
     let pending = group.consumers.iter().flat_map(|consumer| &consumer.pending);
     put_length(pending.clone().count() as u64, out);
     for entry in pending {
@@ -98,6 +103,7 @@ fn put_group(group: &Group, out: &mut Vec<u8>) {
         out.put_u64_le(entry.delivered_ms);
         put_length(entry.deliveries, out);
     }
+
     put_length(group.consumers.len() as u64, out);
     for consumer in &group.consumers {
         put_string(&consumer.name, out);

@@ -8,12 +8,12 @@ use super::stream::StreamEncoder;
 use crate::element::Element;
 use crate::format::{VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, tag};
 
-/// Encodes the elements of one value; by default as Redis 7.4 does.
+/// Encodes the elements of one value. The default encoder uses the Redis 7.4 format.
 #[derive(Debug, Default)]
 pub struct ValueEncoder {
     flavor: Flavor,
     pub(super) tag: u8,
-    /// What follows the header.
+    /// The encoded data that follows the header.
     pub(super) body: Vec<u8>,
     count: u64,
     stream: StreamEncoder,
@@ -29,11 +29,12 @@ impl ValueEncoder {
         if !matches!(self.tag, tag::EXPIRING_HASH | tag::VALKEY_EXPIRING_HASH) {
             self.tag = tag_of(&element, self.flavor);
         }
+
         let out = &mut self.body;
         match element {
             Element::ExpiringHash => return,
-            Element::String(one) | Element::Item(one) | Element::Member(one) => {
-                put_string(&one, out)
+            Element::String(data) | Element::Item(data) | Element::Member(data) => {
+                put_string(&data, out)
             }
             Element::Scored(member, score) => {
                 put_string(&member, out);
@@ -56,7 +57,7 @@ impl ValueEncoder {
         self.count += 1;
     }
 
-    /// The payload for `RESTORE`; `None` for a value without elements.
+    /// Returns the `RESTORE` payload, or `None` if the value has no elements.
     pub fn into_payload(mut self) -> Option<Bytes> {
         if self.is_empty() {
             return None;
@@ -73,7 +74,7 @@ impl ValueEncoder {
         self.count == 0
     }
 
-    /// Completes body and header.
+    /// Finishes the body and computes the count for the header.
     pub(super) fn finish(&mut self) {
         if self.tag == tag::STREAM_2 {
             self.count = self.stream.finish(&mut self.body);
@@ -82,7 +83,8 @@ impl ValueEncoder {
 
     pub(super) fn put_header(&self, put_count: fn(u64, &mut Vec<u8>), out: &mut Vec<u8>) {
         if self.tag == tag::EXPIRING_HASH {
-            // Expiries count from 1 at this time, so that they are stored as they are.
+            // Expiries are stored as their offset from this base time plus 1, so a base of 1 lets
+            // them be stored unchanged.
             out.put_u64_le(1);
         }
         if self.tag != tag::STRING {

@@ -2,7 +2,7 @@ use flin_rdb::{Element, EntryId, Event, Flavor, Loss, StreamState};
 
 use crate::{key, read, write_for};
 
-/// A stream whose first entry has a value of this length before another field.
+/// Returns a stream whose first entry has a value of the given length, followed by another field.
 fn stream(value_bytes: usize) -> Vec<Event> {
     let fields = ["body".into(), vec![b'x'; value_bytes].into(), "paid".into(), "y".into()];
     let state = StreamState { last_id: EntryId(2), entries_added: 2, ..StreamState::default() };

@@ -1,5 +1,6 @@
-//! Files that releases of Redis and Valkey saved after `files/commands.txt`, intact and damaged.
-//! The tests of `flin-node` check that Redis loads what this crate writes.
+//! Tests with intact and corrupted copies of files that Redis and Valkey releases saved after
+//! running `files/commands.txt`. The `flin-node` tests check that Redis can load what this crate
+//! writes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -60,7 +61,7 @@ fn write_for(flavor: Flavor, events: Vec<Event>) -> (Vec<u8>, Vec<Loss>) {
     (file, losses)
 }
 
-/// The commands that create the content of a file, sorted.
+/// Returns the commands that would recreate a file's contents, in sorted order.
 fn commands(file: &[u8]) -> Vec<String> {
     let mut key = Key::default();
     let mut writer = ValueWriter::default();
@@ -95,7 +96,7 @@ fn files_of_each_release_have_what_was_written() {
         (REDIS_8_8, vec![counters, packed, plain]),
         (VALKEY_9_1, vec![counters, packed, plain]),
     ] {
-        // Redis stores fields that expire first.
+        // Redis stores expiring fields first.
         let fields = if [REDIS_7_4, REDIS_8_8].contains(&file) { "g v f 1" } else { "f 1 g v" };
         let common = IN_ALL_FILES.replace("f 1 g v", fields);
         let mut expected: Vec<_> = common.lines().chain(more).collect();
@@ -158,7 +159,8 @@ fn every_truncation_and_every_flipped_bit_is_an_error() {
             for bit in 0..8 {
                 let mut damaged = file.to_vec();
                 damaged[at] ^= 1 << bit;
-                // A version may change to one without checksums, and then the data is intact.
+                // A flipped bit may change the version to one without checksums, in which case the
+                // data is still intact.
                 assert!(
                     !read(&damaged).is_ok_and(|events| events != read(file).unwrap()),
                     "{at} {bit}"
@@ -210,9 +212,11 @@ fn malformed_payload_is_refused_despite_its_checksum() {
         let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Redis, &checked);
         read_payload(&[&checked[..], &checksum.to_le_bytes()].concat(), 100)
     };
+
     assert_eq!(decode(b"\x00\x01a").unwrap(), [Element::String("a".into())]);
     decode(b"\x14\x09\x09\x00\x00\x00\x01\x00\x05\x01\xff").unwrap();
     decode(b"\x0a\x0d\x0d\0\0\0\x0a\0\0\0\x01\0\x00\xf2\xff").unwrap();
+
     for (mistake, content) in [
         ("missing elements", &b"\x01\x80\xff\xff\xff\xff"[..]),
         ("a type of Valkey from Redis", b"\x16\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff"),

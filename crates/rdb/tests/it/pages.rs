@@ -2,7 +2,7 @@ use flin_rdb::Element;
 use flin_rdb::commands::{Request, ValueReader, ValueSource};
 use flin_resp::Value;
 
-/// A list of ten numbers, which loses its first after each read.
+/// A list of numbers that loses its first item after each read.
 struct ShrinkingList(std::ops::Range<usize>);
 
 impl ValueSource for ShrinkingList {

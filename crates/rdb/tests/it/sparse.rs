@@ -1,4 +1,4 @@
-//! Long strings without their zeros.
+//! Tests of long strings that are stored without their zeros.
 
 use flin_rdb::{Element, Error, SparseString, read_payload, read_string_payload};
 

@@ -1,12 +1,12 @@
-//! Leader stickiness: a replica that has answered a leader votes for nobody else until an election
-//! timeout has passed (Ongaro's thesis, 4.2.3 and 6.4.1).
+//! Leader stickiness: a replica that has responded to a leader does not vote for any other replica
+//! until an election timeout has passed (Ongaro's thesis, 4.2.3 and 6.4.1).
 //!
-//! A leader lease rests on it. If a majority has answered the leader, no other leader can be
-//! elected before an election timeout has passed on the fastest of their clocks, so until then it
-//! may answer reads alone ([`Replica::may_lease`]).
+//! Leader leases depend on this rule. Once a majority has responded to the leader, no other leader
+//! can be elected until an election timeout has passed on the fastest of their clocks. Until then,
+//! the leader may answer reads locally ([`Replica::may_lease`]).
 //!
-//! raft-rs has such a rule too, but forgets the last contact when a message of a later term comes,
-//! and at a restart. So the replica keeps track of it itself.
+//! raft-rs has a similar rule, but it forgets the last contact when it restarts or receives a
+//! message with a later term. The replica therefore tracks the contact itself.
 
 use flin_storage::ids::Term;
 use flin_storage::log::INITIAL_TERM;
@@ -15,17 +15,19 @@ use raft::eraftpb::{self, MessageType};
 
 use super::Replica;
 
-/// Until when this replica may vote for nobody, and whether its own leadership allows a lease.
+/// Tracks how long this replica must withhold its vote, and whether its own leadership allows a
+/// lease.
 pub(super) struct LeaderStickiness {
-    /// The tick, counted from the start, before which this replica votes for nobody.
+    /// The tick, counted from startup, before which this replica does not vote.
     until: u64,
-    /// The last term in which this replica began to transfer its leadership. The new leader's
-    /// election ignores stickiness, and may still take place after the transfer has timed out.
+    /// The last term in which this replica started a leadership transfer. The new leader's election
+    /// ignores stickiness, and can still take place after the transfer has timed out.
     transferred_in: Term,
 }
 
 impl LeaderStickiness {
-    /// At a restart: the replica may have answered a leader of `term` just before it stopped.
+    /// Returns the state after a restart, assuming that the replica may have responded to a leader
+    /// of `term` just before it stopped.
     pub fn after_start(term: Term, election_ticks: u32) -> Self {
         let until = if term > INITIAL_TERM { u64::from(election_ticks) } else { 0 };
         LeaderStickiness { until, transferred_in: Term(0) }
@@ -37,13 +39,14 @@ impl LeaderStickiness {
 }
 
 impl Replica {
-    /// Whether a read index, once it is answered, gives this leader a lease: no other replica leads
-    /// for less than `election_ticks`, on any member's clock, after the read index was *requested*.
+    /// Returns whether a confirmed read index would give this leader a lease. The lease guarantees
+    /// that no other replica can become leader until `election_ticks` have passed, on some member's
+    /// clock, since the read index was *requested*.
     ///
-    /// False while the leader has not applied an entry of its term, after it has begun to transfer
-    /// the leadership, and while the last configuration change is not settled. A read index that
-    /// was requested before a configuration change was applied gives no lease either; the caller
-    /// has to check that.
+    /// Returns false until the leader has applied an entry from its own term, after it has started
+    /// a leadership transfer, and while the last configuration change has not settled. A read index
+    /// that was requested before a configuration change was applied does not give a lease either,
+    /// which the caller has to check.
     pub fn may_lease(&self) -> bool {
         let log = &self.raft.raft.raft_log;
         let term = self.raft.raft.term;
@@ -54,7 +57,7 @@ impl Replica {
             && self.configuration_settled()
     }
 
-    /// Records that this replica is about to answer a leader.
+    /// Records that this replica is about to respond to a leader.
     pub(super) fn record_leader_contact(&mut self, message: &eraftpb::Message) {
         let leads = matches!(
             message.msg_type(),
@@ -65,12 +68,13 @@ impl Replica {
         }
     }
 
-    /// Whether this replica has to vote for nobody now, because a leader may have a lease.
+    /// Returns whether this replica must currently withhold its vote because a leader may hold a
+    /// lease.
     pub(super) fn has_live_leader(&self) -> bool {
         self.ticks < self.leader_stickiness.until
     }
 
-    /// Whether a message requests a vote that could end a leader's lease early.
+    /// Returns whether `message` requests a vote that could end a leader's lease early.
     pub(super) fn is_premature_vote_request(&self, message: &eraftpb::Message) -> bool {
         let is_vote_request = matches!(
             message.msg_type(),

@@ -1,19 +1,20 @@
-//! Configuration changes, one at a time.
+//! Applies configuration changes one at a time.
 //!
-//! Two configurations that differ by one change share a voter in any two majorities, so they cannot
-//! elect two leaders of one term. Configurations that differ by two changes need not. That matters
-//! because raft-rs uses a new configuration from when the entry is *applied*, not from when it is
-//! appended: a replica that was down, or lost in a crash what it knew as committed, may be two
-//! changes behind, and be elected by a majority of the old voters beside a leader of the new ones
-//! (etcd issue 11284).
+//! If two configurations differ by one change, any two of their majorities share a voter, so they
+//! cannot elect two leaders in the same term. This does not hold for configurations that differ by
+//! two changes. That matters because raft-rs switches to a new configuration when the entry is
+//! *applied*, not when it is appended. A replica that was down, or that forgot its commit index in
+//! a crash, can be two changes behind. A majority of the old voters could then elect it alongside a
+//! leader elected by the new voters (etcd issue 11284).
 //!
-//! These rules prevent it:
-//! - A replica does not campaign while it knows a change as committed that is not applied (raft-rs
-//!   does that).
-//! - It does not forget what it knows. The commit index of a change is persisted before any message
-//!   that tells it, and a change is written in one record with the commit index of those before it.
-//! - The next change is proposed only when majorities of the old and of the new voters have durably
-//!   recorded the last one as committed ([`crate::Status::configuration_settled`]).
+//! These rules prevent that:
+//! - A replica does not campaign while it knows of a committed change that it has not applied.
+//!   raft-rs enforces this rule.
+//! - A replica never forgets that a change is committed. The change's commit index is persisted
+//!   before any message announces it, and each change is written in the same record as the commit
+//!   index of the changes before it.
+//! - The next change is proposed only once majorities of both the old and the new voters have
+//!   durably recorded the previous change as committed ([`crate::Status::configuration_settled`]).
 
 use std::collections::BTreeSet;
 
@@ -27,12 +28,12 @@ use crate::convert;
 use crate::error::ProposeError;
 
 impl Replica {
-    /// Proposes a configuration change, and returns the index of its entry, as [`Replica::propose`]
-    /// does.
+    /// Proposes a configuration change and returns the index of its entry, like
+    /// [`Replica::propose`].
     ///
     /// # Errors
-    /// [`ProposeError`]; then it is certainly not in the log.
-    /// [`ProposeError::ConfigurationPending`] while the last change is not settled.
+    /// Returns a [`ProposeError`], in which case the change is definitely not in the log. The error
+    /// is [`ProposeError::ConfigurationPending`] while the previous change has not settled.
     pub fn propose_configuration(
         &mut self,
         change: &ConfigurationChange,
@@ -47,46 +48,51 @@ impl Replica {
             return Err(ProposeError::ConfigurationPending);
         }
         self.configuration().after(change)?;
+
         let raft_change = conf_change::to_raft(change);
         self.raft.propose_conf_change(Vec::new(), raft_change).map_err(|_| ProposeError::Busy)?;
         self.reset_election_timeout();
-        // raft-rs silently replaces a change that it does not allow by an empty entry.
+
+        // raft-rs silently replaces a disallowed change with an empty entry.
         let index = self.raft.raft.raft_log.last_index();
         assert_eq!(self.raft.raft.pending_conf_index, index, "raft allows what was checked before");
         self.conf_changes.add(LogIndex(index));
         Ok(LogIndex(index))
     }
 
-    /// Reports that the configuration change at `index` is applied, with everything before it, and
-    /// has led to `next`. That is the result of [`Configuration::after`], or the unchanged
+    /// Reports that the configuration change at `index` and all earlier entries have been applied,
+    /// resulting in `next`. `next` is the result of [`Configuration::after`], or the unchanged
     /// configuration if the change was not possible.
     ///
-    /// Has to be called for each committed entry of kind
-    /// [`flin_storage::log::EntryKind::Configuration`], in order, and before [`Replica::applied`]
-    /// with its index. Entries that a snapshot has replaced meanwhile are ignored.
+    /// This must be called in order for each committed
+    /// [`flin_storage::log::EntryKind::Configuration`] entry, before [`Replica::applied`] is called
+    /// with that entry's index. Entries that a snapshot has replaced in the meantime are ignored.
     ///
     /// # Panics
-    /// When the entry was not returned yet, an earlier change was not reported, or the entry does
-    /// not lead to `next`.
+    /// Panics if the entry has not been returned to the caller yet, an earlier change was not
+    /// reported, or the entry does not result in `next`.
     pub fn apply_configuration(&mut self, index: LogIndex, next: &Configuration) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
         self.assert_advanced();
         if self.stopped() || !self.unapplied.contains_key(&index) {
             return;
         }
+
         let (first, _) = self.unapplied.first_key_value().expect("it contains `index`");
         assert_eq!(*first, index, "an earlier change was not reported");
         assert_eq!(self.configuration_at(index), *next, "what the change at {index} leads to");
         self.apply_change(index, next);
     }
 
-    /// Whether the next change may be proposed, see [`crate::Status::configuration_settled`].
+    /// Returns whether the next change may be proposed. See
+    /// [`crate::Status::configuration_settled`].
     pub(super) fn configuration_settled(&self) -> bool {
         let raft = &self.raft.raft;
         let Some(last) = self.conf_changes.last_if_all_persisted() else { return false };
         if !self.leading() || !raft.commit_to_current_term() || raft.has_pending_conf() {
             return false;
         }
+
         let knows = |replica: &ReplicaId| {
             let peer = || raft.prs().get(replica.0).map(|progress| progress.committed_index);
             *replica == self.options.replica || peer() >= Some(last.0)
@@ -94,6 +100,7 @@ impl Replica {
         let majority_of = |voters: &BTreeSet<ReplicaId>| {
             voters.iter().filter(|voter| knows(voter)).count() * 2 > voters.len()
         };
+
         let configuration = self.configuration();
         let outgoing = &configuration.voters_outgoing;
         last.0 <= raft.raft_log.applied
@@ -101,14 +108,14 @@ impl Replica {
             && (outgoing.is_empty() || majority_of(outgoing))
     }
 
-    /// Whether a configuration change or a required index is committed, and that is not persisted
-    /// here yet.
+    /// Returns whether a configuration change or a required index has been committed, but this
+    /// replica has not persisted that commit index yet.
     pub(super) fn must_persist_commit(&self) -> bool {
         self.persisted.commit < self.required_commit
             || self.conf_changes.has_unpersisted_commit(LogIndex(self.raft.raft.raft_log.committed))
     }
 
-    /// Applies the changes up to `index`, which were compacted before the caller reported them.
+    /// Applies the changes up to `index` that were compacted before the caller reported them.
     pub(super) fn apply_compacted_changes(&mut self, index: LogIndex) {
         while let Some((&first, _)) = self.unapplied.first_key_value()
             && first <= index
@@ -118,13 +125,13 @@ impl Replica {
         }
     }
 
-    /// Has to follow every change of the configuration.
+    /// Updates `newest_replica`. This must be called after every configuration change.
     pub(super) fn update_newest_replica(&mut self) {
         let newest_replica = self.configuration().nodes.last_key_value().map(|(id, _)| *id);
         self.newest_replica = self.newest_replica.max(newest_replica.unwrap_or(ReplicaId(0)));
     }
 
-    /// What the first unapplied change leads to, which is at `index`.
+    /// Returns the configuration that results from the first unapplied change, which is at `index`.
     fn configuration_at(&self, index: LogIndex) -> Configuration {
         let change = self.change_at(index);
         self.configuration().after(&change).unwrap_or_else(|_| self.configuration().clone())
@@ -139,15 +146,18 @@ impl Replica {
         let change = self.change_at(index);
         self.unapplied.remove(&index);
         if self.raft.snap().is_some() {
-            // Raft already uses the configuration of a later snapshot, which the next round
-            // installs.
+            // Raft is already using the configuration from a later snapshot, which the next round
+            // will install.
             return;
         }
+
         let changed = self.configuration() != next;
-        // Raft may need a snapshot at once, and that has to include this change.
+        // Update the storage first, because Raft may immediately need a snapshot that includes this
+        // change.
         let storage = self.raft.mut_store();
         storage.applied = index;
         storage.configuration = next.clone();
+
         if changed {
             let state = self
                 .raft
@@ -158,13 +168,15 @@ impl Replica {
             self.last_contact.retain(|replica, _| next.nodes.contains_key(replica));
             self.step_down_if_removed();
         }
+
         self.raft.advance_apply_to(index.0);
         self.reset_election_timeout();
     }
 
-    /// raft-rs requires that a leader is a voter, and that voters do not change during an election.
-    /// A replica may be elected while its own removal is in the log and not known as committed; it
-    /// steps down here.
+    /// Steps down if this replica is a candidate, or is a leader that is not a voter any more.
+    /// raft-rs requires the leader to be a voter, and the voters not to change during an election.
+    /// A replica can be elected while its own removal is in the log but not yet known to be
+    /// committed.
     fn step_down_if_removed(&mut self) {
         let raft = &mut self.raft.raft;
         let may_stay = match raft.state {

@@ -1,4 +1,4 @@
-//! What a replica tells about itself and its peers.
+//! Getters for the state of a replica and its peers.
 
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::membership::Configuration;
@@ -9,47 +9,47 @@ use crate::options::CAUGHT_UP_LAG_MAX;
 use crate::status::{PeerProgress, Role, Status};
 
 impl Replica {
-    /// The group.
+    /// Returns the replica's group.
     pub fn group(&self) -> GroupId {
         self.options.group
     }
 
-    /// The leader, if this replica knows one.
+    /// Returns the leader, if this replica knows one.
     pub fn leader(&self) -> Option<ReplicaId> {
         replica_id(self.raft.raft.leader_id)
     }
 
-    /// The current term.
+    /// Returns the current term.
     pub fn term(&self) -> Term {
         Term(self.raft.raft.term)
     }
 
-    /// Whether this replica leads, as far as it knows.
+    /// Returns whether this replica believes that it is the leader.
     pub fn leading(&self) -> bool {
         self.raft.raft.state == StateRole::Leader
     }
 
-    /// Whether this replica leads, and does not transfer the leadership.
+    /// Returns whether this replica is the leader and is not transferring its leadership.
     pub fn takes_proposals(&self) -> bool {
         self.leading() && self.raft.raft.lead_transferee.is_none()
     }
 
-    /// The index of the last entry of its log.
+    /// Returns the index of the last entry in the log.
     pub fn last_index(&self) -> LogIndex {
         LogIndex(self.raft.raft.raft_log.last_index())
     }
 
-    /// The last entry that it knows to be committed.
+    /// Returns the index of the last entry that this replica knows to be committed.
     pub fn commit_index(&self) -> LogIndex {
         LogIndex(self.raft.raft.raft_log.committed)
     }
 
-    /// The configuration as of the last applied entry.
+    /// Returns the configuration as of the last applied entry.
     pub fn configuration(&self) -> &Configuration {
         &self.raft.store().configuration
     }
 
-    /// The raft status now.
+    /// Returns the current Raft status.
     pub fn status(&self) -> Status {
         let raft = &self.raft.raft;
         Status {
@@ -68,20 +68,22 @@ impl Replica {
     fn peers(&self) -> Vec<PeerProgress> {
         let raft = &self.raft.raft;
         let timeout = u64::from(self.options.election_ticks);
+
         let mut peers = Vec::new();
         for (id, progress) in raft.prs().iter().filter(|(id, _)| **id != self.options.replica.0) {
             let replica = ReplicaId(*id);
             let last_contact = self.last_contact.get(&replica);
             let in_snapshot = progress.state == raft::ProgressState::Snapshot;
             let is_close = progress.matched + CAUGHT_UP_LAG_MAX >= raft.raft_log.committed;
-            // After a lost message raft probes a peer until the next append. An idle group may
-            // append nothing for hours, so a probed peer counts as caught up if it has the whole
+            // After a lost message, Raft probes a peer until the next append. An idle group may not
+            // append anything for hours, so a probed peer counts as caught up if it has the whole
             // log.
             let caught_up = match progress.state {
                 raft::ProgressState::Replicate => is_close,
                 raft::ProgressState::Probe => progress.matched == raft.raft_log.last_index(),
                 raft::ProgressState::Snapshot => false,
             };
+
             peers.push(PeerProgress {
                 replica,
                 voter: raft.prs().conf().voters().contains(*id),
@@ -91,6 +93,7 @@ impl Replica {
                 in_snapshot,
             });
         }
+
         peers.sort_by_key(|peer| peer.replica);
         peers
     }

@@ -1,15 +1,16 @@
-//! The contexts of read index requests.
+//! Encodes the contexts of read index requests.
 //!
-//! raft-rs identifies waiting requests by their context alone, whichever replica they come from,
-//! and drops a second one with the same context. That one would get the index of the first, which
-//! may be too old. So a context contains the replica and its incarnation, and ascends within that.
+//! raft-rs identifies pending requests by their context alone, regardless of which replica they
+//! come from, and drops a second request with the same context. The second request would then get
+//! the index of the first, which may be too old. A context therefore contains the replica and its
+//! incarnation, followed by a number that increases within that incarnation.
 //!
 //! ```text
 //! 0   8 bytes  the incarnation, derived from the seed
 //! 8   8 bytes  the replica
 //! 16  8 bytes  the caller's context
 //! ```
-//! All big-endian.
+//! All fields are big-endian.
 
 use flin_storage::ids::{LogIndex, ReplicaId};
 
@@ -19,7 +20,7 @@ use crate::timeout::mix;
 
 const PREFIX_BYTES: usize = 16;
 
-/// Encodes the contexts of this incarnation, and recognizes them in answers.
+/// Encodes the contexts of this incarnation and recognizes them in responses.
 pub(super) struct ReadContexts {
     prefix: [u8; PREFIX_BYTES],
     last: Option<u64>,
@@ -33,7 +34,7 @@ impl ReadContexts {
         ReadContexts { prefix, last: None }
     }
 
-    /// The context for raft that stands for the caller's `context`.
+    /// Returns the Raft context that represents the caller's `context`.
     pub fn encode(&mut self, context: u64) -> Result<Vec<u8>, ReadIndexError> {
         if self.last.is_some_and(|last| context <= last) {
             return Err(ReadIndexError::ContextReused);
@@ -42,7 +43,8 @@ impl ReadContexts {
         Ok([&self.prefix[..], &context.to_be_bytes()].concat())
     }
 
-    /// The answer to a request of this incarnation; `None` if it is for another one.
+    /// Decodes the response to a request from this incarnation. Returns `None` if the request came
+    /// from another incarnation.
     pub fn decode(&self, state: raft::ReadState) -> Option<ReadState> {
         let own = state.request_ctx.strip_prefix(&self.prefix)?;
         let context = u64::from_be_bytes(own.try_into().ok()?);

@@ -1,4 +1,4 @@
-//! The ready loop: what the replica has for its caller to persist, send and apply, and what the
+//! The ready loop, in which the replica hands its caller work to persist, send and apply, and the
 //! caller reports back.
 
 use flin_mutant::{Bug, is_active};
@@ -16,22 +16,23 @@ use crate::ready::{Advanced, Ready, RoleChange};
 use crate::status::Role;
 
 impl Replica {
-    /// Whether [`Replica::ready`] would return something to do, or an error.
+    /// Returns whether [`Replica::ready`] would return work or an error.
     pub fn has_ready(&self) -> bool {
         self.stopped() || self.raft.has_ready() || self.must_persist_commit()
     }
 
-    /// While `is_throttled`, a page of committed entries has only one. Raft cannot leave them out
-    /// altogether.
+    /// Limits each page of committed entries to a single entry while `is_throttled` is true. Raft
+    /// cannot withhold committed entries altogether.
     pub fn throttle_committed(&mut self, is_throttled: bool) {
         let bytes = if is_throttled { 0 } else { self.options.committed_page_bytes_max };
         self.raft.raft.set_max_committed_size_per_ready(bytes);
     }
 
-    /// What there is to do, if anything. Has to be followed by [`Replica::advance`].
+    /// Returns the pending work, if there is any. It must be followed by a call to
+    /// [`Replica::advance`].
     ///
     /// # Errors
-    /// [`Error::Log`] when the log could not be read. Every later call fails in the same way.
+    /// Returns [`Error::Log`] if the log could not be read. All later calls fail in the same way.
     pub fn ready(&mut self) -> Result<Option<Ready>, Error> {
         self.begin_call();
         self.check_log()?;
@@ -43,23 +44,27 @@ impl Replica {
 
         let snapshot = self.take_snapshot(&ready);
         self.track_conf_changes(&ready, snapshot.as_ref());
+
         let must_persist_commit = self.must_persist_commit();
         let must_sync = ready.must_sync() || must_persist_commit;
+
         let delayed_messages = std::mem::take(&mut self.delayed_messages);
-        // Whether even the messages that raft wants to send at once have to wait for the sync.
+        // In these cases, even the messages that Raft wants to send immediately have to wait for
+        // the sync.
         let all_wait =
             self.has_unpersisted_vote() || must_persist_commit || !delayed_messages.is_empty();
         let edits = if must_sync { self.edits(&mut ready, snapshot.as_ref()) } else { Vec::new() };
         let immediate = join(delayed_messages, self.encode(ready.take_messages()));
         let after_sync = self.encode(ready.take_persisted_messages());
         let (messages, messages_after_sync) = match (must_sync, all_wait) {
-            // There is nothing to persist, and everything earlier is durable since the last
+            // There is nothing to persist, and all earlier writes have been durable since the last
             // advance.
             (false, _) => (join(immediate, after_sync), Vec::new()),
             _ if is_active(Bug::SendBeforeSync) => (join(immediate, after_sync), Vec::new()),
             (true, true) => (Vec::new(), join(immediate, after_sync)),
             (true, false) => (immediate, after_sync),
         };
+
         let role_changed = ready.ss().map(|soft| RoleChange {
             role: Role::from(soft.raft_state),
             term: Term(self.raft.raft.term),
@@ -81,18 +86,21 @@ impl Replica {
         Ok(Some(handed_out))
     }
 
-    /// Reports that everything up to ready `number` is durable, and its snapshot installed.
+    /// Reports that everything up to ready `number` is durable and that its snapshot has been
+    /// installed.
     ///
     /// # Errors
-    /// [`Error::Log`] as for [`Replica::ready`].
+    /// Returns [`Error::Log`] in the same cases as [`Replica::ready`].
     ///
     /// # Panics
-    /// When `number` is not that of the last [`Replica::ready`].
+    /// Panics if `number` does not belong to the last [`Replica::ready`].
     pub fn advance(&mut self, number: u64) -> Result<Advanced, Error> {
         let pending = self.pending.take().expect("advance follows ready");
         assert_eq!(pending.ready.number(), number, "another ready was handed out");
+
         let mut light = self.raft.advance_append(pending.ready);
         self.conf_changes.set_persisted_commit(self.persisted.commit);
+
         if let Some(head) = pending.snapshot {
             self.raft.advance_apply_to(head.index.0);
             let storage = self.raft.mut_store();
@@ -103,22 +111,26 @@ impl Replica {
             self.unapplied = self.unapplied.split_off(&head.index.next());
             self.update_newest_replica();
         }
+
         let mut messages = self.encode(light.take_messages());
         // These messages announce a committed configuration change. Hold them until the commit
         // index is on disk.
         if self.must_persist_commit() {
             self.delayed_messages = std::mem::take(&mut messages);
         }
+
         let committed = self.hand_out(light.take_committed_entries());
         self.settle()?;
         Ok(Advanced { messages, committed })
     }
 
-    /// Reports that all entries up to `index` are applied. Reports of lower indexes are ignored.
+    /// Reports that all entries up to `index` have been applied. An index below an earlier report
+    /// is ignored.
     ///
     /// # Panics
-    /// When the entry at `index` was not returned yet, or a configuration change up to there was
-    /// not reported with [`Replica::apply_configuration`].
+    /// Panics if the entry at `index` has not been returned to the caller yet, or if a
+    /// configuration change up to that index was not reported with
+    /// [`Replica::apply_configuration`].
     pub fn applied(&mut self, index: LogIndex) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
         self.assert_advanced();
@@ -131,7 +143,7 @@ impl Replica {
         }
     }
 
-    /// Updates the tracker with what this ready changes in the log.
+    /// Updates the configuration change tracker with this ready's changes to the log.
     fn track_conf_changes(&mut self, ready: &raft::Ready, snapshot: Option<&SnapshotHead>) {
         if let Some(head) = snapshot {
             self.conf_changes = ConfChangeTracker::new(head.index);
@@ -145,8 +157,8 @@ impl Replica {
         }
     }
 
-    /// Whether term or vote differ from those in the log. No message of the new term may be sent
-    /// before they are persisted.
+    /// Returns whether the term or vote differs from the one in the log. No message for the new
+    /// term may be sent until they are persisted.
     fn has_unpersisted_vote(&self) -> bool {
         let raft = &self.raft.raft;
         raft.term != self.persisted.term.0 || raft.vote != self.persisted.vote.0
@@ -167,11 +179,13 @@ impl Replica {
         if let Some(head) = snapshot {
             edits.push(LogEdit::Reset { group, index: head.index, term: head.term });
         }
+
         let entries = ready.take_entries();
         if !entries.is_empty() {
             let entries = entries.into_iter().map(convert::entry_from_raft).collect();
             edits.push(LogEdit::Append { group, entries });
         }
+
         let state = convert::hard_state_from_raft(&self.raft.raft.hard_state());
         if state != self.persisted {
             if !is_active(Bug::ForgetHardState) {

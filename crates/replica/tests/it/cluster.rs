@@ -1,5 +1,5 @@
-//! A cluster of replicas in memory, with network, disks and state machines. It runs the ready loop
-//! of one replica at a time, and tests decide everything else.
+//! An in-memory cluster of replicas with a simulated network, disks and state machines. It runs the
+//! ready loop of one replica at a time, and the tests control everything else.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::memory_log::MemoryLog;
 
 pub const GROUP: GroupId = GroupId(1);
 
-/// A state machine that remembers every command.
+/// A state machine that records every command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub index: LogIndex,
@@ -28,31 +28,31 @@ pub struct State {
     pub commands: Vec<(LogIndex, Bytes)>,
 }
 
-/// A message in flight; that of a snapshot with the state.
+/// A message in flight. A snapshot message also carries the state.
 #[derive(Clone)]
 pub struct InFlight {
     pub message: Message,
     pub state: Option<State>,
 }
 
-/// What happened in a round.
+/// An event that occurred during a round.
 #[derive(Debug)]
 pub enum Event {
     Role(RoleChange),
-    /// With the configuration since.
+    /// An entry was applied. Includes the resulting configuration.
     Applied(Entry, Configuration),
     Read(ReadState),
     Installed(LogIndex),
 }
 
-/// Where in a round a replica crashes.
+/// The point in a round at which a replica crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashPoint {
     BeforeInstall,
     AfterInstall,
-    /// Written, not synced.
+    /// The log has been written but not synced.
     AfterWrite,
-    /// Synced, with no acknowledgement sent.
+    /// The log has been synced, but no acknowledgement has been sent.
     AfterSync,
 }
 
@@ -60,9 +60,9 @@ pub struct Member {
     pub id: ReplicaId,
     pub log: Arc<MemoryLog>,
     pub replica: Option<Replica>,
-    /// The state machine in memory.
+    /// The in-memory state machine.
     pub state: State,
-    /// The state machine after a crash.
+    /// The state that survives a crash.
     pub durable: State,
     staged: Option<State>,
     starts: u64,
@@ -113,16 +113,18 @@ impl Cluster {
         let options = options(id, seed.wrapping_mul(1000).wrapping_add(member.starts));
         let index = member.durable.index;
         let term = member.durable.term;
+
         if let Some(edit) = repair_log(&*member.log, GROUP, index, term).unwrap() {
             member.log.write(&[edit]).unwrap();
             member.log.sync().unwrap();
         }
+
         let configuration = member.durable.configuration.clone();
         let log = Arc::clone(&member.log) as Arc<dyn Log>;
         member.replica = Some(Replica::restore(options, log, configuration, index).unwrap());
     }
 
-    /// Crashes a replica as in a power failure. `kept` unsynced records of its log survive.
+    /// Crashes a replica as if the power had failed. The first `kept` unsynced log records survive.
     pub fn crash(&mut self, id: ReplicaId, kept: usize) {
         let member = self.member(id);
         member.replica = None;
@@ -131,7 +133,7 @@ impl Cluster {
         member.state = member.durable.clone();
     }
 
-    /// Removes a replica for ever. Messages to it are lost.
+    /// Removes a replica permanently. Messages to it are lost.
     pub fn destroy(&mut self, id: ReplicaId) {
         let member = self.members.remove(&id).expect("a known replica");
         member.log.write(&[LogEdit::Remove { group: GROUP, replica: id }]).unwrap();
@@ -143,7 +145,7 @@ impl Cluster {
         member.durable = member.state.clone();
     }
 
-    /// Makes a replica's state durable, and compacts its log except for the last `left` applied
+    /// Makes a replica's state durable and compacts its log, keeping the last `left` applied
     /// entries.
     pub fn compact(&mut self, id: ReplicaId, left: u64) {
         self.flush(id);
@@ -164,6 +166,7 @@ impl Cluster {
             self.drop_message(in_flight);
             return Ok(());
         };
+
         let replica = member.replica.as_mut().expect("it runs");
         if snapshot {
             member.staged = in_flight.state;
@@ -175,7 +178,7 @@ impl Cluster {
         stepped
     }
 
-    /// Drops a message, and reports to the sender of a snapshot that it did not arrive.
+    /// Drops a message. If it is a snapshot, tells the sender that it did not arrive.
     pub fn drop_message(&mut self, in_flight: InFlight) {
         if in_flight.message.is_snapshot() {
             self.report_snapshot(in_flight.message.from, in_flight.message.to, false);
@@ -189,13 +192,14 @@ impl Cluster {
         }
     }
 
-    /// Runs the ready loop of a replica until there is nothing to do, or crashes it at
-    /// `crash_point` in the first round. Returns what happened.
+    /// Runs a replica's ready loop until there is nothing left to do, or crashes the replica at
+    /// `crash_point` in the first round. Returns the events that occurred.
     pub fn run_ready_loop(&mut self, id: ReplicaId, crash_point: Option<CrashPoint>) -> Vec<Event> {
         let mut events = Vec::new();
         if self.members.get(&id).is_none_or(|member| member.replica.is_none()) {
             return events;
         }
+
         while let Some(ready) = self.replica(id).ready().unwrap() {
             if !self.round(id, ready, crash_point, &mut events) {
                 let kept = if crash_point == Some(CrashPoint::AfterWrite) {
@@ -223,6 +227,7 @@ impl Cluster {
         if crash_point == Some(CrashPoint::BeforeInstall) {
             return false;
         }
+
         let member = self.member(id);
         if let Some(head) = &ready.snapshot {
             let staged = member.staged.take().expect("a snapshot is staged before it is stepped");
@@ -236,6 +241,7 @@ impl Cluster {
         if crash_point == Some(CrashPoint::AfterInstall) {
             return false;
         }
+
         assert_eq!(ready.must_sync, !ready.edits.is_empty());
         if ready.must_sync {
             member.log.write(&ready.edits).unwrap();
@@ -243,12 +249,14 @@ impl Cluster {
         if crash_point == Some(CrashPoint::AfterWrite) {
             return false;
         }
+
         if ready.must_sync {
             member.log.sync().unwrap();
         }
         if crash_point == Some(CrashPoint::AfterSync) {
             return false;
         }
+
         self.send(id, ready.messages_after_sync);
         let advanced = self.replica(id).advance(ready.number).unwrap();
         self.send(id, advanced.messages);
@@ -279,6 +287,7 @@ impl Cluster {
             }
             events.push(Event::Applied(entry, state.configuration.clone()));
         }
+
         let index = member.state.index;
         self.replica(id).applied(index);
     }
@@ -290,7 +299,8 @@ impl Cluster {
                 self.network.push(InFlight { message, state: None });
                 continue;
             }
-            // The state may be newer than when raft created the message.
+
+            // The state may be newer than it was when Raft created the message.
             let state = self.members[&id].state.clone();
             let index = state.index;
             let term = state.term;
@@ -300,13 +310,14 @@ impl Cluster {
         }
     }
 
-    /// Checks that a message tells only what its sender has persisted.
+    /// Checks that a message reveals only state that its sender has persisted.
     fn check_persisted(&self, id: ReplicaId, message: &Message) {
         let member = &self.members[&id];
         let inner = eraftpb::Message::decode(message.bytes.slice(2..)).expect("our own message");
         if inner.msg_type == MessageType::MsgRequestVoteResponse as i32 && !inner.reject {
             assert!(member.log.durable_last(GROUP) > LogIndex(0), "{id} votes with an empty log");
         }
+
         let known = member.log.durable_commit(GROUP).max(member.durable.index);
         let told = LogIndex(inner.commit);
         if told > known {
@@ -316,9 +327,10 @@ impl Cluster {
         }
     }
 
-    /// The replica that leads in the highest term.
+    /// Returns the leader with the highest term.
     pub fn leader(&self) -> Option<ReplicaId> {
-        let running = self.members.values().filter_map(|it| Some((it.replica.as_ref()?, it.id)));
+        let running =
+            self.members.values().filter_map(|member| Some((member.replica.as_ref()?, member.id)));
         running
             .map(|(replica, id)| (replica.status(), id))
             .filter(|(status, _)| status.role == Role::Leader)
@@ -337,7 +349,7 @@ pub fn options(id: ReplicaId, seed: u64) -> Options {
     }
 }
 
-/// Ticks until leader stickiness no longer keeps a replica from voting.
+/// Ticks until leader stickiness allows the replica to vote again.
 pub fn wait_out_leader_stickiness(replica: &mut Replica) {
     for _ in 0..options(ReplicaId(1), 0).election_ticks {
         replica.tick();

@@ -1,4 +1,4 @@
-//! Invalid messages of peers are dropped with a reason, and never panic.
+//! Tests that invalid messages from peers are dropped with a reason and never cause a panic.
 
 use bytes::Bytes;
 use flin_replica::{Error, Malformed, Message, StepError, TERM_MAX, snapshot_message};
@@ -10,7 +10,8 @@ use raft::eraftpb::{self, ConfChangeSingle, ConfChangeV2, MessageType};
 
 use crate::cluster::{Cluster, Event, GROUP, InFlight, State};
 
-/// A cluster of three in which 1 leads term 6 and all have the entries 6 and 7.
+/// Returns a cluster of three replicas in which replica 1 leads term 6 and all replicas have
+/// entries 6 and 7.
 fn led() -> Cluster {
     let mut cluster = Cluster::new(3, 0);
     cluster.replica(ReplicaId(1)).campaign();
@@ -146,7 +147,7 @@ fn heartbeat_that_commits_beyond_the_log_reveals_lost_entries() {
     let heartbeat = message(MessageType::MsgHeartbeat, 1, 2);
     let error = step(&mut cluster, &eraftpb::Message { commit: 9, ..heartbeat }).unwrap_err();
     assert_eq!(error, StepError::LostLog { commit: LogIndex(9), last: LogIndex(7) });
-    // Also to the leader of an older term, which would follow it first.
+    // The same applies to the leader of an older term, which would first become a follower.
     let newer = eraftpb::Message { term: 7, commit: 9, ..message(MessageType::MsgHeartbeat, 2, 1) };
     assert!(matches!(step(&mut cluster, &newer), Err(StepError::LostLog { .. })));
 }
@@ -163,6 +164,7 @@ fn appends_with_gaps_or_descending_terms_are_dropped() {
     };
     let unknown = eraftpb::Entry { entry_type: 1, ..entry(8, 6) };
     let unreadable = eraftpb::Entry { entry_type: 2, data: vec![1], ..entry(8, 6) };
+
     for bad in [
         append(100, 0, vec![entry(101, 6)]),
         append(7, 6, vec![entry(9, 6)]),
@@ -175,13 +177,15 @@ fn appends_with_gaps_or_descending_terms_are_dropped() {
     ] {
         assert!(impossible(step(&mut cluster, &bad)), "{bad:?}");
     }
+
     let result = step(&mut cluster, &append(7, 6, vec![unreadable]));
     assert!(matches!(result, Err(StepError::Malformed(Malformed::Change(_)))), "{result:?}");
     let change = eraftpb::Entry { entry_type: 2, data: change(2, &[3], &[1]), ..entry(8, 6) };
     step(&mut cluster, &append(7, 6, vec![change])).unwrap();
 }
 
-/// The data of an entry that changes the configuration: adds, removes, exchanges or leaves.
+/// Encodes the data of a configuration change entry. `kind` selects the change: 0 adds a learner, 1
+/// removes a learner, 2 exchanges voters, and 3 leaves the joint configuration.
 pub fn change(kind: u8, promote: &[u64], remove: &[u64]) -> Vec<u8> {
     let single = |change_type| move |id: &u64| ConfChangeSingle { change_type, node_id: *id };
     let number = |number: u64| number.to_be_bytes();
@@ -230,9 +234,11 @@ fn read_index_of_an_earlier_incarnation_is_ignored() {
     cluster.replica(ReplicaId(2)).read_index(1).unwrap();
     cluster.run_ready_loop(ReplicaId(2), None);
     let asked: Vec<InFlight> = std::mem::take(&mut cluster.network);
+
     cluster.crash(ReplicaId(2), 0);
     cluster.start(ReplicaId(2));
     cluster.network = asked;
+
     let mut reads = 0;
     for _ in 0..4 {
         for in_flight in std::mem::take(&mut cluster.network) {
@@ -256,6 +262,7 @@ fn snapshot_head_can_be_replaced_by_a_newer_one_only() {
         term,
         configuration: configuration.clone(),
     };
+
     let announced = {
         let snapshot = eraftpb::Snapshot {
             data: b"{\"voters\":[1],\"learners\":[],\"voters_outgoing\":[],\"learners_next\":[],\
@@ -266,6 +273,7 @@ fn snapshot_head_can_be_replaced_by_a_newer_one_only() {
         let snapshot = Some(snapshot);
         encoded(&eraftpb::Message { snapshot, ..message(MessageType::MsgSnapshot, 1, 2) })
     };
+
     assert!(announced.is_snapshot());
     assert!(snapshot_message(&announced, &head(6)).is_err());
     let newer = snapshot_message(&announced, &head(8)).unwrap();
@@ -301,15 +309,17 @@ fn snapshot_with_an_invalid_configuration_is_dropped() {
 #[test]
 fn replica_whose_log_cannot_be_read_stops_and_sends_nothing() {
     let mut cluster = led();
-    // A follower that rejects an append makes the leader read its log.
+    // A follower's rejection of an append makes the leader read its log.
     let answer = message(MessageType::MsgAppendResponse, 2, 1);
     cluster.replica(ReplicaId(1)).report_unreachable(ReplicaId(2));
     cluster.replica(ReplicaId(1)).propose(Bytes::from_static(b"b")).unwrap();
     cluster.run_ready_loop(ReplicaId(1), None);
     cluster.network.clear();
+
     cluster.member(ReplicaId(1)).log.fail_reads();
     let reject = eraftpb::Message { index: 7, reject: true, reject_hint: 5, log_term: 5, ..answer };
     step(&mut cluster, &reject).unwrap();
+
     let leader = cluster.replica(ReplicaId(1));
     assert!(matches!(leader.ready(), Err(Error::Log { .. })));
     assert_eq!(leader.step(encoded(&reject)), Err(StepError::Stopped));
@@ -318,7 +328,7 @@ fn replica_whose_log_cannot_be_read_stops_and_sends_nothing() {
     assert!(matches!(leader.ready(), Err(Error::Log { .. })));
 }
 
-/// Numbers around those that the replicas of [`led`] know, and random ones.
+/// Generates numbers close to the ones that the replicas in [`led`] use, as well as random numbers.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0..12_u64, 1 => Just(u64::MAX), 1 => Just(u64::MAX - 1), 1 => any::<u64>()]
 }
@@ -328,13 +338,13 @@ fn any_entry() -> impl Strategy<Value = eraftpb::Entry> {
         prop::collection::vec(any::<u8>(), 0..4),
         prop::collection::vec(any::<u8>(), 24..25)
     ];
-    let wild = (0..4_i32, data);
+    let arbitrary = (0..4_i32, data);
     let ids = || prop::collection::btree_set(1..6_u64, 1..3);
     let change = (0..4_u8, ids(), ids()).prop_map(|(kind, promote, remove)| {
         let list = |ids: std::collections::BTreeSet<u64>| ids.into_iter().collect::<Vec<_>>();
         (2, change(kind, &list(promote), &list(remove)))
     });
-    let body = prop_oneof![1 => wild, 2 => change];
+    let body = prop_oneof![1 => arbitrary, 2 => change];
     (body, number(), number()).prop_map(|((entry_type, data), term, index)| eraftpb::Entry {
         entry_type,
         term,
@@ -376,7 +386,7 @@ fn any_message() -> impl Strategy<Value = eraftpb::Message> {
         let (msg_type, from, to, term, log_term, index) = head;
         let (mut entries, commit, commit_term, snapshot, reject, reject_hint, context) = body;
         if straight {
-            // Consecutive entries get further through the checks than random ones.
+            // Consecutive entries pass more of the checks than random ones.
             for (entry, place) in entries.iter_mut().zip(1..) {
                 (entry.index, entry.term) = (index.wrapping_add(place), term);
                 entry.entry_type &= 2;
@@ -410,7 +420,7 @@ proptest! {
     ) {
         let mut cluster = led();
         for (inner, tick) in messages {
-            // Run the ready loop as a node does, with an invented state for an invented snapshot.
+            // Run the ready loop as a node would, with a made-up state for a made-up snapshot.
             let message = encoded(&inner);
             let state = message.snapshot_head().ok().map(|head| State {
                 index: head.index,

@@ -1,4 +1,4 @@
-//! Integration tests of the replica.
+//! Integration tests for the replica.
 
 #![allow(clippy::unwrap_used)]
 

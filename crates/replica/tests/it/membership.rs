@@ -1,4 +1,4 @@
-//! Configuration changes at a single replica.
+//! Tests of configuration changes on a single replica.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,12 +25,14 @@ fn add(id: u64) -> ConfigurationChange {
     ConfigurationChange::AddLearner { replica: ReplicaId(id), node: NodeId(id) }
 }
 
-/// The log of replica 1 after (5, 5) with these changes in term 6, of which `commit` are committed.
+/// Returns a log for replica 1 that starts after index 5 in term 5 and contains `changes` in
+/// term 6. The first `commit` changes are committed.
 fn log_with(changes: &[Vec<u8>], commit: u64) -> Arc<MemoryLog> {
     let log = MemoryLog::default();
     let index = LogIndex(5);
     let term = Term(5);
     log.write(&[LogEdit::Create { group: GROUP, replica: SELF, index, term }]).unwrap();
+
     let entry = |(data, index): (&Vec<u8>, u64)| Entry {
         index: LogIndex(index),
         term: Term(6),
@@ -53,7 +55,7 @@ fn restore(log: &Arc<MemoryLog>, configuration: Configuration, applied: u64) -> 
     Replica::restore(options(SELF, 0), log, configuration, LogIndex(applied)).unwrap()
 }
 
-/// Persists everything, and returns the committed entries. Nothing is applied.
+/// Persists everything and returns the committed entries without applying them.
 fn write(log: &MemoryLog, replica: &mut Replica) -> Vec<Entry> {
     let mut committed = Vec::new();
     while let Some(ready) = replica.ready().unwrap() {
@@ -67,7 +69,7 @@ fn write(log: &MemoryLog, replica: &mut Replica) -> Vec<Entry> {
     committed
 }
 
-/// A single voter that leads term 6 and has applied the first entry of it.
+/// Returns a sole voter that leads term 6 and has applied the first entry of that term.
 fn sole_leader() -> (Arc<MemoryLog>, Replica) {
     let log = log_with(&[], 0);
     let mut replica = restore(&log, voters(&[1]), 5);
@@ -87,6 +89,7 @@ fn leader_tells_a_change_as_committed_only_after_it_has_persisted_that() {
     let answer = message(MessageType::MsgAppendResponse, 2, 1);
     replica.step(encoded(&eraftpb::Message { index: 7, ..answer })).unwrap();
     write(&log, &mut replica);
+
     replica.propose_configuration(&add(3)).unwrap();
     let ready = replica.ready().unwrap().unwrap();
     log.write(&ready.edits).unwrap();
@@ -120,7 +123,7 @@ fn follower_tells_a_change_as_committed_only_after_it_has_persisted_that() {
     log.write(&ready.edits).unwrap();
     replica.advance(ready.number).unwrap();
 
-    // It is written once.
+    // The commit index is written only once.
     replica.step(encoded(&eraftpb::Message { commit: 6, ..heartbeat })).unwrap();
     assert!(!replica.ready().unwrap().unwrap().must_sync);
 }
@@ -199,7 +202,7 @@ fn change_that_is_compacted_before_it_is_reported_takes_effect() {
     let (log, mut replica) = sole_leader();
     replica.propose_configuration(&add(2)).unwrap();
     write(&log, &mut replica);
-    // The log was compacted before the applied index was reported.
+    // Compact the log before the applied index is reported.
     log.write(&[LogEdit::Compact { group: GROUP, index: LogIndex(7) }]).unwrap();
     replica.tick();
     let next = voters(&[1]).after(&add(2)).unwrap();

@@ -1,4 +1,4 @@
-//! A log in memory that loses unsynced records in a crash, and can be made to fail.
+//! An in-memory log that loses unsynced records in a crash and can be made to fail.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,7 +15,7 @@ pub struct MemoryLog {
 struct Inner {
     durable: BTreeMap<GroupId, Group>,
     visible: BTreeMap<GroupId, Group>,
-    /// Written records that are not durable yet.
+    /// Records that have been written but are not durable yet.
     unsynced: Vec<Vec<LogEdit>>,
     reads_fail: bool,
 }
@@ -24,13 +24,13 @@ struct Inner {
 struct Group {
     replica: ReplicaId,
     state: HardState,
-    /// The index before the first entry.
+    /// The index and term that precede the first entry.
     base: (LogIndex, Term),
     entries: Vec<Entry>,
 }
 
 impl MemoryLog {
-    /// Loses the unsynced records except for the first `kept`, as in a power failure.
+    /// Simulates a power failure that loses all unsynced records except the first `kept`.
     pub fn crash(&self, kept: usize) {
         let mut inner = self.inner.lock().expect("no panic holds the lock");
         let unsynced = std::mem::take(&mut inner.unsynced);
@@ -44,12 +44,12 @@ impl MemoryLog {
         self.inner.lock().expect("no panic holds the lock").unsynced.len()
     }
 
-    /// The commit index of the durable hard state.
+    /// Returns the commit index in the durable hard state.
     pub fn durable_commit(&self, group: GroupId) -> LogIndex {
         self.inner.lock().expect("no panic holds the lock").durable[&group].state.commit
     }
 
-    /// The indexes of the durable configuration changes.
+    /// Returns the indexes of the durable configuration changes.
     pub fn durable_changes(&self, group: GroupId) -> Vec<LogIndex> {
         let inner = self.inner.lock().expect("no panic holds the lock");
         let entries = inner.durable[&group].entries.iter();
@@ -57,7 +57,7 @@ impl MemoryLog {
         changes.map(|entry| entry.index).collect()
     }
 
-    /// The last durable index.
+    /// Returns the last durable index.
     pub fn durable_last(&self, group: GroupId) -> LogIndex {
         self.inner.lock().expect("no panic holds the lock").durable[&group].last()
     }
@@ -187,6 +187,7 @@ impl Log for MemoryLog {
             let what = "a wrong checksum".to_owned();
             return Err(LogError::Corrupt { place, what });
         }
+
         self.read(group, |found| {
             let first = found.base.0.next();
             let last = found.last();
@@ -196,6 +197,7 @@ impl Log for MemoryLog {
             if to > last.next() {
                 return Err(LogError::Unavailable { group, index: to, last });
             }
+
             let mut bytes = 0;
             let mut entries = Vec::new();
             for entry in &found.entries[found.position(from)..found.position(to)] {

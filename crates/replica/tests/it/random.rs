@@ -1,12 +1,12 @@
-//! A simulation of one group with random faults, from a seed.
+//! A seeded simulation of one Raft group under random faults.
 //!
-//! Messages are dropped, duplicated and reordered, replicas crash anywhere in a round and lose what
-//! was not synced, the network is partitioned, and leaderships are transferred. At every moment
-//! there must be one leader per term, equal logs, no lost committed entry, and linearizable reads.
-//! After the faults the group must work again.
+//! The simulation drops, duplicates and reorders messages, partitions the network, and transfers
+//! leadership. It crashes replicas at any point in a round, which loses their unsynced writes. At
+//! all times there must be at most one leader per term, the logs must match, no committed entry may
+//! be lost, and reads must be linearizable. The group must recover once the faults stop.
 //!
-//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
-//! random` runs it alone, `FLIN_REPLICA_SEEDS=count` runs more of them.
+//! A failing run prints its seed. Use `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
+//! random` to run only that seed, and `FLIN_REPLICA_SEEDS=count` to run more seeds.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,8 @@ fn run_seeds(replicas: u64) {
     seeds.run(&format!("{replicas} replicas"), |seed| {
         totals.add(&Simulation::run(replicas, seed).totals);
     });
-    // The test is useless if nothing happens.
+
+    // Check that the runs had enough activity, since an idle group would pass trivially.
     if !seeds.chosen {
         let count = seeds.count();
         println!("{replicas} replicas, {count} seeds: {totals:?}");
@@ -76,7 +77,7 @@ impl Totals {
     }
 }
 
-/// The result of a run, to compare two.
+/// The outcome of a run, used to compare runs with each other.
 #[derive(Debug, PartialEq, Eq)]
 struct Run {
     totals: Totals,
@@ -85,7 +86,8 @@ struct Run {
 }
 
 struct Read {
-    /// The greatest index that was applied anywhere when the read began. The read has to see it.
+    /// The highest index that any replica had applied when the read began. The read must observe
+    /// this entry.
     floor: LogIndex,
     index: Option<LogIndex>,
 }
@@ -93,11 +95,11 @@ struct Read {
 struct Simulation {
     rng: Rng,
     cluster: Cluster,
-    /// The partition of the network that each replica is in.
+    /// The side of the network partition that each replica is on.
     side: BTreeMap<ReplicaId, usize>,
     safety: SafetyChecker,
     reads: BTreeMap<(ReplicaId, u64), Read>,
-    /// The last context used by each running replica.
+    /// The last read context that each running replica used.
     contexts: BTreeMap<ReplicaId, u64>,
     counter: u64,
     totals: Totals,
@@ -115,17 +117,20 @@ impl Simulation {
             counter: 0,
             totals: Totals::default(),
         };
+
         for step in 0..STEPS {
             simulation.step();
             if step % 40 == 0 {
                 check_logs(&simulation.cluster);
             }
         }
+
         simulation.recover();
         check_logs(&simulation.cluster);
         for member in simulation.cluster.members.values() {
             simulation.safety.check_state(member.id, &member.state);
         }
+
         let SafetyChecker { committed, leaders, .. } = simulation.safety;
         Run { totals: simulation.totals, committed, leaders }
     }
@@ -157,7 +162,7 @@ impl Simulation {
         }
     }
 
-    /// Most replicas tick, some do not, as clocks drift.
+    /// Ticks most replicas but skips some, to simulate clock drift.
     fn tick(&mut self) {
         let ids: Vec<_> = self.cluster.members.keys().copied().collect();
         for id in ids {
@@ -169,13 +174,14 @@ impl Simulation {
         }
     }
 
-    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the
-    /// group make progress.
+    /// Delivers, drops or duplicates a few messages, usually the oldest ones. Handling several
+    /// messages per step lets the group make progress.
     fn deliver(&mut self) {
         for _ in 0..=self.rng.below(8) {
             if self.cluster.network.is_empty() {
                 return;
             }
+
             let at = match self.rng.percent(70) {
                 true => 0,
                 false => self.rng.below(self.cluster.network.len()),
@@ -184,6 +190,7 @@ impl Simulation {
             if self.rng.percent(4) {
                 self.cluster.network.push(in_flight.clone());
             }
+
             let lost = self.rng.percent(4) || !self.connected(&in_flight);
             self.hand_over(in_flight, lost);
         }
@@ -209,11 +216,12 @@ impl Simulation {
     }
 
     fn propose(&mut self, id: ReplicaId) {
-        // Mostly at the leader, where it can succeed.
+        // Usually propose on the leader, where the proposal can succeed.
         let id = if self.rng.percent(80) { self.cluster.leader().unwrap_or(id) } else { id };
         if self.cluster.members[&id].replica.is_none() {
             return;
         }
+
         for _ in 0..=self.rng.below(3) {
             self.counter += 1;
             let length = 8 + self.rng.below(60);
@@ -228,7 +236,7 @@ impl Simulation {
     }
 
     fn read(&mut self, id: ReplicaId) {
-        // Contexts start from the beginning after a restart, so they are repeated.
+        // A restart resets the counter, so the replica sees the same contexts again.
         let context = self.contexts.entry(id).or_default();
         *context += 1;
         let context = *context;
@@ -276,7 +284,8 @@ impl Simulation {
         }
     }
 
-    /// Runs the ready loop now, or later so that several inputs share a round.
+    /// Usually runs the ready loop, but sometimes defers it so that one round handles several
+    /// inputs.
     fn maybe_run(&mut self, id: ReplicaId) {
         if self.rng.percent(80) {
             self.run_ready_loop(id);
@@ -287,6 +296,7 @@ impl Simulation {
         if self.cluster.members.get(&id).is_none_or(|member| member.replica.is_none()) {
             return;
         }
+
         let crash_point = match self.rng.below(800) {
             0 => Some(CrashPoint::BeforeInstall),
             1 => Some(CrashPoint::AfterInstall),
@@ -294,11 +304,13 @@ impl Simulation {
             3 => Some(CrashPoint::AfterSync),
             _ => None,
         };
+
         let events = self.cluster.run_ready_loop(id, crash_point);
         let crashed = self.cluster.members[&id].replica.is_none();
         for event in events {
             self.see(id, event);
         }
+
         if crashed {
             self.crashed(id);
         }
@@ -321,9 +333,9 @@ impl Simulation {
                 self.totals.snapshots += 1;
             }
             Event::Read(read) => {
-                // A duplicated message leads to two answers; the first one counts.
-                if let Some(asked) = self.reads.get_mut(&(id, read.context)) {
-                    asked.index.get_or_insert(read.index);
+                // A duplicated message produces two responses. Only the first one counts.
+                if let Some(pending) = self.reads.get_mut(&(id, read.context)) {
+                    pending.index.get_or_insert(read.index);
                 }
             }
         }
@@ -344,8 +356,8 @@ impl Simulation {
         self.totals.reads += answered;
     }
 
-    /// Ends all faults. The group must elect a leader, commit, and bring all replicas to the same
-    /// state.
+    /// Stops all faults, and checks that the group elects a leader, commits an entry and brings all
+    /// replicas to the same state.
     fn recover(&mut self) {
         self.side.clear();
         let ids: Vec<_> = self.cluster.members.keys().copied().collect();
@@ -354,20 +366,23 @@ impl Simulation {
                 self.cluster.start(*id);
             }
         }
+
         let last = Bytes::from_static(b"the last");
         for round in 0..400 {
             for id in &ids {
                 self.cluster.replica(*id).tick();
                 self.calm_work(*id);
             }
+
             for _ in 0..50 {
-                let parcels = std::mem::take(&mut self.cluster.network);
-                for in_flight in parcels {
+                let messages = std::mem::take(&mut self.cluster.network);
+                for in_flight in messages {
                     let to = in_flight.message.to;
                     self.cluster.deliver(in_flight).ok();
                     self.calm_work(to);
                 }
             }
+
             if let Some(index) = self.safety.index_of(&last) {
                 if self.cluster.members.values().all(|member| member.state.index >= index) {
                     return;
@@ -375,11 +390,12 @@ impl Simulation {
             } else if let Some(leader) = self.cluster.leader()
                 && round % 40 == 0
             {
-                // A deposed leader may propose the first of these.
+                // Propose repeatedly, because the first attempt may go to a deposed leader.
                 self.cluster.replica(leader).propose(last.clone()).ok();
                 self.calm_work(leader);
             }
         }
+
         let status = |id: &ReplicaId| self.cluster.members[id].replica.as_ref().map(|r| r.status());
         let all: BTreeMap<_, _> = ids.iter().map(|id| (id, status(id))).collect();
         panic!("the group did not recover: {all:#?}");

@@ -1,4 +1,4 @@
-//! Restoring a replica from its log and state, and when that is refused.
+//! Tests for restoring a replica from its log and state, including the cases that are rejected.
 
 use std::sync::Arc;
 
@@ -13,12 +13,14 @@ use crate::memory_log::MemoryLog;
 
 const SELF: ReplicaId = ReplicaId(1);
 
-/// A log of replica 1 that begins after (5, 5) and holds entries of these terms.
+/// Creates a log for replica 1 that starts after index 5 in term 5 and has one entry for each of
+/// `terms`.
 fn log(terms: &[u64]) -> Arc<MemoryLog> {
     let log = MemoryLog::default();
     let index = LogIndex(5);
     let term = Term(5);
     log.write(&[LogEdit::Create { group: GROUP, replica: SELF, index, term }]).unwrap();
+
     let entries: Vec<_> = terms
         .iter()
         .zip(6..)
@@ -29,6 +31,7 @@ fn log(terms: &[u64]) -> Arc<MemoryLog> {
             data: Bytes::from_static(b"x"),
         })
         .collect();
+
     if let Some(last) = entries.last() {
         let state = HardState { term: last.term, vote: ReplicaId(2), commit: LogIndex(5) };
         log.write(&[LogEdit::HardState { group: GROUP, state }]).unwrap();
@@ -108,7 +111,8 @@ fn log_that_fits_the_state_needs_no_repair() {
 
 #[test]
 fn interrupted_installation_of_a_snapshot_is_completed() {
-    // The installed state is beyond the log, or within a tail that was never committed.
+    // The snapshot is either past the end of the log, or inside a log tail that was never
+    // committed.
     for (applied, term) in [(LogIndex(20), Term(9)), (LogIndex(8), Term(9))] {
         let log = log(&[6, 6, 7, 7]);
         let edit = repair_log(&*log, GROUP, applied, term).unwrap().unwrap();

@@ -1,12 +1,12 @@
-//! Random numbers from a seed, and tests that run many seeds.
+//! A seeded random number generator, and helpers for running a test with many seeds.
 
 use std::ops::Range;
 
-/// SplitMix64.
+/// A SplitMix64 random number generator.
 pub struct Rng(pub u64);
 
 impl Rng {
-    /// A number below `limit`, which is greater than zero.
+    /// Returns a random number below `limit`, which must be greater than zero.
     pub fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -19,17 +19,17 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// One of them, if there are any.
+    /// Returns a random element of the slice, or `None` if the slice is empty.
     pub fn one_of<T: Copy>(&mut self, of: &[T]) -> Option<T> {
         (!of.is_empty()).then(|| of[self.below(of.len())])
     }
 }
 
-/// The seeds to run: `FLIN_REPLICA_SEED` alone, or as many as `FLIN_REPLICA_SEEDS` says, or
-/// `count`.
+/// The seeds to run. If `FLIN_REPLICA_SEED` is set, only that seed runs. Otherwise,
+/// `FLIN_REPLICA_SEEDS` sets the number of seeds, which defaults to `count`.
 pub struct Seeds {
     pub range: Range<u64>,
-    /// Whether one seed was chosen: then there is nothing to count.
+    /// Whether the user chose a single seed, in which case the totals are not worth checking.
     pub chosen: bool,
 }
 
@@ -45,7 +45,7 @@ impl Seeds {
         }
     }
 
-    /// Runs every seed, and prints the one that fails.
+    /// Calls `run` with each seed, and prints the seed if a run fails.
     pub fn run(&self, story: &str, mut run: impl FnMut(u64)) {
         for seed in self.range.clone() {
             let _named = NamedSeed { story, seed };
@@ -58,7 +58,7 @@ impl Seeds {
     }
 }
 
-/// Prints the seed when the test panics inside its scope.
+/// A guard that prints the seed if the test panics while the guard is in scope.
 struct NamedSeed<'a> {
     story: &'a str,
     seed: u64,

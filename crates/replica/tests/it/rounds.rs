@@ -1,4 +1,4 @@
-//! Single rounds of the ready loop.
+//! Tests for individual rounds of the ready loop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::cluster::{GROUP, options, wait_out_leader_stickiness};
 use crate::invalid_messages::{encoded, message};
 use crate::memory_log::MemoryLog;
 
-/// A single voter with a learner.
+/// Creates the only voter of a group that also has one learner, and returns it with its log.
 fn sole_voter() -> (Arc<MemoryLog>, Replica) {
     let replica = ReplicaId(1);
     let configuration = Configuration {
@@ -90,15 +90,18 @@ fn log_may_be_compacted_before_its_entries_are_reported_as_applied() {
     let ready = replica.ready().unwrap().unwrap();
     log.write(&ready.edits).unwrap();
     assert_eq!(replica.advance(ready.number).unwrap().committed.len(), 1);
-    // The log was compacted before the applied index was reported.
+
+    // Compact the log before reporting the applied index.
     log.write(&[LogEdit::Compact { group: GROUP, index: LogIndex(6) }]).unwrap();
-    // The deposed leader campaigns, for which raft reads the entries that are not applied.
+
+    // Depose the leader and make it campaign, which makes Raft read the unapplied entries.
     let heartbeat = message(MessageType::MsgHeartbeat, 3, 1);
     replica.step(encoded(&eraftpb::Message { term: 9, ..heartbeat })).unwrap();
     while let Some(ready) = replica.ready().unwrap() {
         log.write(&ready.edits).unwrap();
         replica.advance(ready.number).unwrap();
     }
+
     wait_out_leader_stickiness(&mut replica);
     replica.campaign();
     assert!(replica.leading());

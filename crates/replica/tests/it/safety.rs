@@ -1,5 +1,5 @@
-//! Checks the safety properties of raft while a random schedule runs: one leader per term, and
-//! equal logs and states.
+//! Checks Raft's safety properties during a random run: there is at most one leader per term, and
+//! the replicas' logs and states match.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use flin_storage::membership::Configuration;
 use crate::cluster::{Cluster, GROUP, State};
 use crate::memory_log::MemoryLog;
 
-/// A committed entry, as the first replica that applied it saw it.
+/// A committed entry, as seen by the first replica to apply it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     pub term: Term,
@@ -25,15 +25,16 @@ pub struct Committed {
 struct Write {
     by: ReplicaId,
     data: Bytes,
-    /// The greatest index that was applied anywhere when it was proposed. It must get a greater
-    /// one.
+    /// The highest index that any replica had applied when the write was proposed. The write must
+    /// be assigned a higher index.
     floor: LogIndex,
 }
 
 pub struct SafetyChecker {
     pub leaders: BTreeMap<Term, ReplicaId>,
     pub committed: BTreeMap<LogIndex, Committed>,
-    /// The greatest index that was applied anywhere, and so may have been acknowledged to a client.
+    /// The highest index that any replica has applied. Entries up to this index may have been
+    /// acknowledged to clients.
     pub floor: LogIndex,
     writes: BTreeMap<(LogIndex, Term), Write>,
 }
@@ -61,13 +62,14 @@ impl SafetyChecker {
         assert!(known.is_none(), "{index} of term {term} is proposed twice");
     }
 
-    /// A crashed replica has persisted no term after `term`. A single voter that had not persisted
-    /// its own vote may so lead twice in one term; no other replica has heard of the first time.
+    /// Forgets the proposals that a crashed replica made after `term`, its last persisted term. A
+    /// sole voter that crashes before persisting its own vote may lead twice in the same term, but
+    /// no other replica has heard of its first leadership.
     pub fn crashed(&mut self, id: ReplicaId, term: Term) {
-        self.writes.retain(|(_, of), write| write.by != id || *of <= term);
+        self.writes.retain(|(_, write_term), write| write.by != id || *write_term <= term);
     }
 
-    /// Records an applied entry; returns whether it is one of the recorded proposals.
+    /// Records an applied entry, and returns whether it is one of the recorded proposals.
     pub fn applied(&mut self, id: ReplicaId, entry: Entry, configuration: Configuration) -> bool {
         let Entry { index, term, kind, data } = entry;
         let seen = Committed { term, kind, data: data.clone(), configuration };
@@ -80,13 +82,13 @@ impl SafetyChecker {
         true
     }
 
-    /// The index at which a command is committed.
+    /// Returns the index at which the command `data` was committed, if any.
     pub fn index_of(&self, data: &Bytes) -> Option<LogIndex> {
         self.committed.iter().find(|(_, entry)| entry.data == *data).map(|(index, _)| *index)
     }
 
-    /// Checks that the state has every committed command once and in order, and the configuration
-    /// of its index.
+    /// Checks that `state` contains every committed command exactly once and in order, and that its
+    /// configuration is the one in effect at its index.
     pub fn check_state(&self, id: ReplicaId, state: &State) {
         let so_far = || self.committed.range(..=state.index);
         let is_write =
@@ -102,25 +104,28 @@ impl SafetyChecker {
     }
 }
 
-/// Checks that logs with the same entry have the same entries before it (log matching), and that no
-/// log could forget two committed configuration changes.
+/// Checks the log matching property: if two logs contain the same entry, then all earlier entries
+/// are identical too. Also checks that no log could forget the commits of two configuration
+/// changes.
 pub fn check_logs(cluster: &Cluster) {
     let logs: Vec<BTreeMap<LogIndex, Entry>> =
         cluster.members.values().map(|member| entries(&member.log)).collect();
-    for (position, one) in logs.iter().enumerate() {
-        for other in &logs[position + 1..] {
+    for (position, log) in logs.iter().enumerate() {
+        for other_log in &logs[position + 1..] {
             let shared: BTreeSet<_> =
-                one.keys().filter(|index| other.contains_key(index)).collect();
+                log.keys().filter(|index| other_log.contains_key(index)).collect();
             let mut matched = false;
             for index in shared.into_iter().rev() {
-                let mine = &one[index];
-                let theirs = &other[index];
+                let mine = &log[index];
+                let theirs = &other_log[index];
                 matched |= mine.term == theirs.term;
                 assert!(!matched || mine == theirs, "logs differ at {index} before a match");
             }
         }
     }
-    // A change is written together with the commit index of those before it.
+
+    // Each configuration change must be persisted together with a commit index that covers the
+    // earlier changes.
     for member in cluster.members.values() {
         let known = member.log.durable_commit(GROUP).max(member.durable.index);
         let open = member.log.durable_changes(GROUP).into_iter().filter(|index| *index > known);

@@ -1,5 +1,5 @@
-//! Golden scripts for a cluster of replicas. `UPDATE_GOLDENFILES=1` writes what the replicas do
-//! now.
+//! Golden script tests for a cluster of replicas. Run them with `UPDATE_GOLDENFILES=1` to record
+//! the current output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -47,36 +47,39 @@ scripts! {
     lease
 }
 
-/// Which messages in flight a command is about; all by default.
+/// A script command. The `from`, `to` and `kind` arguments filter the in-flight messages that a
+/// command affects. By default, all messages match.
 #[derive(goldenscript::Command)]
 enum Command {
-    /// Starts a cluster with this number of replicas.
+    /// Starts a cluster with the given number of replicas.
     Cluster {
         #[arg(key)]
         replicas: u64,
         #[arg(key)]
         seed: Option<u64>,
     },
-    /// Lets all replicas tick, and delivers all messages after each tick.
+    /// Ticks all replicas the given number of times, and delivers all messages after each tick.
     Run(u64),
-    /// Proposes entries of this size until one is refused, and delivers nothing.
+    /// Proposes entries of the given size until a proposal is rejected. Does not deliver any
+    /// messages.
     Flood {
         id: u64,
         #[arg(key)]
         bytes: usize,
     },
-    /// Lets a replica campaign.
+    /// Makes a replica campaign.
     Campaign(u64),
-    /// Lets one replica tick, or all.
+    /// Ticks one replica, or all replicas if `id` is omitted.
     Tick {
         #[arg(key)]
         id: Option<u64>,
         #[arg(key)]
         times: Option<u64>,
     },
-    /// Proposes an entry at a replica.
+    /// Proposes entries on a replica.
     Propose { id: u64, data: Vec<String> },
-    /// Delivers the messages that are in flight now, in order, but not those that they lead to.
+    /// Delivers the messages that are currently in flight, in order. Any new messages that result
+    /// stay in flight.
     Deliver {
         #[arg(key)]
         from: Option<u64>,
@@ -85,9 +88,10 @@ enum Command {
         #[arg(key)]
         kind: Option<String>,
     },
-    /// Delivers until no message is in flight, and prints only what the replicas do.
+    /// Delivers messages until none are in flight. Prints the replicas' events, but not the
+    /// messages.
     Settle,
-    /// Drops messages in flight.
+    /// Drops in-flight messages.
     Drop {
         #[arg(key)]
         from: Option<u64>,
@@ -100,19 +104,20 @@ enum Command {
     Double,
     /// Reverses the order of the messages in flight.
     Reverse,
-    /// Isolates replicas: all messages from and to them are dropped.
+    /// Isolates the given replicas by dropping all messages to and from them.
     Isolate(Vec<u64>),
-    /// Partitions the network: these replicas on one side, the others on the other.
+    /// Partitions the network between the given replicas and all other replicas.
     Part(Vec<u64>),
-    /// Connects all replicas again.
+    /// Reconnects all replicas.
     Heal,
-    /// Creates a replica without a snapshot, on the node of the same number.
+    /// Creates a replica that has no snapshot yet, on the node with the same id.
     Join(u64),
-    /// Removes a replica for ever.
+    /// Removes a replica permanently.
     Destroy(u64),
     /// Proposes a configuration change: `add 4`, `remove 4`, `exchange 4 for 1` or `leave`.
     Change { id: u64, what: Vec<String> },
-    /// Prints the next step of a leader for a job, and proposes it if it is a configuration change.
+    /// Prints the leader's next step for a move job, and proposes the step if it is a configuration
+    /// change.
     Next {
         id: u64,
         #[arg(key)]
@@ -124,15 +129,15 @@ enum Command {
     },
     /// Crashes a replica.
     Crash(u64),
-    /// Starts a crashed replica.
+    /// Restarts a crashed replica.
     Start(u64),
-    /// Requests a read index with a context.
+    /// Requests a read index on a replica, with the given context.
     Read(u64, u64),
-    /// Prints whether an answer to a read index request would now grant a lease.
+    /// Prints whether a read index response would currently grant a lease.
     Lease(u64),
-    /// Transfers the leadership from one replica to another.
+    /// Transfers leadership from one replica to another.
     Transfer(u64, u64),
-    /// Makes a replica's state durable, and compacts its log up to there.
+    /// Makes a replica's state durable, and compacts its log up to the applied index.
     Compact(u64),
     /// Prints the status of every replica.
     Status,
@@ -302,11 +307,11 @@ impl ScriptRunner {
 
     fn settle(&mut self, out: &mut String) {
         for _ in 0..100 {
-            let parcels = self.take(None, None, None);
-            if parcels.is_empty() {
+            let messages = self.take(None, None, None);
+            if messages.is_empty() {
                 return;
             }
-            parcels.into_iter().for_each(|in_flight| self.deliver(in_flight, out));
+            messages.into_iter().for_each(|in_flight| self.deliver(in_flight, out));
         }
         panic!("the cluster does not come to rest");
     }
@@ -314,9 +319,9 @@ impl ScriptRunner {
     fn deliver(&mut self, in_flight: InFlight, out: &mut String) {
         let from = in_flight.message.from;
         let to = in_flight.message.to;
-        let crash_point = |id| self.isolated.contains(&id);
+        let is_isolated = |id| self.isolated.contains(&id);
         let side = |id| self.parted.contains(&id);
-        if crash_point(from) || crash_point(to) || side(from) != side(to) {
+        if is_isolated(from) || is_isolated(to) || side(from) != side(to) {
             self.cluster().drop_message(in_flight);
         } else if let Err(error) = self.cluster().deliver(in_flight) {
             writeln!(out, "{to} dropped it: {error}").unwrap();
@@ -325,7 +330,7 @@ impl ScriptRunner {
         self.run_ready_loop(from.0, out);
     }
 
-    /// Removes matching messages from the network.
+    /// Removes the matching messages from the network and returns them.
     fn take(&mut self, from: Option<u64>, to: Option<u64>, kind: Option<&str>) -> Vec<InFlight> {
         let network = std::mem::take(&mut self.cluster().network);
         let (taken, left) = network.into_iter().partition(|in_flight| {
@@ -346,10 +351,14 @@ impl ScriptRunner {
                     let term = change.term;
                     writeln!(out, "{id} is {role} in term {term}, leader {leader}")
                 }
-                Event::Applied(entry, since) if entry.kind == EntryKind::Configuration => {
+                Event::Applied(entry, configuration) if entry.kind == EntryKind::Configuration => {
                     let index = entry.index;
                     let term = entry.term;
-                    writeln!(out, "{id} applied {index} of term {term}: {}", members(&since))
+                    writeln!(
+                        out,
+                        "{id} applied {index} of term {term}: {}",
+                        members(&configuration)
+                    )
                 }
                 Event::Applied(entry, _) => {
                     let data = String::from_utf8_lossy(&entry.data);
@@ -386,10 +395,12 @@ impl ScriptRunner {
                 writeln!(out, "{id} down")?;
                 continue;
             };
+
             let s = replica.status();
             let leader = s.leader.map_or("nobody".to_owned(), |id| id.to_string());
             write!(out, "{id} {} term={} leader={leader}", s.role, s.term)?;
             write!(out, " last={} commit={} applied={}", s.last, s.commit, s.applied_to)?;
+
             for peer in &s.peers {
                 write!(out, " {}:{}", peer.replica, peer.matched)?;
                 write!(out, "{}", if peer.active { "" } else { ",silent" })?;
@@ -448,7 +459,7 @@ fn change(what: &[String]) -> Option<ConfigurationChange> {
     })
 }
 
-/// Formats a configuration.
+/// Formats a configuration's voters and learners as one line.
 fn members(configuration: &Configuration) -> String {
     let Configuration { voters, learners, voters_outgoing, .. } = configuration;
     let mut line = "voters".to_owned();
@@ -461,10 +472,11 @@ fn members(configuration: &Configuration) -> String {
     line
 }
 
-/// Formats a message. Only tests decode messages outside of the replica.
+/// Formats a message as one line. Outside of tests, only the replica decodes messages.
 fn describe(in_flight: &InFlight) -> String {
     let message = &in_flight.message;
     let inner = eraftpb::Message::decode(message.bytes.slice(2..)).expect("our own message");
+
     let mut words = BTreeMap::new();
     let mut word = |name, value: u64| {
         if value > 0 {
@@ -480,6 +492,7 @@ fn describe(in_flight: &InFlight) -> String {
         word("index", metadata.index);
         word("log_term", metadata.term);
     }
+
     let mut line = format!("{}->{} {}", message.from, message.to, message.kind());
     for (name, value) in words {
         write!(line, " {name}={value}").unwrap();

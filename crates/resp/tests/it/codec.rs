@@ -14,7 +14,7 @@ const SMALL: Limits = Limits {
 
 type Decoded = (Vec<Vec<Bytes>>, Option<ProtocolError>);
 
-/// Everything a decoder makes of input that arrives in these pieces.
+/// Feeds `pieces` to a decoder one at a time. Returns the decoded requests and the error, if any.
 fn decode(limits: Limits, pieces: &[&[u8]]) -> Decoded {
     let mut decoder = RequestDecoder::new(limits);
     let mut input = BytesMut::new();
@@ -60,7 +60,7 @@ fn multi_bulk(requests: &[Vec<Vec<u8>>]) -> Vec<u8> {
     wire
 }
 
-/// Bytes that are nearly RESP, which finds more than plain noise.
+/// Generates bytes that are almost valid RESP, which finds more bugs than random noise does.
 fn nearly_resp() -> impl Strategy<Value = Vec<u8>> {
     let token = prop_oneof![
         Just(b"\r\n".to_vec()),
@@ -136,9 +136,11 @@ proptest! {
         let next = vec![b"PING".to_vec()];
         let wire = multi_bulk(&[request.clone(), next.clone()]);
         let (before, after) = wire.split_at(received.index(multi_bulk(std::slice::from_ref(&request)).len()));
+
         let mut decoder = RequestDecoder::new(Limits::default());
         let mut input = BytesMut::from(before);
         prop_assert_eq!(decoder.decode(&mut input), Ok(None));
+
         let expected = if decoder.skip() { vec![next] } else { vec![request, next] };
         let mut decoded = Vec::new();
         for byte in after {
@@ -157,6 +159,7 @@ proptest! {
         for reply in &replies {
             reply.encode(Protocol::Resp3, &mut wire);
         }
+
         let decoder = ReplyDecoder::default();
         let mut input = BytesMut::new();
         let mut decoded = Vec::new();

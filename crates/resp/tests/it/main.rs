@@ -1,3 +1,3 @@
-//! Properties of the codec that hold for every input and every way to cut it.
+//! Property tests of the codec, which must hold for any input, however it is split.
 
 mod codec;

@@ -1,4 +1,5 @@
-//! Lets each allocation of Lua fail in turn. `SCRIPT_SEED=N` repeats the inputs.
+//! Tests that make each of Lua's allocations fail in turn. Set `SCRIPT_SEED=N` to reproduce the
+//! inputs of a run.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -12,7 +13,7 @@ use crate::host::{Aborted, Host, StopCheck};
 use crate::limits::Stopped;
 use crate::program::{Digest, Library, Script};
 
-/// `ARGV` has JSON, MessagePack, and a damaged copy of each.
+/// The scripts to test. `ARGV` contains JSON, MessagePack and a corrupted copy of each.
 const SCRIPTS: &[&str] = &[
     "return {KEYS, ARGV, redis.call('echo', KEYS[1], 1, 0.5, ARGV[1]), redis.pcall('fail')}",
     "local r = redis.call('all') redis.setresp(3) return {r, redis.call('all')}",
@@ -51,7 +52,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 struct CountingAllocator;
 
-// SAFETY: The system's allocator does the work.
+// SAFETY: All allocations are delegated to the system allocator.
 #[expect(unsafe_code, reason = "an allocator is unsafe")]
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -65,7 +66,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-/// Its replies own memory, which a skipped destructor would leak.
+/// A host whose replies own heap memory, so that a skipped destructor shows up as a leak.
 struct EchoHost;
 
 impl Host for EchoHost {
@@ -147,7 +148,8 @@ fn random_arguments(rng: &mut SmallRng) -> [Bytes; 4] {
     [json, packed, bad_json, bad_packed]
 }
 
-/// Lets the allocation after `allocations` others fail. Returns whether there was one.
+/// Runs `source`, making the allocation after the first `allocations` fail. Returns whether the
+/// script got as far as that allocation.
 fn fail_once(source: &str, arguments: &[Bytes], allocations: usize, expected: &Reply) -> bool {
     let mut interpreter = Interpreter::new().unwrap();
     interpreter.state.limits().allocations_left.set(Some(allocations));

@@ -1,4 +1,4 @@
-//! Calls from Rust to Lua and back, and the errors that return from them.
+//! Calls from Rust into Lua and from Lua into Rust, and the propagation of their errors.
 
 use std::ffi::{CStr, CString, c_int};
 use std::{mem, ptr};
@@ -9,9 +9,11 @@ use super::stack::STACK_FULL;
 use super::{Lua, Native, Shared, Table, Value};
 use crate::errors::{Error, Result, SANDBOX};
 
-/// One call has 8,000 slots. The others are for its results.
+/// The maximum number of arguments in a call. A call has 8,000 stack slots, and the rest are
+/// reserved for its results.
 const ARGUMENTS_MAX: c_int = 7_989;
-/// The key of the registry for the value of an [`Error::Raised`]. References are positive.
+/// The registry key that holds the value of an [`Error::Raised`]. It cannot collide with
+/// references, which are positive.
 const RAISED: c_int = -1;
 
 impl Lua {
@@ -19,7 +21,7 @@ impl Lua {
         self.function.map_or("?", |function| function.0)
     }
 
-    /// The table that the running function was made with.
+    /// Returns the table that the running function was created with.
     pub(crate) fn upvalue(&self) -> Table<'_> {
         assert!(self.function.is_some(), "only a function has upvalues");
         // SAFETY: A function is running, and its upvalues never change.
@@ -29,7 +31,7 @@ impl Lua {
         }
     }
 
-    /// Stores `functions` under their names in the table in the top slot.
+    /// Stores `functions` under their names in the table at the top of the stack.
     pub(crate) fn set_functions(&self, functions: &'static [Native], upvalue: Value) -> Result<()> {
         for function in functions {
             self.push(function.0)?;
@@ -39,10 +41,11 @@ impl Lua {
         Ok(())
     }
 
-    /// Pushes `function`, which finds a table in `upvalue` with [`Lua::upvalue`].
+    /// Pushes `function`. If `upvalue` is a table, the function can access it with
+    /// [`Lua::upvalue`].
     pub(crate) fn push_function(&self, function: &'static Native, upvalue: Value) -> Result<()> {
         self.reserve(1)?;
-        // SAFETY: There is a free slot. Lua never follows the pointer.
+        // SAFETY: There is a free slot, and Lua never dereferences the pointer.
         unsafe {
             ffi::lua_pushlightuserdata(self.thread, ptr::from_ref(function).cast_mut().cast())
         };
@@ -51,29 +54,33 @@ impl Lua {
         self.allocate(0, || unsafe { ffi::lua_pushcclosure(self.thread, trampoline, 2) })
     }
 
-    /// Pushes the function of a table and a key that returns `table[key]`, with metamethods.
+    /// Pushes a function that takes a table and a key and returns `table[key]`, respecting
+    /// metamethods.
     pub(crate) fn push_index_function(&self) -> Result<()> {
         unsafe extern "C-unwind" fn index(thread: *mut lua_State) -> c_int {
-            // SAFETY: Both slots exist, and an error skips nothing here.
+            // SAFETY: Both slots exist, and there are no destructors here for an error to skip.
             unsafe {
                 ffi::lua_settop(thread, 2);
                 ffi::lua_gettable_(thread, 1);
             }
             1
         }
-        // SAFETY: See above.
+        // SAFETY: `index` can be called with any arguments, as explained above.
         unsafe { self.push_c_function(index) }
     }
 
+    /// Pushes a raw C function.
+    ///
     /// # Safety
-    /// Lua may call `function` with any arguments.
+    /// It must be safe for Lua to call `function` with any arguments.
     pub(super) unsafe fn push_c_function(&self, function: ffi::lua_CFunction) -> Result<()> {
         self.reserve(1)?;
         // SAFETY: There is a free slot.
         self.allocate(0, || unsafe { ffi::lua_pushcclosure(self.thread, function, 0) })
     }
 
-    /// Pops `arguments` and then a function, calls it, and pushes its first `results`.
+    /// Pops `arguments` values and the function below them, calls the function, and pushes its
+    /// first `results` return values.
     pub(crate) fn call(&self, arguments: usize, results: u8) -> Result<()> {
         self.expect_pushed(arguments.saturating_add(1));
         self.reserve(results.into())?;
@@ -84,6 +91,7 @@ impl Lua {
         if status == ffi::LUA_OK {
             return Ok(());
         }
+
         // SAFETY: The error is in the top slot.
         self.allocate(0, || unsafe {
             ffi::lua_rawseti_(self.thread, ffi::LUA_REGISTRYINDEX, RAISED);
@@ -91,15 +99,18 @@ impl Lua {
         Err(Error::Raised)
     }
 
-    /// Pushes the function of `code`, with the `globals` given or else those of Lua. It must be
-    /// text, because Lua does not verify bytecode. The `name` ends at its first zero byte.
+    /// Compiles `code` and pushes the resulting function. The function uses `globals` if given, and
+    /// Lua's own globals otherwise. `code` must be source text, because Lua does not verify
+    /// bytecode. `name` is truncated at its first zero byte.
     pub(crate) fn compile(&self, name: &str, code: &[u8], globals: Option<Table>) -> Result<()> {
         if code.starts_with(&ffi::LUA_SIGNATURE[..1]) {
             return Err(Error::Syntax("attempt to load a binary chunk (mode is 't')".into()));
         }
+
         let name = name.split('\0').next().unwrap_or_default();
         let c_name = CString::new(name).expect("it has no zero byte");
-        // The parser does not protect the name from the garbage collector (CVE-2025-49844).
+        // Keep the name on the stack, because the parser does not protect it from the garbage
+        // collector (CVE-2025-49844).
         self.push(name)?;
         let _name = self.hold::<1>();
 
@@ -124,9 +135,11 @@ impl Lua {
         Ok(())
     }
 
-    /// The chunk and line of the call `level` steps out from this one, if that is a user's code.
+    /// Returns the chunk and line of the caller that is `level` frames above this one, if that
+    /// caller is user code.
     pub(crate) fn position(&self, level: u8) -> Option<String> {
-        // SAFETY: The record is plain data. Lua fills it without allocating, and ends the name.
+        // SAFETY: The debug record is plain data. Lua fills it in without allocating, and
+        // null-terminates the name.
         let (chunk, line) = unsafe {
             let mut call: ffi::lua_Debug = mem::zeroed();
             if ffi::lua_getstack(self.thread, level.into(), &raw mut call) == 0 {
@@ -139,7 +152,7 @@ impl Lua {
         (line >= 0 && chunk != SANDBOX[1..]).then(|| format!("{chunk}:{line}"))
     }
 
-    /// Pushes what scripts see of `error`.
+    /// Pushes the value that scripts see for `error`.
     fn push_error(&self, error: Error) -> Result<()> {
         match error {
             Error::Reply(text) => self.push_tagged("err", text.as_str()),
@@ -161,7 +174,8 @@ impl Lua {
         }
     }
 
-    /// Runs a `protected` function of Lua, whose allocations may fail, and returns its status.
+    /// Runs `protected`, a protected Lua call in which allocations may fail, and returns its
+    /// status.
     fn run_lua(&self, protected: impl FnOnce() -> c_int) -> Result<c_int> {
         assert_eq!(self.traversals.get(), 0, "code could change a table that is traversed");
         self.limits().ensure_running()?;
@@ -175,10 +189,10 @@ impl Lua {
     }
 }
 
-/// Calls the [`Native`] in the first upvalue.
+/// Calls the [`Native`] that is stored in the first upvalue.
 unsafe extern "C-unwind" fn trampoline(thread: *mut lua_State) -> c_int {
-    // SAFETY: `push_function` made this closure. All that Rust owns is dropped within
-    // `catch_panic` (rule 5), and an empty frame has free slots.
+    // SAFETY: This closure was created by `push_function`. Everything that Rust owns is dropped
+    // inside `catch_panic` (rule 5), and an empty frame has free slots.
     unsafe {
         let function = &*ffi::lua_touserdata(thread, ffi::lua_upvalueindex(1)).cast::<Native>();
         let shared = Shared::of(thread);
@@ -194,7 +208,8 @@ unsafe extern "C-unwind" fn trampoline(thread: *mut lua_State) -> c_int {
                 _ => Error::Text(STACK_FULL.into()),
             };
             lua.truncate(0);
-            // Only a script that is stopped gets no value, and it cannot catch the error.
+            // Pushing the error only fails if the script is stopped, in which case the script
+            // cannot catch the error anyway.
             _ = Lua::new(thread, Some(function)).push_error(error);
             None
         });

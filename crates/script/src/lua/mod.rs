@@ -1,34 +1,38 @@
-//! A safe interface to the C API of Lua 5.1. All `unsafe` of the crate is here.
+//! A safe interface to the Lua 5.1 C API. All of the crate's `unsafe` code is in this module.
 //!
-//! Lua raises an error with `longjmp`, which would skip the destructors of the Rust frames on its
-//! way. A protected call around each operation prevents that, but takes longer than the operation.
-//! So this module removes every cause of an error instead:
+//! Lua raises errors with `longjmp`, which would skip the destructors of any Rust frames that it
+//! jumps over. Wrapping each operation in a protected call would prevent that, but the protected
+//! call takes longer than the operation itself. This module therefore eliminates every cause of an
+//! error instead:
 //!
-//! 1. **No allocation fails while Rust runs.** The allocator stops the script at the limit, but
-//!    refuses only Lua code. For Rust it completes the one operation, which then returns an error,
-//!    as does every later one. That also keeps tables far below the size at which they overflow.
-//! 2. **The garbage collector runs no code.** Only full userdata has finalizers. This module makes
-//!    none, and the sandbox withholds `newproxy`.
-//! 3. **Operations are raw, and checked first.** They call no metamethod, reserve their slots, and
-//!    refuse nil and NaN as keys. No table changes during a traversal.
-//! 4. **Lua code runs only in a protected call**, [`Lua::call`] or [`Lua::compile`].
-//! 5. **Rust raises an error only where it owns nothing**: in the trampoline after its function has
-//!    returned, and in the hook. A panic ends there too. It stops the script, and is resumed when
-//!    no frame of C is left.
-//! 6. **A borrowed value stays on the stack**, where the garbage collector sees it. A [`Value`]
-//!    borrows from an argument or from a guard, and only slots above those can be popped.
+//! 1. **No allocation fails while Rust code is running.** When the memory limit is reached, the
+//!    allocator stops the script, but it only rejects allocations made by Lua code. For Rust code
+//!    it lets the current operation complete, and that operation and all later ones then return an
+//!    error. This also keeps tables far below the size at which they overflow.
+//! 2. **The garbage collector runs no code.** Only full userdata can have finalizers. This module
+//!    never creates any, and the sandbox does not expose `newproxy`.
+//! 3. **Operations are raw and are checked in advance.** They call no metamethods, reserve their
+//!    stack slots first, and reject nil and NaN as keys. No table is modified during a traversal.
+//! 4. **Lua code only runs inside a protected call**, which is either [`Lua::call`] or
+//!    [`Lua::compile`].
+//! 5. **Rust code only raises an error where it owns nothing.** That is in the trampoline, after
+//!    the native function has returned, and in the hook. Panics are caught in the same places. A
+//!    panic stops the script, and is resumed once no C frames are left on the stack.
+//! 6. **A borrowed value stays on the stack**, where the garbage collector can see it. A [`Value`]
+//!    borrows from an argument or from a guard, and only the slots above those can be popped.
 //!
 //! ```text
 //! the stack of one call:   | arguments | held | pushed |
 //!                                             ^ floor
 //! ```
 //!
-//! A function pushes its results, and returns. To make `{ok = "OK"}` it pushes a table, a key and a
-//! value, and calls [`Lua::set_pair`]. To read `t[1]` it calls [`Table::get`], whose guard holds a
-//! slot until it is dropped. A misuse of the stack panics.
+//! A function pushes its results and then returns. To build `{ok = "OK"}`, it pushes a table, a key
+//! and a value, and calls [`Lua::set_pair`]. To read `t[1]`, it calls [`Table::get`], which returns
+//! a guard that holds a slot until it is dropped. Misusing the stack causes a panic.
 //!
-//! One rule is left to callers: a function never stores its [`Lua`], or a value of it, where a
-//! function that it calls through Lua could find it. An index means another slot there.
+//! Callers must uphold one rule themselves. A function must never store its [`Lua`], or a value
+//! borrowed from it, where another function that it calls through Lua could find it. In that
+//! function's frame, the same stack index would refer to a different slot.
 
 mod call;
 mod stack;
@@ -47,11 +51,12 @@ pub(crate) use value::{integer, truncate};
 use crate::errors::Result;
 use crate::limits::Limits;
 
-/// One frame of the stack: the arguments of a call, and what it has pushed.
+/// One frame of the Lua stack, which holds a call's arguments and the values that the call has
+/// pushed.
 pub(crate) struct Lua {
     thread: *mut lua_State,
     shared: *const Shared,
-    /// `None` for the frame at the bottom, which Lua has not called.
+    /// The running function, or `None` for the bottom frame, which was not called by Lua.
     function: Option<&'static Native>,
     argument_count: c_int,
     /// The highest slot that a value may borrow from.
@@ -59,10 +64,10 @@ pub(crate) struct Lua {
     traversals: Cell<usize>,
 }
 
-/// A function that scripts can call, with its name. What it pushes are its results.
+/// A named Rust function that scripts can call. The values that it pushes are its results.
 pub(crate) struct Native(pub(crate) &'static str, pub(crate) fn(&Lua) -> Result<()>);
 
-/// A value on the stack of Lua.
+/// A value on the Lua stack.
 #[derive(Clone, Copy, derive_more::From, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub(crate) enum Value<'a> {
@@ -81,24 +86,25 @@ pub(crate) enum Value<'a> {
     Thread(Slot<'a>),
 }
 
-/// A table, which is read without its metamethods.
+/// A table. Reading from it bypasses its metamethods.
 #[derive(Clone, Copy)]
 pub(crate) struct Table<'a>(Slot<'a>);
 
-/// A slot that keeps its value for `'a`.
+/// A stack slot whose value does not change during `'a`.
 #[derive(Clone, Copy)]
 pub(crate) struct Slot<'a> {
     lua: &'a Lua,
     index: c_int,
 }
 
-/// What the allocator, the hook and all frames of one state share.
+/// The data shared by a Lua state's allocator, its hook and all its frames.
 #[derive(Default)]
 struct Shared {
     limits: Limits,
-    /// Whether the innermost code is Lua's, so that an allocation may fail.
+    /// Whether the innermost running code is Lua code, in which case allocations are allowed to
+    /// fail.
     runs_lua: Cell<bool>,
-    /// What has been allocated since [`Shared::pace_collector`].
+    /// The number of bytes allocated since the last call to [`Shared::pace_collector`].
     fresh_bytes: Cell<usize>,
     panic: Cell<Option<Box<dyn Any + Send>>>,
 }

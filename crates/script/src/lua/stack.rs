@@ -1,4 +1,4 @@
-//! Pushes, lends and pops the values of one frame.
+//! Pushes, borrows and pops the values of one stack frame.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -15,9 +15,12 @@ pub(super) const STACK_FULL: &str = "out of Lua stack, too many arguments to a L
     too many return values from a callback";
 
 impl Lua {
+    /// Creates the handle for the innermost frame of `thread`.
+    ///
     /// # Safety
-    /// `thread` belongs to a `State`, and its innermost call is that of `function`. The result is
-    /// the only one in use for that call, and does not outlive it.
+    /// `thread` must belong to a `State`, and its innermost call must be the call to `function`.
+    /// The returned handle must be the only one in use for that call, and must not outlive the
+    /// call.
     pub(super) unsafe fn new(thread: *mut lua_State, function: Option<&'static Native>) -> Lua {
         // SAFETY: The thread is valid.
         let (shared, top) = unsafe { (ptr::from_ref(Shared::of(thread)), ffi::lua_gettop(thread)) };
@@ -34,7 +37,7 @@ impl Lua {
         self.argument_count as usize
     }
 
-    /// The argument at `position`, from 1. A missing one is nil.
+    /// Returns the argument at the 1-based `position`, or nil if it is missing.
     pub(crate) fn argument(&self, position: usize) -> Value<'_> {
         if position == 0 || position > self.argument_count() {
             return Value::Nil;
@@ -43,7 +46,7 @@ impl Lua {
         unsafe { self.value(position as c_int) }
     }
 
-    /// How many values are above the floor.
+    /// Returns the number of values above the floor.
     pub(crate) fn pushed_count(&self) -> usize {
         (self.top() - self.floor.get()) as usize
     }
@@ -56,7 +59,7 @@ impl Lua {
     #[inline]
     fn push_value(&self, value: Value<'_>) -> Result<()> {
         self.reserve(1)?;
-        // SAFETY: There is a free slot, and an index is one of this frame.
+        // SAFETY: There is a free slot, and any slot index is checked to belong to this frame.
         unsafe {
             match value {
                 Value::Nil => ffi::lua_pushnil(self.thread),
@@ -75,21 +78,22 @@ impl Lua {
         Ok(())
     }
 
-    /// Moves the top value below all others that are pushed.
+    /// Moves the top value below all the other pushed values.
     pub(crate) fn move_to_front(&self) {
         self.expect_pushed(1);
         // SAFETY: Only slots above the floor change.
         unsafe { ffi::lua_insert(self.thread, self.floor.get() + 1) };
     }
 
-    /// Lends the `N` top values. Their slots are removed with the guard.
+    /// Returns a guard for borrowing the top `N` values. Their slots are removed when the guard is
+    /// dropped.
     pub(crate) fn hold<const N: usize>(&self) -> Held<'_, N> {
         let top = self.expect_pushed(N);
         Held { lua: self, last: top, outer_floor: self.floor.replace(top) }
     }
 
-    /// `value` as a string, if it is a string or a number. Before a long one is read, the host may
-    /// stop the script.
+    /// Converts `value` to a string, if it is a string or a number. The host gets a chance to stop
+    /// the script before a long string is read.
     pub(crate) fn coerce_string<'a>(&self, value: Value<'a>) -> Result<Option<Cow<'a, [u8]>>> {
         match value {
             Value::String(text) => {
@@ -107,36 +111,38 @@ impl Lua {
         }
     }
 
-    /// `value` as a number, if it is a number or the text of one.
+    /// Converts `value` to a number, if it is a number or a numeric string.
     pub(crate) fn coerce_number(&self, value: Value) -> Result<Option<f64>> {
         if let Value::Number(number) = value {
             return Ok(Some(number));
         }
         self.push(value)?;
         let _held = self.hold::<1>();
-        // SAFETY: Both only read the top slot.
+        // SAFETY: Both functions only read the top slot.
         Ok(unsafe {
             (ffi::lua_isnumber(self.thread, -1) != 0).then(|| ffi::lua_tonumber(self.thread, -1))
         })
     }
 
-    /// Keeps only `count` slots.
+    /// Truncates the frame to `count` slots.
     ///
     /// # Safety
-    /// There are that many, and nothing borrows from the others.
+    /// The frame must have at least `count` slots, and nothing may borrow from the removed slots.
     pub(super) unsafe fn truncate(&self, count: usize) {
         self.floor.set(count as c_int);
         // SAFETY: The stack only shrinks.
         unsafe { ffi::lua_settop(self.thread, count as c_int) };
     }
 
+    /// Borrows the value in the slot at `index`.
+    ///
     /// # Safety
-    /// The slot exists, and keeps its value while the result is in use.
+    /// The slot must exist, and must keep its value while the result is in use.
     #[inline]
     pub(super) unsafe fn value(&self, index: c_int) -> Value<'_> {
         let thread = self.thread;
         let slot = Slot { lua: self, index };
-        // SAFETY: Each function reads the type that the slot has. Lua never moves a string.
+        // SAFETY: Each accessor matches the type of the slot, and Lua never moves a string.
         unsafe {
             match ffi::lua_type(thread, index) {
                 ffi::LUA_TSTRING => {
@@ -155,7 +161,8 @@ impl Lua {
         }
     }
 
-    /// Runs an `operation` that may allocate, at least `bytes` if it does (rule 1).
+    /// Runs an `operation` that may allocate memory (rule 1). `bytes` is a lower bound on the size
+    /// of the allocation, if there is one.
     #[inline]
     pub(super) fn allocate(&self, bytes: usize, operation: impl FnOnce()) -> Result<()> {
         if bytes > MEMORY_BYTES_MAX {
@@ -179,7 +186,7 @@ impl Lua {
         }
     }
 
-    /// Checks that `count` values may be popped, and returns the top.
+    /// Asserts that `count` values can be popped, and returns the index of the top slot.
     pub(super) fn expect_pushed(&self, count: usize) -> c_int {
         let top = self.top();
         assert!((top - self.floor.get()) as usize >= count, "too few values are pushed");
@@ -197,7 +204,8 @@ impl Lua {
     }
 }
 
-/// Keeps `N` slots, and lends their values. Guards are dropped in reverse order.
+/// A guard that keeps `N` slots on the stack so that their values can be borrowed. Guards must be
+/// dropped in reverse order of creation.
 pub(crate) struct Held<'a, const N: usize> {
     lua: &'a Lua,
     pub(super) last: c_int,
@@ -224,7 +232,7 @@ impl<const N: usize> Drop for Held<'_, N> {
         assert_eq!(self.lua.floor.get(), self.last, "a later guard still lives");
         self.lua.floor.set(self.outer_floor);
         for at in 0..N {
-            // SAFETY: Nothing borrows from this slot or from those above, which move down.
+            // SAFETY: Nothing borrows from this slot, or from the slots above it that move down.
             unsafe { ffi::lua_remove(self.lua.thread, self.last - at as c_int) };
         }
     }

@@ -12,24 +12,27 @@ use super::{Lua, Shared};
 use crate::errors::Result;
 use crate::limits::{INSTRUCTIONS_PER_CHECK, Limits, MEMORY_BYTES_MAX, Stopped};
 
-/// How much allocated memory one step of the garbage collector makes up for.
+/// The amount of allocated memory that one garbage collector step compensates for.
 const COLLECTOR_STEP_BYTES: usize = 1_024;
 
-/// Lua makes these strings after a protected call has ended, and in a coroutine that has not
-/// begun. A failed allocation there would jump over Rust or end the process, so they always exist.
+/// Strings that are interned in advance. Lua creates them outside of any protected call, either
+/// after one has ended or in a coroutine that has not started. A failed allocation at that point
+/// would jump over Rust frames or abort the process.
 const UNPROTECTED_TEXTS: [&str; 2] = ["error in error handling", "C stack overflow"];
 
-/// Lua with the libraries that reach nothing outside of it.
+/// A Lua state with only those standard libraries that cannot access the outside world.
 pub(crate) struct State {
     main: *mut lua_State,
     shared: Rc<Shared>,
 }
 
 impl State {
-    /// What `set_up` pushes stays on the stack, as the arguments of each [`State::enter`].
+    /// Creates a state. The values that `set_up` pushes stay on the stack, and become the arguments
+    /// of each [`State::enter`].
     pub(crate) fn new(set_up: impl FnOnce(&Lua) -> Result<()>) -> Result<State> {
         let shared = Rc::new(Shared::default());
-        // SAFETY: `shared` outlives the state. Its allocator does not fail yet, so there is one.
+        // SAFETY: `shared` outlives the state. The allocator cannot fail yet, so `lua_newstate`
+        // never returns null.
         let main = unsafe {
             let main = ffi::lua_newstate(allocate, Rc::as_ptr(&shared).cast_mut().cast());
             ffi::lua_sethook(main, Some(hook), ffi::LUA_MASKCOUNT, INSTRUCTIONS_PER_CHECK);
@@ -41,15 +44,17 @@ impl State {
         let lua = unsafe { Lua::new(main, None) };
         for open in [ffi::luaopen_base, ffi::luaopen_table, ffi::luaopen_string, ffi::luaopen_math]
         {
-            // SAFETY: These are functions of Lua itself.
+            // SAFETY: These are Lua's own functions.
             unsafe { lua.push_c_function(open)? };
             lua.call(0, 0)?;
         }
+
         for text in UNPROTECTED_TEXTS {
             lua.push(text)?;
             // SAFETY: The value was just pushed, and the registry may allocate (rule 1).
             unsafe { ffi::luaL_ref(main, ffi::LUA_REGISTRYINDEX) };
         }
+
         set_up(&lua)?;
         Ok(state)
     }
@@ -58,7 +63,8 @@ impl State {
         &self.shared.limits
     }
 
-    /// Calls `work`, and discards what it has pushed. Resumes the panic of any function it called.
+    /// Calls `work` and discards the values that it pushed. If a native function panicked during
+    /// the call, the panic is resumed here.
     pub(crate) fn enter<T>(&mut self, work: impl FnOnce(&Lua) -> T) -> T {
         self.limits().reset();
         // SAFETY: The state is borrowed exclusively, so this is its only frame.
@@ -76,39 +82,43 @@ impl State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        // SAFETY: No frame is left, and closing runs no code (rule 2).
+        // SAFETY: No frames are left, and closing the state runs no code (rule 2).
         unsafe { ffi::lua_close(self.main) };
     }
 }
 
 impl Shared {
+    /// Returns the shared data of the state that `thread` belongs to.
+    ///
     /// # Safety
-    /// `thread` belongs to a `State`, which lives for `'a`.
+    /// `thread` must belong to a `State` that lives for `'a`.
     pub(super) unsafe fn of<'a>(thread: *mut lua_State) -> &'a Shared {
         let mut shared = ptr::null_mut();
-        // SAFETY: This is what the state gave to its allocator.
+        // SAFETY: The allocator's user data is the `Shared` pointer that the state passed to Lua.
         unsafe {
             ffi::lua_getallocf(thread, &raw mut shared);
             &*shared.cast::<Shared>()
         }
     }
 
-    /// Whether so much was allocated that [`Shared::pace_collector`] is due.
+    /// Returns whether enough memory has been allocated that [`Shared::pace_collector`] should run.
     #[inline]
     pub(super) fn is_collector_behind(&self) -> bool {
         self.fresh_bytes.get() >= 4 * COLLECTOR_STEP_BYTES
     }
 
-    /// Lua's collector takes at most one step for each new value, however large that is, so a loop
-    /// over large values would fill the memory with garbage. This offers it the missing steps.
+    /// Lets the garbage collector catch up. Lua's collector takes at most one step for each new
+    /// value, regardless of its size, so a loop over large values would fill the memory with
+    /// garbage. This function gives the collector the chance to take the missing steps.
     ///
     /// # Safety
-    /// `thread` belongs to this state and has a free slot, and `runs_lua` is false.
+    /// `thread` must belong to this state and have a free slot, and `runs_lua` must be false.
     #[cold]
     pub(super) unsafe fn pace_collector(&self, thread: *mut lua_State) {
         let bytes = self.fresh_bytes.take().min(MEMORY_BYTES_MAX);
 
-        // Pushing a string takes a step only if one is due. `lua_gc` would also end a pause.
+        // Pushing a string only triggers a collector step if one is due, whereas `lua_gc` would
+        // also cut the collector's pause short.
         for _ in 0..bytes / COLLECTOR_STEP_BYTES {
             // SAFETY: There is a free slot, and no allocation fails.
             unsafe {
@@ -118,7 +128,7 @@ impl Shared {
         }
     }
 
-    /// If `work` panics, keeps the panic for later, stops the script and returns `None`.
+    /// Runs `work`. If it panics, saves the panic for later, stops the script and returns `None`.
     pub(super) fn catch_panic<T>(&self, work: impl FnOnce() -> Option<T>) -> Option<T> {
         panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|payload| {
             self.panic.set(Some(payload));
@@ -128,14 +138,15 @@ impl Shared {
     }
 }
 
-/// Lua's `realloc`, which keeps rule 1. It never refuses to shrink a block, as Lua demands.
+/// Implements Lua's `realloc` callback and upholds rule 1. As Lua requires, it never fails when
+/// shrinking a block.
 unsafe extern "C" fn allocate(
     shared: *mut c_void,
     block: *mut c_void,
     old_size: usize,
     size: usize,
 ) -> *mut c_void {
-    // SAFETY: This is the pointer that `State::new` has given to Lua.
+    // SAFETY: This is the pointer that `State::new` passed to Lua.
     let Shared { limits, runs_lua, fresh_bytes, .. } = unsafe { &*shared.cast::<Shared>() };
     if size > old_size && limits.admit(size - old_size).is_err() && runs_lua.get() {
         return ptr::null_mut();
@@ -144,7 +155,8 @@ unsafe extern "C" fn allocate(
     fresh_bytes.set(fresh_bytes.get().saturating_add(size.saturating_sub(old_size)));
 
     let layout = |size| Layout::from_size_align(size, align_of::<f64>()).expect("it is limited");
-    // SAFETY: Lua passes a block of this function with its size, or null with the size 0.
+    // SAFETY: Lua passes either a block allocated by this function along with its size, or null
+    // with size 0.
     let block = unsafe {
         match (old_size, size) {
             (0, 0) => return ptr::null_mut(),
@@ -162,7 +174,8 @@ unsafe extern "C" fn allocate(
     block.cast()
 }
 
-/// Paces the collector, and raises an error if the script has to stop. Coroutines inherit the hook.
+/// Paces the garbage collector, and raises an error if the script has to stop. Coroutines inherit
+/// this hook.
 unsafe extern "C-unwind" fn hook(thread: *mut lua_State, _: *mut ffi::lua_Debug) {
     // SAFETY: Lua passes a thread with free slots, and this frame owns nothing (rule 5).
     unsafe {

@@ -8,15 +8,15 @@ use super::stack::Held;
 use super::{Lua, Slot, Table, Value};
 use crate::errors::{Error, Result};
 
-/// The least memory for one entry of a table.
+/// The minimum memory that one table entry uses.
 const ENTRY_BYTES: usize = 16;
 
 impl Lua {
-    /// Pushes an empty table with room for so many `items` of an array and other `pairs`.
+    /// Pushes an empty table with capacity for `items` array items and `pairs` other entries.
     pub(crate) fn push_table(&self, items: usize, pairs: usize) -> Result<()> {
         self.reserve(1)?;
         let bytes = items.saturating_add(pairs).saturating_mul(ENTRY_BYTES);
-        // SAFETY: There is a free slot, and the limit keeps both sizes small.
+        // SAFETY: There is a free slot, and the memory limit keeps both sizes small.
         self.allocate(bytes, || unsafe {
             ffi::lua_createtable(self.thread, items as c_int, pairs as c_int);
         })
@@ -28,24 +28,24 @@ impl Lua {
         self.set_field(tag, value)
     }
 
-    /// Stores `value` in the table in the top slot.
+    /// Stores `value` under `name` in the table at the top of the stack.
     pub(crate) fn set_field<'a>(&self, name: &str, value: impl Into<Value<'a>>) -> Result<()> {
         self.push(name)?;
         self.push(value)?;
         self.set_pair()
     }
 
-    /// Pops a value, and stores it at `index` of the table below it.
+    /// Pops a value and stores it at `index` in the table below it.
     pub(crate) fn set_item(&self, index: usize) -> Result<()> {
         self.expect_table_below(1);
         // SAFETY: The slots were just checked.
         self.allocate(0, || unsafe { ffi::lua_rawseti_(self.thread, -2, index as c_int) })
     }
 
-    /// Pops a value and then its key, and stores them in the table below.
+    /// Pops a value and its key, and stores the pair in the table below them.
     pub(crate) fn set_pair(&self) -> Result<()> {
         self.expect_table_below(2);
-        // SAFETY: The slot exists, and nothing of it stays borrowed.
+        // SAFETY: The slot exists, and the borrow does not outlive this match.
         match unsafe { self.value(-2) } {
             Value::Nil => Err(Error::Text("table index is nil".into())),
             Value::Number(key) if key.is_nan() => Err(Error::Text("table index is NaN".into())),
@@ -54,11 +54,11 @@ impl Lua {
         }
     }
 
-    /// Checks that `count` values may be popped into a table below them.
+    /// Asserts that `count` values can be popped and that there is a table below them.
     fn expect_table_below(&self, count: u8) {
         assert_eq!(self.traversals.get(), 0, "the table could be one that is traversed");
         let index = self.expect_pushed(count.into()) - c_int::from(count);
-        // SAFETY: A positive index below the top exists.
+        // SAFETY: A positive index that is below the top is always valid.
         let is_table = index > 0 && unsafe { ffi::lua_istable(self.thread, index) } != 0;
         assert!(is_table, "only a table can be changed");
     }
@@ -95,19 +95,19 @@ impl<'a> Table<'a> {
     }
 }
 
-/// A traversal of a table. Meanwhile no table may be changed, and no code run.
+/// A traversal of a table. While it exists, no table may be modified and no Lua code may run.
 pub(crate) struct Pairs<'a> {
     table: Table<'a>,
     pair: Held<'a, 2>,
 }
 
 impl Pairs<'_> {
-    /// The next key and its value. After `None` the traversal begins again.
+    /// Returns the next key and its value. After it returns `None`, the traversal starts over.
     pub(crate) fn advance(&mut self) -> Option<[Value<'_>; 2]> {
         let Slot { lua, index } = self.table.0;
         assert_eq!(lua.top(), self.pair.last, "values are left above the pair");
-        // SAFETY: The last pair is not borrowed, and its key is still in the table (rule 3). Both
-        // slots are filled again in any case.
+        // SAFETY: The previous pair is not borrowed any more, and its key is still in the table
+        // (rule 3). Both slots are refilled on every path.
         unsafe {
             ffi::lua_pop(lua.thread, 1);
             if ffi::lua_next(lua.thread, index) == 0 {

@@ -1,15 +1,16 @@
-//! Conversions between values of Lua and of Rust.
+//! Converts between Lua values and Rust values.
 
 use super::Value;
 
-/// The integer that `number` is exactly. Minus zero is none.
+/// Converts `number` to an integer if the conversion is exact. Negative zero does not count as an
+/// integer.
 pub(crate) fn integer(number: f64) -> Option<i64> {
     let integer = truncate(number);
     ((integer as f64).to_bits() == number.to_bits()).then_some(integer)
 }
 
-/// `number` without its fraction. What does not fit becomes the smallest integer, as in Redis on
-/// x86-64.
+/// Truncates `number` to an integer. Out-of-range values become the smallest integer, as in Redis
+/// on x86-64.
 pub(crate) fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
 }
@@ -23,13 +24,13 @@ impl Value<'_> {
         !matches!(self, Value::Nil | Value::Boolean(false))
     }
 
-    /// The position in an array that this is as a key.
+    /// Returns the array index that this value represents when it is used as a key, if any.
     pub(crate) fn as_index(self) -> Option<i64> {
         let Value::Number(number) = self else { return None };
         integer(number).filter(|index| *index >= 1)
     }
 
-    /// What Lua's `type` returns.
+    /// Returns the name that Lua's `type` function would return.
     pub(crate) fn type_name(self) -> &'static str {
         self.into()
     }

@@ -1,11 +1,12 @@
-//! Checks of arguments as in Lua's own functions, with the same errors. Positions begin at 1.
+//! Argument checks that behave like Lua's built-in checks and produce the same errors. Positions
+//! start at 1.
 
 use std::borrow::Cow;
 
 use crate::errors::{Error, Result, message};
 use crate::lua::{Lua, Value, truncate};
 
-/// The most values that a function returns. Lua's stack has room for 8,000.
+/// The maximum number of values that a function can return. Lua's stack has 8,000 slots.
 const RESULTS_MAX: usize = 7_900;
 
 impl Lua {
@@ -35,7 +36,8 @@ impl Lua {
         message(format!("bad argument #{position} to '{}' ({reason})", self.function_name()))
     }
 
-    /// Checks the last result of a function whose input decides how many there are.
+    /// Fails if too many results have been pushed. A function whose result count depends on its
+    /// input calls this after each result.
     pub(super) fn check_result_count(&self) -> Result<()> {
         if self.pushed_count() > RESULTS_MAX {
             return Err(message("stack overflow (too many results)"));

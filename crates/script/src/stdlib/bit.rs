@@ -1,4 +1,4 @@
-//! The library `bit`: operations on signed integers of 32 bits.
+//! The `bit` library, which provides bitwise operations on signed 32-bit integers.
 
 use crate::errors::Result;
 use crate::lua::{Lua, Native};
@@ -7,9 +7,9 @@ pub(super) const FUNCTIONS: &[Native] = &[
     Native("tobit", |lua| unary(lua, |bits| bits)),
     Native("bnot", |lua| unary(lua, |bits| !bits)),
     Native("bswap", |lua| unary(lua, i32::swap_bytes)),
-    Native("band", |lua| fold(lua, |one, other| one & other)),
-    Native("bor", |lua| fold(lua, |one, other| one | other)),
-    Native("bxor", |lua| fold(lua, |one, other| one ^ other)),
+    Native("band", |lua| fold(lua, |a, b| a & b)),
+    Native("bor", |lua| fold(lua, |a, b| a | b)),
+    Native("bxor", |lua| fold(lua, |a, b| a ^ b)),
     Native("lshift", |lua| shift(lua, |bits, by| bits << by)),
     Native("rshift", |lua| shift(lua, |bits, by| (bits.cast_unsigned() >> by).cast_signed())),
     Native("arshift", |lua| shift(lua, |bits, by| bits >> by)),
@@ -34,7 +34,7 @@ fn shift(lua: &Lua, operation: fn(i32, u32) -> i32) -> Result<()> {
     lua.push(f64::from(operation(bits(lua, 1)?, bits(lua, 2)?.cast_unsigned() % 32)))
 }
 
-/// A negative number of digits asks for upper case.
+/// Formats a number in hexadecimal. A negative digit count selects upper case.
 fn tohex(lua: &Lua) -> Result<()> {
     let number = bits(lua, 1)?;
     let digits = if lua.argument_count() < 2 { 8 } else { bits(lua, 2)? };

@@ -1,7 +1,7 @@
-//! `redis.call` and `redis.pcall`: the way from a script to its host.
+//! Implements `redis.call` and `redis.pcall`, which send a script's commands to its host.
 //!
-//! The host is borrowed for one run, while libraries may keep these functions for longer. So they
-//! find it in a variable of the thread.
+//! The host is only borrowed for one run, but libraries can keep references to these functions for
+//! longer. The functions therefore look up the host in a thread-local variable.
 
 use bytes::{Bytes, BytesMut};
 use flin_resp::{Protocol, Value as Reply, format_double};
@@ -13,15 +13,15 @@ use crate::host::{Aborted, Host};
 use crate::limits::{Meter, Stopped};
 use crate::lua::{self, Lua, Value};
 
-/// Short arguments share blocks of this size. A host that keeps one argument keeps its whole block,
-/// so blocks are small.
+/// The size of the blocks that short arguments share. Blocks are small, because a host that retains
+/// one argument keeps its entire block alive.
 const BLOCK_BYTES: usize = 512;
 const SHORT_BYTES_MAX: usize = 128;
 
-/// What the running script is connected to.
+/// The running script's connection to its host.
 struct Connection<'a> {
     host: &'a mut dyn Host,
-    /// The protocol that it has chosen.
+    /// The protocol that the script has selected.
     protocol: &'a mut Protocol,
     request: &'a mut Request,
 }
@@ -36,7 +36,7 @@ impl<'short, 'long: 'short> ReborrowMut<'short> for Connection<'long> {
 
 scoped_thread_local!(static mut CONNECTION: for<'a> Connection<'a>);
 
-/// Sends the commands of scripts to `host` during `run`.
+/// Calls `run`, routing script commands to `host` in the meantime.
 pub(crate) fn with_host<T>(
     host: &mut dyn Host,
     request: &mut Request,
@@ -45,7 +45,7 @@ pub(crate) fn with_host<T>(
     CONNECTION.set(Connection { host, protocol: &mut Protocol::Resp2, request }, run)
 }
 
-/// The protocol that the running script has chosen.
+/// Returns the protocol that the running script has selected.
 pub(crate) fn protocol() -> Result<Protocol> {
     connected(|connection| *connection.protocol)
 }
@@ -81,7 +81,8 @@ pub(super) fn acl_check_cmd(lua: &Lua) -> Result<()> {
     lua.push(reply == Reply::Boolean(true))
 }
 
-/// Lets `ask` give the arguments to the host. Arguments that make no request get an error reply.
+/// Builds a request from the Lua arguments and calls `ask` to pass it to the host. If the arguments
+/// do not form a valid request, returns an error reply instead.
 fn send(
     lua: &Lua,
     ask: impl FnOnce(&mut dyn Host, &[Bytes]) -> Result<Reply, Aborted>,
@@ -105,11 +106,11 @@ fn connected<T>(work: impl FnOnce(Connection<'_>) -> T) -> Result<T> {
     result.ok_or_else(|| errors::reply("ERR no script is running"))
 }
 
-/// The memory for the arguments of a command, which each call uses again.
+/// The buffers for a command's arguments, which are reused across calls.
 #[derive(Default)]
 pub(crate) struct Request {
     arguments: Vec<Bytes>,
-    /// The unused rest of the last block.
+    /// The unused remainder of the current block.
     block: BytesMut,
 }
 
@@ -126,7 +127,7 @@ impl Request {
         for value in lua.arguments() {
             let argument = match value {
                 Value::String(bytes) => self.copy(bytes),
-                // This matches minus zero too, which is no valid integer argument.
+                // This also matches negative zero, because "-0" is not a valid integer argument.
                 Value::Number(0.0) => Bytes::from_static(b"0"),
                 Value::Number(number) => match lua::integer(number) {
                     Some(integer) => self.copy(itoa::Buffer::new().format(integer).as_bytes()),
@@ -148,7 +149,7 @@ impl Request {
         if bytes.len() > SHORT_BYTES_MAX {
             return Bytes::copy_from_slice(bytes);
         }
-        // A full block is used again if none of its arguments is left.
+        // A full block is reused if all the arguments in it have been dropped.
         if !self.block.try_reclaim(bytes.len()) {
             self.block = BytesMut::with_capacity(BLOCK_BYTES);
         }

@@ -1,4 +1,4 @@
-//! What happens to an error when a script catches it, or fails with it.
+//! Processes the errors that a script catches or fails with.
 
 use std::borrow::Cow;
 
@@ -6,11 +6,11 @@ use crate::errors::{Error, Result};
 use crate::limits::Stopped;
 use crate::lua::{self, Lua, Value};
 
-/// How far out the line of a user's code is searched.
+/// The maximum number of stack levels to search for a line of user code.
 const LEVELS_MAX: u8 = 16;
 
-/// Returns what a script sees of the error that it has caught. Fails if the script has to stop, or
-/// if its stack has overflowed.
+/// Returns the value that a script sees for an error that it has caught. Fails if the script has to
+/// stop or its stack has overflowed.
 pub(super) fn caught(lua: &Lua) -> Result<()> {
     lua.limits().check()?;
     let Value::String(text) = lua.argument(1) else { return lua.push(lua.argument(1)) };
@@ -22,8 +22,8 @@ pub(super) fn caught(lua: &Lua) -> Result<()> {
     lua.push(&*text)
 }
 
-/// Returns the innermost line of a user's code. The handler of errors calls this, so it must not
-/// fail again once the script is stopped.
+/// Returns the position of the innermost line of user code. This is called by the error handler, so
+/// it must not fail again if the script has been stopped.
 pub(super) fn position(lua: &Lua) -> Result<()> {
     match nearest_position(lua) {
         Some(position) if lua.limits().ensure_running().is_ok() => lua.push(position.as_str()),
@@ -31,7 +31,7 @@ pub(super) fn position(lua: &Lua) -> Result<()> {
     }
 }
 
-/// The text of the error reply for an `error` that a script has not caught.
+/// Returns the text of the error reply for an uncaught `error`.
 pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
     lua.limits().check()?;
     Ok(match error {
@@ -50,7 +50,8 @@ pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
     })
 }
 
-/// Notes the limit that the `text` of an error tells of, and replaces a position in the sandbox.
+/// Inspects an error's `text`. If the error reports an exceeded limit, records that limit. If the
+/// text starts with a position in the sandbox, replaces it with a position in user code.
 fn examine<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
     if text.ends_with(b"stack overflow") || text == b"error in error handling" {
         lua.limits().has_overflowed.set(true);

@@ -1,10 +1,12 @@
-//! The library `cmsgpack`: MessagePack without its binary and extension types, as in Redis.
+//! The `cmsgpack` library. As in Redis, it implements MessagePack without the binary and extension
+//! types.
 
 use crate::errors::{Result, message};
 use crate::limits::{Buffer, Meter};
 use crate::lua::{self, Lua, Native, Table, Value};
 
-/// Deeper tables are packed as nil, which also ends cycles.
+/// The maximum nesting depth for packing. Deeper tables are packed as nil, which also breaks
+/// cycles.
 const PACK_DEPTH_MAX: usize = 16;
 const UNPACK_DEPTH_MAX: usize = 200;
 
@@ -29,11 +31,11 @@ fn pack(lua: &Lua) -> Result<()> {
     lua.push(encoder.0.bytes())
 }
 
-/// Returns the next offset (-1 at the end) and up to `limit` values. Without limit and offset it
-/// returns just all values.
+/// Returns the next offset (or -1 at the end of the input), followed by up to `limit` values. If
+/// both `limit` and `offset` are 0, returns all values without an offset.
 fn unpack(lua: &Lua, limit: i64, offset: i64) -> Result<()> {
     let input = lua.check_string(1)?;
-    let (Ok(most), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
+    let (Ok(max_values), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
         return Err(message(format!(
             "Invalid request to unpack with offset of {offset} and limit of {limit}."
         )));
@@ -43,8 +45,8 @@ fn unpack(lua: &Lua, limit: i64, offset: i64) -> Result<()> {
     })?;
 
     let mut decoder = Decoder { lua, rest, meter: Meter::new(lua.limits()) };
-    let all = most == 0 && start == 0;
-    while !decoder.rest.is_empty() && (all || lua.pushed_count() < most) {
+    let all = max_values == 0 && start == 0;
+    while !decoder.rest.is_empty() && (all || lua.pushed_count() < max_values) {
         decoder.push_value(0)?;
         lua.check_result_count()?;
     }
@@ -64,7 +66,7 @@ impl Encoder<'_> {
     fn value(&mut self, value: Value, depth: usize) -> Result<()> {
         match value {
             Value::Boolean(truth) => self.0.put(&[0xc2 + u8::from(truth)]),
-            // This matches minus zero too.
+            // This also matches negative zero.
             Value::Number(0.0) => self.integer(0),
             Value::Number(number) => self.number(number),
             Value::String(text) => self.string(text),
@@ -109,7 +111,7 @@ impl Encoder<'_> {
         self.0.put(text)
     }
 
-    /// A table with exactly the keys 1 to n is an array, any other a map.
+    /// Encodes a table as an array if its keys are exactly 1 to n, and as a map otherwise.
     fn table(&mut self, table: Table, depth: usize) -> Result<()> {
         let mut count = 0;
         let mut last = 0;
@@ -144,7 +146,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// Writes `marker` and the last `len` bytes of `bits`.
+    /// Writes `marker`, followed by the low `len` bytes of `bits`.
     fn marked(&mut self, marker: u8, bits: u64, len: usize) -> Result<()> {
         self.0.put(&[marker])?;
         self.0.put(&bits.to_be_bytes()[8 - len..])
@@ -165,6 +167,7 @@ impl<'a> Decoder<'a> {
         self.meter.work(1)?;
         let marker = self.take(1)?[0];
         let bits = self.operand(marker)?;
+
         let number = match marker {
             0x80..=0x8f | 0xde | 0xdf => return self.push_map(bits, depth + 1),
             0x90..=0x9f | 0xdc | 0xdd => return self.push_array(bits, depth + 1),
@@ -183,7 +186,7 @@ impl<'a> Decoder<'a> {
         self.lua.push(Value::Number(number))
     }
 
-    /// The number or length that is a part of `marker`, or follows it.
+    /// Returns the number or length that is embedded in `marker` or follows it.
     fn operand(&mut self, marker: u8) -> Result<u64> {
         let len = match marker {
             0x80..=0x9f => return Ok((marker & 0x0f).into()),
@@ -197,7 +200,8 @@ impl<'a> Decoder<'a> {
         Ok(self.take(len)?.iter().fold(0, |bits, byte| (bits << 8) | u64::from(*byte)))
     }
 
-    /// Tables grow as in Redis, because their size decides `#` and the order of `pairs`.
+    /// Decodes an array. The table is grown incrementally, as in Redis, because its allocated size
+    /// affects the result of `#` and the order of `pairs`.
     fn push_array(&mut self, count: u64, depth: usize) -> Result<()> {
         self.lua.push_table(0, 0)?;
         for index in 1..=count as usize {

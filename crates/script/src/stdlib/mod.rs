@@ -1,4 +1,5 @@
-//! Everything that a script can reach: Lua's own libraries, made safe, and those that Redis adds.
+//! Everything that a script has access to: safe versions of Lua's standard libraries, and the
+//! libraries that Redis adds.
 
 mod arguments;
 mod bit;
@@ -19,10 +20,11 @@ use std::time::Instant;
 use crate::errors::{Error, Result, SANDBOX};
 use crate::lua::{Lua, Native, Table, Value};
 
-/// When `os.clock` begins.
+/// The instant from which `os.clock` measures time.
 static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// What `sandbox.lua` needs beside the libraries. Their upvalue is the environment.
+/// The functions that `sandbox.lua` needs in addition to the libraries. Their upvalue is the
+/// environment table.
 const FUNCTIONS: &[Native] = &[
     Native("clock", |lua| lua.push(STARTED.elapsed().as_secs_f64())),
     Native("check", |lua| lua.limits().check()),
@@ -31,13 +33,13 @@ const FUNCTIONS: &[Native] = &[
     Native("loadstring", loadstring),
 ];
 
-/// The values that stay at the bottom of the stack, in their order. `sandbox.lua` describes the
-/// functions.
+/// The values that stay at the bottom of the stack, in stack order. The functions among them are
+/// described in `sandbox.lua`.
 #[derive(Clone, Copy)]
 pub(crate) enum Part {
-    /// The globals of a user's code.
+    /// The globals table for user code.
     Environment = 1,
-    /// A table for scripts and libraries.
+    /// The table that holds the compiled scripts and libraries.
     Compiled,
     RunScript,
     RunFunction,
@@ -55,7 +57,7 @@ impl Part {
     }
 }
 
-/// Builds the sandbox, and pushes each [`Part`].
+/// Builds the sandbox and pushes each [`Part`].
 pub(crate) fn push_parts(lua: &Lua) -> Result<()> {
     LazyLock::force(&STARTED);
     for _ in 0..3 {

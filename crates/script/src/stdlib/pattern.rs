@@ -1,7 +1,7 @@
-//! Lua's patterns (section 5.4.1 of its manual).
+//! Implements Lua patterns (section 5.4.1 of the Lua manual).
 //!
-//! Lua's own matcher cannot be interrupted while it backtracks, which can take years, and a long
-//! pattern overflows its stack.
+//! Lua's own matcher is not used because it cannot be interrupted while it backtracks, which can
+//! take years, and because a long pattern overflows its stack.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use crate::limits::{Limits, Meter};
 const CAPTURES_MAX: usize = 32;
 const DEPTH_MAX: usize = 200;
 
-/// What a pair of parentheses has captured, as offsets in the subject.
+/// The capture for one pair of parentheses, as offsets into the subject.
 #[derive(Clone)]
 pub(super) enum Capture {
     Open(usize),
@@ -19,14 +19,14 @@ pub(super) enum Capture {
     Text(Range<usize>),
 }
 
-/// Matches patterns against one subject, by backtracking.
+/// A backtracking matcher that matches patterns against one subject string.
 pub(super) struct Matcher<'a> {
     pub(super) subject: &'a [u8],
-    /// Those of the last match.
+    /// The captures of the last match.
     pub(super) captures: Vec<Capture>,
-    /// What the last match covers.
+    /// The range that the last match covers.
     pub(super) found: Range<usize>,
-    /// How many calls of [`Matcher::matches`] are on the stack.
+    /// The current recursion depth of [`Matcher::matches`].
     depth: usize,
     meter: Meter<'a>,
 }
@@ -36,8 +36,8 @@ impl<'a> Matcher<'a> {
         Matcher { subject, captures: Vec::new(), found: 0..0, depth: 0, meter: Meter::new(limits) }
     }
 
-    /// Looks for the first match that begins at `from` or, unless it is `anchored`, later. Returns
-    /// whether there is one.
+    /// Searches for the first match that starts at or after `from`, or exactly at `from` if the
+    /// pattern is `anchored`. Returns whether a match was found.
     pub(super) fn find(&mut self, pattern: &[u8], from: usize, anchored: bool) -> Result<bool> {
         self.captures.clear();
         for start in from..=if anchored { from } else { self.subject.len() } {
@@ -49,8 +49,8 @@ impl<'a> Matcher<'a> {
         Ok(false)
     }
 
-    /// The end of the match that begins `at` an offset. Without a match the captures stay as they
-    /// were.
+    /// Matches `pattern` at offset `at` and returns the end of the match. If there is no match, the
+    /// captures are left unchanged.
     fn matches(&mut self, pattern: &[u8], at: usize) -> Result<Option<usize>> {
         if self.depth > DEPTH_MAX {
             return Err(message("pattern too complex"));
@@ -107,11 +107,12 @@ impl<'a> Matcher<'a> {
         rest: &[u8],
         at: usize,
     ) -> Result<Option<usize>> {
-        let mut most = 0;
-        while most + 1 < counts.end && self.accepts(class, at + most)? {
-            most += 1;
+        let mut longest = 0;
+        while longest + 1 < counts.end && self.accepts(class, at + longest)? {
+            longest += 1;
         }
-        for count in (counts.start..=most).rev() {
+
+        for count in (counts.start..=longest).rev() {
             if let Some(end) = self.matches(rest, at + count)? {
                 return Ok(Some(end));
             }
@@ -193,7 +194,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// Splits a pattern after its first character class: `x`, `%x` or `[set]`.
+/// Splits a pattern after its first character class, which is `x`, `%x` or `[set]`.
 fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
     let mut end = match pattern {
         [b'%'] => return Err(message("malformed pattern (ends with '%')")),
@@ -202,6 +203,7 @@ fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
         [b'[', ..] => 1,
         _ => return Ok(pattern.split_at(1)),
     };
+
     // The first character of a set may be `]`.
     while let Some(byte) = pattern.get(end) {
         end += if *byte == b'%' { 2 } else { 1 };

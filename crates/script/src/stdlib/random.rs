@@ -1,13 +1,15 @@
-//! `math.random` with a state for each run. Lua's own shares one with the whole process.
+//! Implements `math.random` with separate state for each run. Lua's own version shares its state
+//! with the whole process.
 //!
-//! The generator is `lrand48` of POSIX, so a seed gives the same numbers as in Redis.
+//! The generator is POSIX `lrand48`, so a given seed produces the same numbers as in Redis.
 
 use std::hash::{BuildHasher, RandomState};
 
 use crate::errors::{self, Result};
 use crate::lua::{Lua, Native, Value};
 
-/// The key of the state among the settings of a run. It is missing until a script uses it.
+/// The key of the generator state in the run's settings table. It is unset until a script uses the
+/// generator.
 const STATE: &str = "random";
 
 pub(super) const FUNCTIONS: &[Native] = &[
@@ -18,19 +20,19 @@ pub(super) const FUNCTIONS: &[Native] = &[
 ];
 
 fn random(lua: &Lua) -> Result<()> {
-    let (least, most) = match lua.argument_count() {
+    let (low, high) = match lua.argument_count() {
         0 => return lua.push(fraction(lua)?),
         1 => (1.0, lua.check_number(1)?.trunc()),
         2 => (lua.check_number(1)?.trunc(), lua.check_number(2)?.trunc()),
         _ => return Err(errors::message("wrong number of arguments")),
     };
-    if least > most {
+    if low > high {
         return Err(lua.bad_argument(lua.argument_count(), "interval is empty"));
     }
-    lua.push((fraction(lua)? * (most - least + 1.0)).floor() + least)
+    lua.push((fraction(lua)? * (high - low + 1.0)).floor() + low)
 }
 
-/// The next number, from 0 to less than 1.
+/// Returns the next random number, which is at least 0 and less than 1.
 fn fraction(lua: &Lua) -> Result<f64> {
     const RANGE: u64 = (1 << 31) - 1;
     let bits = match lua.upvalue().get(STATE)?.value() {
@@ -43,7 +45,7 @@ fn fraction(lua: &Lua) -> Result<f64> {
     Ok(((bits >> 17) % RANGE) as f64 / RANGE as f64)
 }
 
-/// A number of Lua holds the 48 `bits` exactly.
+/// Stores the generator state. A Lua number can represent its 48 `bits` exactly.
 fn set_state(lua: &Lua, bits: u64) -> Result<()> {
     lua.upvalue().set(STATE, bits as f64)
 }

@@ -1,4 +1,4 @@
-//! The library `redis`.
+//! The `redis` library.
 
 use tracing::{debug, info, warn};
 
@@ -8,7 +8,7 @@ use crate::lua::{Lua, Native, Value};
 use crate::program::Digest;
 
 const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
-/// `redis.log` cuts off the rest of a message.
+/// The length at which `redis.log` truncates a message.
 const LOG_BYTES_MAX: usize = 1_024;
 
 pub(super) const FUNCTIONS: &[Native] = &[
@@ -22,7 +22,7 @@ pub(super) const FUNCTIONS: &[Native] = &[
     Native("set_repl", set_repl),
     Native("acl_check_cmd", calls::acl_check_cmd),
     Native("replicate_commands", |lua| lua.push(true)),
-    // What Redis does outside of its debugger.
+    // These behave as they do in Redis when the debugger is not active.
     Native("breakpoint", |lua| lua.push(false)),
     Native("debug", |_| Ok(())),
 ];
@@ -75,11 +75,13 @@ fn log(lua: &Lua) -> Result<()> {
     if lua.argument_count() < 2 {
         return Err(errors::reply("ERR redis.log() requires two arguments or more."));
     }
+
     let mut line = Vec::new();
     for word in (2..=lua.argument_count()).filter_map(|position| lua.check_string(position).ok()) {
         line.extend(word.iter().chain(b" ").take(LOG_BYTES_MAX - line.len()));
     }
     let text = String::from_utf8_lossy(line.trim_ascii_end());
+
     match lua.check_integer(1) {
         Ok(0 | 1) => debug!(?text, "message from a script"),
         Ok(2) => info!(?text, "message from a script"),
@@ -90,7 +92,7 @@ fn log(lua: &Lua) -> Result<()> {
     Ok(())
 }
 
-/// Only checks its argument: every write is replicated.
+/// Validates its argument but has no effect, because every write is always replicated.
 fn set_repl(lua: &Lua) -> Result<()> {
     match (lua.argument_count(), lua.check_integer(1).unwrap_or(0)) {
         (1, 0..=3) => Ok(()),

@@ -1,4 +1,4 @@
-//! `redis.register_function`, which libraries call while they are loaded.
+//! Implements `redis.register_function`, which libraries call while they are being loaded.
 
 use std::borrow::Cow;
 
@@ -11,13 +11,14 @@ use crate::lua::{Lua, Native, Table, Value};
 use crate::program::Function;
 use crate::shebang::{self, Flags};
 
-/// The most memory for the names and descriptions of one library.
+/// The maximum memory for the function names and descriptions of one library.
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
-/// The key of the callbacks in the table of what is compiled, until their library is complete.
+/// The key in the table of compiled code that holds a library's callbacks while the library is
+/// loading.
 const LOADING: &str = "loading";
 
-/// Their upvalue is the table of what is compiled.
+/// The registration functions. Their upvalue is the table of compiled code.
 pub(super) const FUNCTIONS: &[Native] = &[Native("register_function", register_function)];
 
 #[derive(Default)]
@@ -28,8 +29,8 @@ struct Registered {
 
 scoped_thread_local!(static mut REGISTERED: Registered);
 
-/// Returns the functions that `load` registers. If there are any, `compiled` gets a table of their
-/// callbacks at `index`, by their names in lower case.
+/// Calls `load` and returns the functions that it registers. If there are any, stores a table of
+/// their callbacks in `compiled` at `index`, keyed by lowercase name.
 pub(crate) fn collect(
     lua: &Lua,
     compiled: Table,
@@ -73,6 +74,7 @@ fn register_named(lua: &Lua, fields: Table) -> Result<()> {
     let mut callback_key = None;
     let mut description = None;
     let mut declared = Flags::default();
+
     let mut pairs = fields.pairs()?;
     while let Some([key, value]) = pairs.advance() {
         let key = string(lua, key, "named argument key given")?;

@@ -1,4 +1,4 @@
-//! The functions of the library `string` that can take long, in versions that can be stopped.
+//! Interruptible versions of the functions in the `string` library that can run for a long time.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -8,7 +8,8 @@ use crate::errors::{Error, Result, message};
 use crate::limits::{Buffer, Meter};
 use crate::lua::{Lua, Native, Value};
 
-/// How deep callbacks may nest `gsub`, which needs more stack than Lua expects of a function.
+/// The maximum depth to which callbacks may nest `gsub` calls. `gsub` uses more stack space than
+/// Lua expects a function to use.
 const GSUB_DEPTH_MAX: usize = 32;
 
 pub(super) const FUNCTIONS: &[Native] = &[
@@ -19,7 +20,7 @@ pub(super) const FUNCTIONS: &[Native] = &[
     Native("rep", rep),
 ];
 
-/// The iterator of `gmatch`. Its errors have no position.
+/// The iterator function that `gmatch` returns. Its errors do not include a position.
 const NEXT_MATCH: &Native = &Native("gmatch", |lua| match next_match(lua) {
     Err(Error::Message(text)) => Err(Error::Text(text)),
     result => result,
@@ -113,14 +114,14 @@ fn substitute(lua: &Lua) -> Result<()> {
             None => return Err(lua.bad_argument(3, "string/function/table expected")),
         },
     };
-    let most = lua.integer_or(4, i64::MAX)?.min(if anchored { 1 } else { i64::MAX });
+    let max_count = lua.integer_or(4, i64::MAX)?.min(if anchored { 1 } else { i64::MAX });
 
     let mut matcher = Matcher::new(lua.limits(), &subject);
     let mut out = Buffer::new(lua.limits());
     let mut count = 0;
     let mut copied = 0;
     let mut from = 0;
-    while count < most && matcher.find(pattern, from, anchored)? {
+    while count < max_count && matcher.find(pattern, from, anchored)? {
         out.put(&subject[copied..matcher.found.start])?;
         replacement.write(lua, &matcher, &mut out)?;
         (count, copied, from) = (count + 1, matcher.found.end, after(&matcher.found));
@@ -191,7 +192,7 @@ fn push_captures(lua: &Lua, matcher: &Matcher<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A pattern without parentheses captures its whole match.
+/// Returns the capture at `index`. A pattern without parentheses captures the entire match.
 fn capture<'a>(matcher: &Matcher<'a>, index: usize) -> Result<Value<'a>> {
     let range = match matcher.captures.get(index) {
         Some(Capture::Text(range)) => range,
@@ -203,14 +204,15 @@ fn capture<'a>(matcher: &Matcher<'a>, index: usize) -> Result<Value<'a>> {
     Ok(Value::String(&matcher.subject[range.clone()]))
 }
 
-/// The offset for the third argument, which counts from 1, or from the end if it is negative.
+/// Converts the third argument to an offset. The argument is a 1-based position, which counts from
+/// the end if it is negative.
 fn start(lua: &Lua, len: usize) -> Result<usize> {
     let position = lua.integer_or(3, 1)?;
     let len = len as i64;
     Ok((if position < 0 { len + position } else { position - 1 }).clamp(0, len) as usize)
 }
 
-/// Where the search for the next match begins.
+/// Returns the offset at which to search for the next match.
 fn after(found: &Range<usize>) -> usize {
     found.end + usize::from(found.is_empty())
 }

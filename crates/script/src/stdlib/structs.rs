@@ -1,5 +1,5 @@
-//! The library `struct`: values to and from the binary layouts of C, on a little-endian machine of
-//! 64 bits.
+//! The `struct` library, which converts values to and from C binary layouts, assuming a 64-bit
+//! little-endian platform.
 
 use crate::errors::{Result, message};
 use crate::limits::Buffer;
@@ -15,6 +15,7 @@ fn pack(lua: &Lua) -> Result<()> {
     let mut format = Format::new(&text, lua);
     let mut out = Buffer::new(lua.limits());
     let mut position = 1;
+
     while let Some(field) = format.next_field()? {
         out.put(&[0; INTEGER_BYTES_MAX][..format.padding(field, out.bytes().len())])?;
         position += usize::from(field != Field::Padding);
@@ -35,6 +36,7 @@ fn pack(lua: &Lua) -> Result<()> {
             }
         }
     }
+
     lua.push(out.bytes())
 }
 
@@ -45,6 +47,7 @@ fn unpack(lua: &Lua) -> Result<()> {
         .map_err(|_| lua.bad_argument(3, "offset must be 1 or greater"))?;
     let mut format = Format::new(&text, lua);
     let too_short = || lua.bad_argument(2, "data string too short");
+
     while let Some(field) = format.next_field()? {
         at += format.padding(field, at);
         let rest = data.get(at..).ok_or_else(too_short)?;
@@ -63,6 +66,7 @@ fn unpack(lua: &Lua) -> Result<()> {
                 memchr::memchr(0, rest).ok_or_else(|| message("unfinished string in data"))?
             }
         };
+
         let bytes = rest.get(..len).ok_or_else(too_short)?;
         at += len + usize::from(field == Field::Terminated);
         match field {
@@ -72,6 +76,7 @@ fn unpack(lua: &Lua) -> Result<()> {
         }
         lua.check_result_count()?;
     }
+
     lua.push(at + 1)
 }
 
@@ -91,12 +96,13 @@ fn size(lua: &Lua) -> Result<()> {
     lua.push(size)
 }
 
-/// A part of a layout, with its number of bytes.
+/// One field of a layout, with its size in bytes.
 #[derive(Clone, Copy, PartialEq)]
 enum Field {
     Padding,
     Number(NumberKind, usize),
-    /// With 0 bytes: a whole string, whose length is the field before.
+    /// A fixed-length string. A length of 0 stands for a whole string whose length is given by the
+    /// preceding field.
     Chars(usize),
     Terminated,
 }
@@ -110,7 +116,7 @@ enum NumberKind {
 }
 
 impl NumberKind {
-    /// The bytes of `number`, the least significant first.
+    /// Encodes `number` in little-endian byte order.
     fn encode(self, number: f64) -> [u8; INTEGER_BYTES_MAX] {
         let bits = match self {
             NumberKind::Float => (number as f32).to_bits().into(),
@@ -134,7 +140,7 @@ impl NumberKind {
     }
 }
 
-/// Reads a format such as `>!4i2c0`.
+/// A parser for format strings such as `>!4i2c0`.
 struct Format<'a> {
     rest: &'a [u8],
     lua: &'a Lua,
@@ -189,7 +195,7 @@ impl<'a> Format<'a> {
         })
     }
 
-    /// The number after an option.
+    /// Parses the number that follows an option, or returns `default` if there is none.
     fn count(&mut self, default: usize) -> Result<usize> {
         let len = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let Some(digits @ [_, ..]) = self.rest.split_off(..len) else { return Ok(default) };
@@ -197,13 +203,13 @@ impl<'a> Format<'a> {
         Ok(count.map_err(|_| message("integral size overflow"))? as usize)
     }
 
-    /// How many bytes align `field` at `offset`.
+    /// Returns the number of padding bytes needed to align `field` at `offset`.
     fn padding(&self, field: Field, offset: usize) -> usize {
         let Field::Number(_, len @ 1..) = field else { return 0 };
         offset.next_multiple_of(len.min(self.alignment)) - offset
     }
 
-    /// Converts between little endian and the byte order of the format.
+    /// Converts between little endian and the format's byte order.
     fn ordered(&self, bytes: &[u8]) -> Vec<u8> {
         if self.big_endian { bytes.iter().rev().copied().collect() } else { bytes.to_vec() }
     }

@@ -1,4 +1,4 @@
-//! What goes to the host, and what comes back.
+//! Tests the requests that scripts send to the host, and the replies that they receive.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -9,7 +9,7 @@ use flin_script::{Aborted, Host, StopCheck, Stopped};
 pub struct FakeHost {
     pub requests: Vec<Vec<Bytes>>,
     pub reply: Result<Value, Aborted>,
-    /// Only this check says "stop".
+    /// The index of the only stop check that returns true.
     pub stops_at_check: u64,
 }
 

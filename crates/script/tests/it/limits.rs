@@ -1,4 +1,4 @@
-//! Scripts that would take too much time, memory or stack.
+//! Tests scripts that would use too much time, memory or stack space.
 
 use flin_resp::Value;
 use flin_script::Stopped;
@@ -30,7 +30,8 @@ fn endless_scripts_are_stopped() {
     }
 }
 
-/// The calls are too few for Lua's hook to run.
+/// These scripts make too few calls for Lua's hook to run, so the functions must run the stop check
+/// themselves.
 #[test]
 fn functions_that_read_a_long_string_can_be_stopped() {
     for call in [

@@ -1,5 +1,5 @@
-//! The interpreter with a host in memory. The differential tests of the node compare its libraries
-//! with those of Redis.
+//! Tests the interpreter with an in-memory host. The node's differential tests compare the Lua
+//! libraries with Redis's.
 
 mod calls;
 mod host;

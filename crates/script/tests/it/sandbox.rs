@@ -1,4 +1,4 @@
-//! A script reaches neither the machine nor the next script.
+//! Tests that a script can neither access the host system nor affect the next script.
 
 use flin_resp::Value;
 

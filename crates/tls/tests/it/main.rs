@@ -1,4 +1,5 @@
-//! TLS directories, and the limits of handshakes. `node/tests/it/processes/tls` tests whole nodes.
+//! Tests TLS directories and handshake limits. The tests in `node/tests/it/processes/tls` cover
+//! whole nodes.
 
 use std::fs;
 use std::ops::Range;
@@ -63,6 +64,7 @@ fn unusable_file_is_reported_and_changes_nothing() {
         (MODE_FILE, "on".into(), "must be off, optional or required"),
         (MODE_FILE, Vec::new(), "must be off, optional or required"),
     ];
+
     for (name, content, expected) in cases {
         let (directory, tls) = load(&good, Mode::Required);
         fs::write(directory.path().join(name), content).unwrap();

@@ -1,5 +1,5 @@
-//! Plays a scenario through the crate redis and prints the answer to each step as a line of JSON.
-//! ../README.md has the format.
+//! Runs a scenario through the `redis` crate, and prints each step's result as a line of JSON. The
+//! format is described in ../README.md.
 //!
 //!     flin-clients HOST:PORT plain|cluster 2|3 SCENARIO
 
@@ -21,7 +21,7 @@ use serde_json::{Value as Json, json};
 use crate::neutral::{Kept, told};
 use crate::request::request;
 
-/// A connection to one server, or to a cluster.
+/// A connection to a single server or to a cluster.
 enum Server {
     Plain(Connection),
     Cluster(ClusterConnection),
@@ -37,6 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut server = connect()?;
     let mut other = connect()?;
     let steps: Vec<Json> = serde_json::from_str(&std::fs::read_to_string(scenario)?)?;
+
     for step in &steps {
         let answer = match play(&mut server, &mut other, step, &kept) {
             Ok(reply) => {
@@ -70,7 +71,8 @@ impl Server {
         }
     }
 
-    /// Sends a command and reads its reply as the type that the command's method has.
+    /// Sends a command, and parses its reply as the type that the crate's method for the command
+    /// returns.
     fn call(&mut self, command: &[Json], kept: &Kept) -> RedisResult<Json> {
         let value = request(command, kept).query(self.connection())?;
         reply::read(command, value)
@@ -112,6 +114,7 @@ fn play(server: &mut Server, other: &mut Server, step: &Json, kept: &Kept) -> Re
     if let Some(command) = step.get("iterate") {
         return iterate(server, words(command));
     }
+
     thread::scope(|scope| {
         if let Some(meanwhile) = step.get("meanwhile") {
             scope.spawn(|| {
@@ -128,8 +131,8 @@ fn play(server: &mut Server, other: &mut Server, step: &Json, kept: &Kept) -> Re
     })
 }
 
-/// One try of a transaction; the crate's own function tries again until nothing that is watched has
-/// changed.
+/// Makes a single attempt at a transaction. The crate's own helper would retry until no watched key
+/// has changed.
 fn transaction(
     server: &mut Server,
     other: &mut Server,
@@ -142,6 +145,7 @@ fn transaction(
     for command in commands {
         pipeline.add_command(request(words(command), kept));
     }
+
     if let Some(watched) = step.get("watch") {
         let watched: Vec<&str> = words(watched).iter().filter_map(Json::as_str).collect();
         Cmd::new().arg("WATCH").arg(watched).exec(server.connection())?;
@@ -149,6 +153,7 @@ fn transaction(
             other.call(words(meanwhile), kept)?;
         }
     }
+
     let replies: Option<Vec<Value>> = pipeline.query(server.connection())?;
     Ok(replies.map_or(Json::Null, |replies| each(commands, replies)))
 }

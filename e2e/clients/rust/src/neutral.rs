@@ -1,11 +1,11 @@
-//! Values in the form of a scenario, and what was kept of earlier ones.
+//! Converts values to and from the scenario format, and keeps parts of earlier replies.
 
 use std::collections::BTreeMap;
 
 use redis::{RedisError, Value};
 use serde_json::{Value as Json, json};
 
-/// Parts of replies that later steps name with a `$`.
+/// The saved parts of replies, which later steps refer to with a `$`.
 #[derive(Default)]
 pub(crate) struct Kept(BTreeMap<String, String>);
 
@@ -19,7 +19,8 @@ impl Kept {
         }
     }
 
-    /// An argument as it is sent. Each character of a scenario's texts is one byte.
+    /// Returns the bytes to send for an argument. Each character in a scenario's strings stands for
+    /// one byte.
     pub(crate) fn bytes(&self, argument: &Json) -> Vec<u8> {
         let Some(text) = argument.as_str() else { return argument.to_string().into_bytes() };
         let kept = text.strip_prefix('$').and_then(|name| self.0.get(name));
@@ -36,7 +37,7 @@ pub(crate) fn pairs(pairs: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Json
     pairs.into_iter().map(|(field, value)| (name(field), text(&value))).collect()
 }
 
-/// An error in the words of the server.
+/// Formats an error as the server sent it.
 pub(crate) fn told(error: &RedisError) -> String {
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
@@ -44,7 +45,7 @@ pub(crate) fn told(error: &RedisError) -> String {
     }
 }
 
-/// A reply as it came.
+/// Converts a reply to JSON without interpreting it.
 pub(crate) fn json(value: Value) -> Json {
     match value {
         Value::Nil => Json::Null,

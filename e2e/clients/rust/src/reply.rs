@@ -1,4 +1,4 @@
-//! Replies, read as the types that the crate's methods give them.
+//! Parses replies as the types that the `redis` crate's methods return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,14 +57,14 @@ pub(crate) fn read(command: &[Json], value: Value) -> RedisResult<Json> {
         "XPENDING" if command.len() == 3 => match typed(value)? {
             StreamPendingReply::Data(all) => {
                 let consumers =
-                    all.consumers.iter().map(|one| json!([one.name, one.pending.to_string()]));
+                    all.consumers.iter().map(|consumer| json!([consumer.name, consumer.pending.to_string()]));
                 json!([all.count, all.start_id, all.end_id, consumers.collect::<Json>()])
             }
             _ => json!([0, null, null, null]),
         },
         "XPENDING" => {
             let all = typed::<StreamPendingCountReply>(value)?.ids.into_iter();
-            all.map(|one| json!([one.id, one.consumer, one.last_delivered_ms, one.times_delivered]))
+            all.map(|entry| json!([entry.id, entry.consumer, entry.last_delivered_ms, entry.times_delivered]))
                 .collect()
         }
         "XINFO STREAM" => {
@@ -80,7 +80,7 @@ pub(crate) fn read(command: &[Json], value: Value) -> RedisResult<Json> {
         }
         "XINFO CONSUMERS" => {
             let consumers = typed::<StreamInfoConsumersReply>(value)?.consumers.into_iter();
-            consumers.map(|one| json!({"name": one.name, "pending": one.pending})).collect()
+            consumers.map(|consumer| json!({"name": consumer.name, "pending": consumer.pending})).collect()
         }
         _ => as_it_came(value),
     })

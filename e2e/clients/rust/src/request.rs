@@ -1,19 +1,21 @@
-//! Commands, made by the crate's own methods where it has them.
+//! Builds commands with the `redis` crate's own methods, where such methods exist.
 
 use redis::{Cmd, Direction, cmd};
 use serde_json::Value as Json;
 
 use crate::neutral::Kept;
 
-/// The command as the method of its name makes it. Those with options, and those that have no
-/// method, are sent as they are.
+/// Builds a command with the crate's method of the same name. A command that has options, or has no
+/// such method, is sent verbatim.
 pub(crate) fn request(command: &[Json], kept: &Kept) -> Cmd {
     if command.iter().any(Json::is_object) {
         return raw(command, kept);
     }
+
     let all: Vec<Vec<u8>> = command[1..].iter().map(|argument| kept.bytes(argument)).collect();
     let number = |index: usize| command[index + 1].as_i64().unwrap_or_default();
     let place = |index| number(index) as isize;
+
     match (command[0].as_str().unwrap_or_default(), &all[..]) {
         ("GET", [key]) => Cmd::get(&key[..]),
         ("SET", [key, value]) => Cmd::set(&key[..], &value[..]),
@@ -88,13 +90,14 @@ pub(crate) fn request(command: &[Json], kept: &Kept) -> Cmd {
     }
 }
 
-/// The words of a command, one after the other.
+/// Builds a command verbatim from its name and arguments.
 pub(crate) fn raw(command: &[Json], kept: &Kept) -> Cmd {
     let mut names = command[0].as_str().unwrap_or_default().split(' ');
     let mut request = cmd(names.next().unwrap_or_default());
     for name in names {
         request.arg(name);
     }
+
     for argument in &command[1..] {
         let Some(options) = argument.as_object() else {
             request.arg(kept.bytes(argument));

@@ -1,4 +1,5 @@
-//! Blocking calls of the gRPC service `Admin` of one node, and what its answers mean for a step.
+//! Blocking calls to one node's `Admin` gRPC service, and helpers that tell from the responses
+//! whether a benchmark step is complete.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::nodes::name;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A connection that is made again when it breaks.
+/// An `Admin` client that reconnects when its connection breaks.
 pub(super) struct Admin(AdminClient<Channel>);
 
 impl Admin {
@@ -31,7 +32,8 @@ impl Admin {
         Ok(response.context("ask for the cluster")?.into_inner())
     }
 
-    /// Drains nodes with one change, as the operator does, so that none gets replicas of the other.
+    /// Drains the nodes in a single change, as the operator does, so that no draining node receives
+    /// replicas from another.
     pub(super) fn drain(&mut self, cluster: &Cluster, nodes: &[u16]) -> Result<()> {
         let node_ids = nodes.iter().map(|node| Ok(member(cluster, *node)?.node_id));
         let request = SetDrainingRequest {
@@ -58,7 +60,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Has this node transfer its leaderships, and lead no more.
+    /// Tells the node to transfer its leaderships and not to take on new ones.
     pub(super) fn step_down(&mut self) -> Result<()> {
         let call = self.0.step_down(StepDownRequest { undo: false });
         Handle::current().block_on(call).context("step down")?;
@@ -66,7 +68,7 @@ impl Admin {
     }
 }
 
-/// The member that runs as this node.
+/// Returns the cluster member that currently runs as `node`.
 pub(super) fn member(cluster: &Cluster, node: u16) -> Result<&Member> {
     let named = cluster.members.iter().filter(|member| member.name == name(node));
     named
@@ -74,12 +76,14 @@ pub(super) fn member(cluster: &Cluster, node: u16) -> Result<&Member> {
         .with_context(|| format!("{} is no member", name(node)))
 }
 
-/// Whether a node leads no Raft group.
+/// Returns whether a node leads no Raft group.
 pub(super) fn only_follows(cluster: &Cluster, node: u16) -> bool {
-    member(cluster, node).is_ok_and(|it| it.leaders == 0 && it.node_id != cluster.meta_leader)
+    member(cluster, node)
+        .is_ok_and(|found| found.leaders == 0 && found.node_id != cluster.meta_leader)
 }
 
-/// Whether so many nodes hold all replicas, healthy and in balance.
+/// Returns whether exactly `nodes` nodes hold all replicas, and the cluster is healthy and
+/// balanced.
 pub(super) fn is_settled(cluster: &Cluster, nodes: usize) -> bool {
     let holders: Vec<_> = cluster.members.iter().filter(|member| member.holds > 0).collect();
     holders.len() == nodes
@@ -87,7 +91,8 @@ pub(super) fn is_settled(cluster: &Cluster, nodes: usize) -> bool {
         && is_quiet(cluster)
 }
 
-/// Whether this number of `nodes` are alive and in balance, although some may hold nothing.
+/// Returns whether exactly `nodes` nodes are alive and the cluster is balanced. Some nodes may hold
+/// no replicas.
 pub(super) fn is_balanced(cluster: &Cluster, nodes: u16) -> bool {
     cluster.members.iter().filter(|member| member.alive).count() == usize::from(nodes)
         && is_quiet(cluster)
@@ -100,12 +105,12 @@ fn is_quiet(cluster: &Cluster) -> bool {
         && cluster.rebalance.as_ref().is_some_and(|moves| moves.balanced && moves.moving == 0)
 }
 
-/// The live data of all replicas that were ever moved.
+/// Returns the total live data size of all replicas moved so far.
 pub(super) fn bytes_moved(cluster: &Cluster) -> u64 {
     cluster.rebalance.as_ref().map_or(0, |moves| moves.bytes_moved)
 }
 
-/// The state of the moves in one line.
+/// Summarizes the state of replica moves in one line.
 pub(super) fn summary(cluster: &Cluster) -> String {
     let moves = cluster.rebalance.clone().unwrap_or_default();
     let replicas: Vec<_> = cluster.members.iter().map(|member| member.replicas).collect();

@@ -1,5 +1,5 @@
-//! The hit rate of `allkeys-lru` in one node of Flin, in Redis, and in an exact LRU, on one trace
-//! and with the same bytes stored.
+//! Compares the `allkeys-lru` hit rate of a single Flin node, Redis and an exact LRU cache. All
+//! three replay the same trace and store the same number of bytes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,30 +19,30 @@ use crate::bench::document::{Part, STRINGS};
 use crate::bench::environment::Host;
 use crate::bench::write;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --cache");
 
 const KEYS: usize = 100_000;
 const LIMIT_BYTES: usize = 128 << 20;
-/// As in YCSB.
+/// The same exponent that YCSB uses.
 const ZIPF_EXPONENT: f64 = 0.99;
-/// The values have between so many bytes, with as many in each power of ten.
+/// The minimum and maximum value size. Sizes are distributed log-uniformly between them.
 const VALUE_BYTES: [f64; 2] = [100.0, 100_000.0];
-/// So many requests are sent at a time.
+/// The number of requests per pipeline.
 const BATCH: usize = 16;
-/// The requests of a phase. All but the last warm the caches up.
+/// The number of requests per phase. All phases but the last warm up the caches.
 const PHASE_REQUESTS: usize = 80_000;
 const PHASES: usize = 3;
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     #[serde(flatten)]
     host: Host,
     flin: String,
     redis: String,
-    /// For Flin, Redis and the exact LRU: the hits of the last phase, and the bytes of keys and
-    /// values after it.
+    /// The number of hits in the last phase, and the total size of keys and values after it, for
+    /// Flin, Redis and the exact LRU cache.
     caches: [(usize, usize); 3],
 }
 
@@ -71,10 +71,10 @@ impl ExactLru {
     }
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When a request fails.
+/// Fails if a request fails.
 pub(crate) fn run(local: &Options) -> Result<()> {
     local.prepare()?;
     ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
@@ -91,6 +91,7 @@ pub(crate) fn run(local: &Options) -> Result<()> {
     let sizes: Vec<_> =
         (0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize).collect();
     let zipf = WeightedIndex::new((1..=KEYS).map(|rank| (rank as f64).powf(-ZIPF_EXPONENT)))?;
+
     let mut exact = ExactLru::default();
     let mut maxmemory = LIMIT_BYTES;
     let mut caches = [(0, 0); 3];
@@ -98,6 +99,7 @@ pub(crate) fn run(local: &Options) -> Result<()> {
         let settings =
             ("appendonly", "no", "maxmemory-policy", "allkeys-lru", "maxmemory", maxmemory);
         redis::cmd("CONFIG").arg("SET").arg(settings).exec(&mut redis)?;
+
         let mut hits = [0; 3];
         for _ in 0..PHASE_REQUESTS / BATCH {
             let keys: Vec<_> = (0..BATCH).map(|_| zipf.sample(random)).collect();
@@ -110,7 +112,8 @@ pub(crate) fn run(local: &Options) -> Result<()> {
         let bytes =
             [stored_bytes(&mut flin, &sizes)?, stored_bytes(&mut redis, &sizes)?, exact.bytes];
         caches = [0, 1, 2].map(|cache| (hits[cache], bytes[cache]));
-        // Redis also counts what its allocator wastes.
+        // Redis also counts allocator overhead against its limit, so adjust the limit until Redis
+        // stores as many bytes as Flin.
         maxmemory = maxmemory * bytes[0] / bytes[1];
     }
 
@@ -125,7 +128,7 @@ fn name(key: usize) -> String {
     format!("page:{key}")
 }
 
-/// Reads `keys`, sets the missing ones, and returns the number of the others.
+/// Reads `keys`, sets the missing ones, and returns the number of hits.
 fn get_or_set(connection: &mut Connection, keys: &[usize], sizes: &[usize]) -> Result<usize> {
     let mut gets = redis::pipe();
     let mut sets = redis::pipe();
@@ -140,7 +143,8 @@ fn get_or_set(connection: &mut Connection, keys: &[usize], sizes: &[usize]) -> R
     Ok(values.iter().flatten().count())
 }
 
-/// It lists the keys, which counts as no use of them.
+/// Returns the total size of the cached keys and values. It only lists the keys, which does not
+/// count as an access.
 fn stored_bytes(connection: &mut Connection, sizes: &[usize]) -> Result<usize> {
     let names: Vec<String> = redis::cmd("KEYS").arg("page:*").query(connection)?;
     names.iter().map(|name| Ok(name.len() + sizes[name["page:".len()..].parse::<usize>()?])).sum()

@@ -1,5 +1,5 @@
-//! The disk under the data: what it needs for a durable write, which no store can undercut, and
-//! what it has written.
+//! Measures the data disk: the latency of a durable write, which no store can beat, and the number
+//! of bytes written.
 
 use std::fs::File;
 use std::io;
@@ -9,23 +9,23 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-/// How often it is tried.
+/// The number of syncs to time.
 const TRIES: usize = 201;
-/// The unit in which the kernel counts what disks do, whatever the disk.
+/// The unit of the kernel's disk statistics, regardless of the disk's actual sector size.
 const SECTOR_BYTES: u64 = 512;
-/// One page.
+/// One page of data.
 const PAGE: [u8; 4_096] = [7; 4_096];
 
-/// Writes the first page of `probe`, and waits until that is on stable storage.
+/// Writes the first page of `probe` and waits until it is on stable storage.
 pub(super) fn sync_page(probe: &File) -> io::Result<()> {
     probe.write_all_at(&PAGE, 0)?;
     probe.sync_data()
 }
 
-/// The median time to write one page and have it on stable storage, microseconds.
+/// Returns the median time to write one page to stable storage, in microseconds.
 ///
 /// # Errors
-/// When the folder cannot be written to.
+/// Fails if the directory is not writable.
 pub(super) fn sync_us(folder: &Path) -> Result<u64> {
     let path = folder.join("sync");
     let measure = || {
@@ -45,9 +45,10 @@ pub(super) fn sync_us(folder: &Path) -> Result<u64> {
     Ok(u64::try_from(median.as_micros())?)
 }
 
-/// What the disk that `folder` is on has written since the machine started, for any process; `None`
-/// if it is no disk of this machine. What the kernel counts for processes is no use here: a byte
-/// written to a large part of a file that is in memory as a whole counts as all of it.
+/// Returns the number of bytes that all processes have written since boot to the disk that holds
+/// `folder`, or `None` if that is not a local disk. The kernel's per-process counters are useless
+/// here: writing one byte to a large part of a file that is cached as a unit counts as writing the
+/// whole part.
 pub(super) fn written_bytes(folder: &Path) -> Option<u64> {
     let device = rustix::fs::stat(folder).ok()?.st_dev;
     let major = rustix::fs::major(device);
@@ -56,7 +57,8 @@ pub(super) fn written_bytes(folder: &Path) -> Option<u64> {
     sectors_written(&counts).map(|sectors| sectors * SECTOR_BYTES)
 }
 
-/// The seventh of the numbers that the kernel counts for a disk (`Documentation/block/stat.rst`).
+/// Parses the number of sectors written, which is the seventh field of the kernel's disk statistics
+/// (`Documentation/block/stat.rst`).
 fn sectors_written(counts: &str) -> Option<u64> {
     counts.split_whitespace().nth(6)?.parse().ok()
 }

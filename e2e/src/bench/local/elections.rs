@@ -1,12 +1,12 @@
-//! Finds unplanned elections in the log of a node.
+//! Finds unplanned elections in a node's log.
 //!
-//! A replica that misses its leader first asks for pre-votes, and becomes a candidate if a majority
-//! misses the leader, too. The target of a transfer of leadership becomes a candidate at once. So
-//! the changes of role tell the two apart, which the terms cannot.
+//! A replica that loses contact with its leader first requests pre-votes, and becomes a candidate
+//! only if a majority has lost the leader too. The target of a leadership transfer becomes a
+//! candidate immediately. Role changes therefore distinguish the two cases, whereas terms do not.
 
 use std::collections::BTreeSet;
 
-/// The log level at which a node logs its changes of role, and nothing else beyond its default.
+/// The log level that adds role changes, and nothing else, to a node's default logging.
 pub(super) const LOG_LEVEL: &str = "info,flin_groups::raft::round=debug";
 /// The term of a group that has never had a leader. Its first election is planned.
 const INITIAL_TERM: &str = "5";
@@ -18,7 +18,7 @@ struct RoleChange<'a> {
     role: &'a str,
 }
 
-/// The lines in which this node becomes a candidate because a leader was missed.
+/// Returns the log lines in which the node becomes a candidate because it lost its leader.
 pub(super) fn unplanned(log: &str) -> Vec<&str> {
     let mut without_leader = BTreeSet::new();
     let is_unplanned = |change: &RoleChange| {
@@ -31,7 +31,8 @@ pub(super) fn unplanned(log: &str) -> Vec<&str> {
     role_changes(log).filter(is_unplanned).map(|change| change.line).collect()
 }
 
-/// Whether the log shows changes of role. Otherwise it would hide every election.
+/// Returns whether the log contains role changes. If it does not, every election would go
+/// unnoticed.
 pub(super) fn shows_roles(log: &str) -> bool {
     role_changes(log).any(|change| ["leader", "follower"].contains(&change.role))
 }

@@ -1,5 +1,5 @@
-//! The embedded library beside RocksDB. This program links neither, so an example of the library
-//! measures both.
+//! Compares the embedded library with RocksDB. This binary links neither, so it runs one of the
+//! library's examples, which measures both.
 
 use std::process::Command;
 
@@ -10,13 +10,13 @@ use crate::bench::document::Part;
 use crate::bench::environment::Host;
 use crate::bench::{output, write};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --embedded");
 
-/// Measures, and writes the tables into the page.
+/// Runs the benchmark and writes the tables to the page.
 ///
 /// # Errors
-/// When the example is not built, or fails.
+/// Fails if the example has not been built, or if it fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
     options.prepare()?;
     let mut figures = format!(
@@ -25,6 +25,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         env!("CARGO_PKG_VERSION"),
         options.rounds
     );
+
     // A round with random keys takes minutes.
     for (table, rounds) in [
         ("fsync", options.rounds),
@@ -38,5 +39,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         example.current_dir(&options.data).args([table, &rounds.to_string()]);
         figures += &format!("\n{}", output(&mut example)?);
     }
+
     write(&(), None, (&*options.page, PART), &figures)
 }

@@ -1,8 +1,8 @@
-//! The floor: the least work that a synced, replicated write can cost on this machine. No real
-//! store is faster.
+//! The floor server does the least work that a synced, replicated write requires on this host. No
+//! real store can be faster.
 //!
-//! Each process has one thread. The leader takes every request for a write, and stores nothing but
-//! its log. It elects nobody and recovers nothing.
+//! Each process has a single thread. The leader treats every request as a write and stores only its
+//! log. There are no elections and no recovery.
 //!
 //! ```text
 //! clients ──requests──> leader ──one batch──> followers
@@ -29,38 +29,39 @@ use mio::{Events, Interest, Poll, Token};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 
-/// The log is a ring of this size.
+/// The size of the log, which is a ring buffer.
 const LOG_BYTES: u64 = 16 << 20;
 const PAGE_BYTES: usize = 4_096;
 const READ_BYTES: usize = 1 << 20;
-/// An acknowledgement is the number of bytes that a follower has synced.
+/// The size of an acknowledgement, which holds the number of bytes that a follower has synced.
 const ACK_BYTES: usize = size_of::<u64>();
-/// How often a leader tries to reach a follower, and the pause in between.
+/// The number of attempts that the leader makes to reach a follower, and the pause between them.
 const CONNECT: (u32, Duration) = (600, Duration::from_millis(50));
 
-/// The tokens of the followers are their numbers. Those of the clients come after this one.
+/// The listener's token. A follower's token is its index, and client tokens are greater than the
+/// listener's.
 const LISTENER: Token = Token(1 << 16);
 
 /// Options of `floor`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The port of loopback to listen on.
+    /// The loopback port to listen on.
     #[arg(long)]
     port: u16,
-    /// The file of the log.
+    /// The path of the log file.
     #[arg(long)]
     log: PathBuf,
-    /// Follow the leader that connects.
+    /// Run as a follower of the leader that connects.
     #[arg(long, conflicts_with = "followers")]
     follow: bool,
-    /// The ports of the followers. A write is committed when one of them has it.
+    /// The followers' ports. A write is committed once one follower has synced it.
     followers: Vec<u16>,
 }
 
-/// Serves until the process is ended.
+/// Serves requests until the process is killed.
 ///
 /// # Errors
-/// When the log cannot be written, or a follower is gone.
+/// Fails if the log cannot be written or a follower disconnects.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let log = Log::create(&options.log).context("create the log")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, options.port))?;
@@ -85,14 +86,14 @@ struct Leader {
     log: Log,
     followers: Vec<Connection>,
     clients: HashMap<Token, Connection>,
-    /// The requests that are not in the log yet.
+    /// The requests that have not been appended to the log yet.
     batch: Vec<u8>,
     waiting: VecDeque<Waiter>,
-    /// The position up to which a majority has the log.
+    /// The log position that a majority has synced.
     committed: u64,
 }
 
-/// A client that gets so many replies once the log is committed up to a position.
+/// A client that is owed `replies` replies once the log is committed up to `position`.
 struct Waiter {
     client: Token,
     replies: usize,
@@ -139,6 +140,7 @@ impl Leader {
                     }
                 }
             }
+
             self.reply();
             if !self.batch.is_empty() && self.committed == self.log.position {
                 self.replicate()?;
@@ -163,11 +165,13 @@ impl Leader {
             self.clients.remove(&token);
             return;
         }
+
         let mut used = 0;
         let mut replies = 0;
         while let Some(rest) = skip_request(&client.input[used..]) {
             (used, replies) = (client.input.len() - rest.len(), replies + 1);
         }
+
         if replies > 0 {
             self.batch.extend_from_slice(&client.input[..used]);
             client.input.drain(..used);
@@ -176,7 +180,8 @@ impl Leader {
         }
     }
 
-    /// The followers get the batch first, so that all disks work at the same time.
+    /// Replicates and syncs the batch. It is sent to the followers first, so that all disks work in
+    /// parallel.
     fn replicate(&mut self) -> Result<()> {
         for follower in &mut self.followers {
             follower.stream.write_all(&self.batch)?;
@@ -192,7 +197,7 @@ impl Leader {
     fn reply(&mut self) {
         let count = self.waiting.partition_point(|waiter| waiter.position <= self.committed);
         for Waiter { client, replies, .. } in self.waiting.drain(..count) {
-            // A client that has left is removed by its next event.
+            // A client that has disconnected is removed when its next event arrives.
             if let Some(client) = self.clients.get_mut(&client) {
                 let _ = client.stream.write_all(&b"+OK\r\n".repeat(replies));
             }
@@ -216,7 +221,7 @@ impl Connection {
         Ok(Connection { stream, input: Vec::new() })
     }
 
-    /// Adds all that has arrived to the input. Returns whether the connection is still open.
+    /// Appends all available data to `input`. Returns whether the connection is still open.
     fn receive(&mut self, buffer: &mut [u8]) -> bool {
         loop {
             match recv(&self.stream, &mut *buffer, RecvFlags::DONTWAIT) {
@@ -233,7 +238,7 @@ impl Connection {
     }
 }
 
-/// What follows the first request of `input`, or `None` if that is not complete.
+/// Returns the input that follows the first request, or `None` if that request is incomplete.
 fn skip_request(input: &[u8]) -> Option<&[u8]> {
     let (words, rest) = length_line(input)?;
     (0..words).try_fold(rest, |rest, _| {
@@ -242,7 +247,7 @@ fn skip_request(input: &[u8]) -> Option<&[u8]> {
     })
 }
 
-/// The number in a line such as `*3` or `$256`, and what follows the line.
+/// Parses a line such as `*3` or `$256`, and returns its number and the remaining input.
 fn length_line(input: &[u8]) -> Option<(usize, &[u8])> {
     let end = input.iter().position(|byte| *byte == b'\r')?;
     Some((str::from_utf8(input.get(1..end)?).ok()?.parse().ok()?, input.get(end + 2..)?))
@@ -250,14 +255,14 @@ fn length_line(input: &[u8]) -> Option<(usize, &[u8])> {
 
 struct Log {
     file: File,
-    /// How many bytes were appended.
+    /// The total number of bytes appended.
     position: u64,
 }
 
 impl Log {
-    /// Writes the whole file first, so that a later sync has no metadata to write. It goes page by
-    /// page, because after larger writes the kernel keeps larger units, each of which is synced as
-    /// a whole.
+    /// Creates the log and writes the whole file up front, so that later syncs have no metadata to
+    /// write. The file is written page by page, because larger writes make the kernel cache it in
+    /// larger units, each of which is synced as a whole.
     fn create(path: &Path) -> Result<Log> {
         let mut file = File::create(path)?;
         for _ in (0..LOG_BYTES).step_by(PAGE_BYTES) {

@@ -1,9 +1,9 @@
-//! Random reads and writes on data ten times as large as the memory of the server, in one node of
-//! Flin and in Kvrocks.
+//! Benchmarks random reads and writes on a data set ten times the size of the server's memory, on a
+//! single Flin node and on Kvrocks.
 //!
-//! The kernel keeps the files of both in its page cache, which no setting of a server limits. So
-//! everything is measured twice: with the data files in that cache, and while a thread keeps
-//! dropping them from it.
+//! The kernel keeps both servers' files in its page cache, which no server setting can limit.
+//! Everything is therefore measured twice: once with the data files cached, and once while a thread
+//! keeps evicting them from the page cache.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ use crate::bench::environment::Host;
 use crate::bench::spread::Spread;
 use crate::bench::write;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --larger-than-memory");
 
 const SYSTEMS: [System; 2] = [System::FlinOne, System::Kvrocks];
@@ -35,8 +35,8 @@ const VALUE_BYTES: u32 = 1_024;
 /// How often the data files are dropped from the page cache.
 const DROP_EVERY: Duration = Duration::from_millis(50);
 
-/// The workloads, and whether the page cache is dropped during each. Those come last, because they
-/// leave it empty.
+/// The workloads, each with whether the page cache is dropped while it runs. The workloads that
+/// drop the cache come last, because they leave it empty.
 const WORKLOADS: [(Workload, bool); 4] = [
     (Workload::new("M1", "GET, page cache kept", 64, 1, VALUE_BYTES, 100), false),
     (Workload::new("M2", "SET, page cache kept", 64, 1, VALUE_BYTES, 0), false),
@@ -49,15 +49,15 @@ const WORKLOADS: [(Workload, bool); 4] = [
 pub(crate) struct Options {
     #[command(flatten)]
     local: super::Options,
-    /// The memory of each server. The default is the least that a node takes.
+    /// The memory of each server. The default is the minimum that a node accepts.
     #[arg(long, default_value_t = 128, value_parser = value_parser!(u32).range(128..=65_536))]
     memory_mib: u32,
-    /// How many times as large as the memory the values are.
+    /// The total size of the values, as a multiple of the memory.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..=50))]
     times: u32,
 }
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     #[serde(flatten)]
@@ -69,17 +69,17 @@ struct Report {
     seconds: u32,
     rounds: u32,
     runs: Vec<Run>,
-    /// Of each of [`SYSTEMS`].
+    /// The resident memory of each of the [`SYSTEMS`].
     resident: [Resident; 2],
 }
 
 /// The resident memory of a server.
 #[derive(Debug, Serialize, Deserialize)]
 struct Resident {
-    /// The most, loading included.
+    /// The peak resident memory, including the loading phase.
     peak_mib: u64,
-    /// The part that is mapped files at the end. That is the code of the program, which the kernel
-    /// can take back.
+    /// The part of the resident memory that is mapped files at the end of the run. This is the
+    /// server's code, which the kernel can reclaim.
     files_mib: u64,
 }
 
@@ -92,13 +92,14 @@ impl Resident {
     }
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When a request fails, or a key is missing.
+/// Fails if a request fails or a key is missing.
 pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> {
     local.prepare()?;
     ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
+
     let keys = times * memory_mib * ((1 << 20) / VALUE_BYTES);
     let mut programs = local.programs.clone();
     programs.memory_mib = Some(*memory_mib);
@@ -124,7 +125,9 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
                 println!("{}", table::run_line(&run));
                 ensure!(run.errors == 0, "{} failed requests or lost keys", store.system.title());
                 runs.push(run);
-                // Its compactions must not take the processor from the other store.
+
+                // Wait for this store's compactions, so that they do not take CPU time from the
+                // other store.
                 store.await_idle()?;
             }
         }
@@ -145,7 +148,7 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
     write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
 }
 
-/// Runs `load` while the data files below `folder` are dropped from the page cache again and again.
+/// Runs `load` while repeatedly dropping the data files under `folder` from the page cache.
 fn without_cache(folder: &Path, load: impl FnOnce() -> Result<Run> + Send) -> Result<Run> {
     ensure!(!data_files(folder)?.is_empty(), "{} has no files of RocksDB", folder.display());
     drop_cache(folder)?;
@@ -163,12 +166,14 @@ fn drop_cache(folder: &Path) -> Result<()> {
     data_files(folder)?.iter().try_for_each(|file| Ok(fadvise(file, 0, None, Advice::DontNeed)?))
 }
 
-/// Some kernels take back pages that were idle for a minute, although memory is free.
+/// Reads the data files into the page cache. Some kernels reclaim pages that have been idle for a
+/// minute even if memory is free.
 fn fill_cache(folder: &Path) -> Result<()> {
     data_files(folder)?.iter_mut().try_for_each(|file| Ok(copy(file, &mut sink()).map(drop)?))
 }
 
-/// The files of RocksDB below `folder`. Logs do not count: they are small, and nobody reads them.
+/// Opens the RocksDB data files under `folder`. Logs are skipped because they are small and never
+/// read.
 fn data_files(folder: &Path) -> Result<Vec<File>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
@@ -193,6 +198,7 @@ fn figures(report: &Report) -> String {
          requests/s | range | p50 | p99 | to Kvrocks |\n|---|---|---:|---:|---:|---:|---:|\n",
         host.summary(),
     );
+
     for (Workload { title, .. }, _) in WORKLOADS {
         let spread = |system, figure: fn(&Run) -> f64| {
             let rounds = runs.iter().filter(|run| run.title == title && run.system == system);
@@ -210,6 +216,7 @@ fn figures(report: &Report) -> String {
         };
         text.extend(SYSTEMS.into_iter().filter_map(line));
     }
+
     text.push('\n');
     for (system, Resident { peak_mib, files_mib }) in
         SYSTEMS.map(System::title).iter().zip(resident)

@@ -1,5 +1,5 @@
-//! How the clusters of others that keep messages are started. Everything is at its default but for
-//! three copies, and the sync before each acknowledgement where that is not the default.
+//! Starts the clusters of other message brokers. They use their default settings, except that they
+//! keep three copies and sync before each acknowledgement.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use anyhow::{Context, Result, ensure};
 
 use super::system::Ports;
 
-/// The id of every cluster of Kafka here: 16 bytes in base64.
+/// The id of every Kafka cluster in the benchmark: 16 bytes in base64.
 const KAFKA_CLUSTER: &str = "ZmxpbmJlbmNobWFya3MuLg";
 
-/// The only file or folder in `folder` that is called so, but for its version, which is returned
-/// with it.
+/// Finds the one entry in `folder` whose name is `prefix`, a version and `suffix`. Returns its path
+/// and the version.
 pub(super) fn versioned(folder: &Path, prefix: &str, suffix: &str) -> Result<(PathBuf, String)> {
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     for entry in entries {
@@ -27,16 +27,18 @@ pub(super) fn versioned(folder: &Path, prefix: &str, suffix: &str) -> Result<(Pa
     anyhow::bail!("{} holds no {prefix}VERSION{suffix}", folder.display())
 }
 
-/// The servers of RabbitMQ, and before them the one that they find each other by.
+/// Returns the commands that start the RabbitMQ servers, preceded by `epmd`, through which they
+/// discover each other.
 pub(super) fn rabbitmq(
     program: &Path,
     ports: Ports,
     nodes: u16,
     folder: &Path,
 ) -> Result<Vec<Command>> {
-    // The secret that they share is read from the home of the user.
+    // The servers read their shared secret from the user's home directory.
     write(&folder.join(".erlang.cookie"), "bench")?;
     restrict(&folder.join(".erlang.cookie"))?;
+
     let names_port = ports.http(0).to_string();
     let with_home = |program: &Path| {
         let mut command = Command::new(program);
@@ -46,22 +48,23 @@ pub(super) fn rabbitmq(
     let mut names = with_home(Path::new("epmd"));
     names.args(["-address", "127.0.0.1", "-port", &names_port]);
     let mut commands = vec![names];
+
     for node in 0..nodes {
-        let own = folder.join(node.to_string());
-        fs::create_dir_all(&own).with_context(|| format!("make {}", own.display()))?;
-        write(&own.join("rabbitmq.conf"), &rabbitmq_settings(ports, node, nodes))?;
-        write(&own.join("plugins"), "[].")?;
+        let node_dir = folder.join(node.to_string());
+        fs::create_dir_all(&node_dir).with_context(|| format!("make {}", node_dir.display()))?;
+        write(&node_dir.join("rabbitmq.conf"), &rabbitmq_settings(ports, node, nodes))?;
+        write(&node_dir.join("plugins"), "[].")?;
         let mut command = with_home(&program.join("sbin/rabbitmq-server"));
         command
-            // Then the server takes the place of the script.
+            // This makes the script replace itself with the server.
             .env("RUNNING_UNDER_SYSTEMD", "true")
             .env("RABBITMQ_CONF_ENV_FILE", "/dev/null")
             .env("RABBITMQ_NODENAME", format!("node{node}@localhost"))
             .env("RABBITMQ_DIST_PORT", ports.peer(node).to_string())
-            .env("RABBITMQ_CONFIG_FILE", own.join("rabbitmq.conf"))
-            .env("RABBITMQ_ENABLED_PLUGINS_FILE", own.join("plugins"))
-            .env("RABBITMQ_MNESIA_BASE", own.join("data"))
-            .env("RABBITMQ_LOG_BASE", own.join("log"))
+            .env("RABBITMQ_CONFIG_FILE", node_dir.join("rabbitmq.conf"))
+            .env("RABBITMQ_ENABLED_PLUGINS_FILE", node_dir.join("plugins"))
+            .env("RABBITMQ_MNESIA_BASE", node_dir.join("data"))
+            .env("RABBITMQ_LOG_BASE", node_dir.join("log"))
             .env(
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
                 "-kernel inet_dist_use_interface {127,0,0,1}",
@@ -83,30 +86,35 @@ fn rabbitmq_settings(ports: Ports, node: u16, nodes: u16) -> String {
     )
 }
 
-/// How many servers of RabbitMQ have seen another one come, which of any two one does.
+/// Counts how often a RabbitMQ server has logged the arrival of another server. In each pair of
+/// servers, one logs the other's arrival.
 pub(super) fn rabbitmq_meetings(folder: &Path, nodes: u16) -> usize {
     let log = |node| folder.join(format!("{node}/log/node{node}@localhost.log"));
     let logs = (0..nodes).filter_map(|node| fs::read_to_string(log(node)).ok());
     logs.map(|log| log.matches("rabbit on node node").count()).sum()
 }
 
-/// The brokers of Kafka, which are its controllers too. Their disks are made ready first.
+/// Formats the Kafka brokers' storage and returns the commands that start them. The brokers also
+/// act as controllers.
 pub(super) fn kafka(jars: &Path, ports: Ports, nodes: u16, folder: &Path) -> Result<Vec<Command>> {
     let java = |class: &str| {
         let mut command = Command::new("java");
         command.arg("-Xmx512m").arg("-cp").arg(jars.join("*")).arg(class);
         command
     };
+
     let mut commands = Vec::new();
     for node in 0..nodes {
-        let own = folder.join(node.to_string());
+        let node_dir = folder.join(node.to_string());
         let file = folder.join(format!("{node}.properties"));
-        write(&file, &kafka_settings(ports, node, nodes, &own))?;
+        write(&file, &kafka_settings(ports, node, nodes, &node_dir))?;
+
         let mut format = java("kafka.tools.StorageTool");
         format.args(["format", "-t", KAFKA_CLUSTER, "-c"]).arg(&file);
         let output = format.output().context("start java")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "Kafka does not make its disk ready: {}", said.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "Kafka does not make its disk ready: {}", stderr.trim());
+
         let mut command = java("kafka.Kafka");
         command.arg(&file);
         commands.push(command);
@@ -143,11 +151,11 @@ fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("write {}", path.display()))
 }
 
-/// Makes a file readable for its owner only.
+/// Makes a file readable only by its owner.
 fn restrict(path: &Path) -> Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
-    let only_us = fs::Permissions::from_mode(0o400);
-    fs::set_permissions(path, only_us).with_context(|| format!("restrict {}", path.display()))
+    let owner_only = fs::Permissions::from_mode(0o400);
+    fs::set_permissions(path, owner_only).with_context(|| format!("restrict {}", path.display()))
 }
 
 #[cfg(test)]
@@ -165,7 +173,7 @@ mod tests {
             "listeners=CLIENT://127.0.0.1:20020,CONTROLLER://127.0.0.1:20021",
             "log.flush.interval.messages=1",
         ] {
-            assert!(kafka.lines().any(|there| there == line), "{kafka}");
+            assert!(kafka.lines().any(|setting| setting == line), "{kafka}");
         }
     }
 }

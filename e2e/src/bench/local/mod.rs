@@ -1,9 +1,9 @@
-//! The benchmark without Kubernetes: nodes of Flin and a Redis on loopback, in alternation, under
-//! `flin bench`; if there are programs for them also clusters of others, under `flin-e2e load` or
-//! the program in `e2e/peers/load`.
+//! The benchmark without Kubernetes. Flin nodes and a Redis server run on loopback and take turns
+//! under load from `flin bench`. Clusters of other stores are measured too if their binaries are
+//! available, under load from `flin-e2e load` or the generator in `e2e/peers/load`.
 //!
-//! Each workload is run on each store once per round, beginning with another store each time. What
-//! the servers used of processor and disk meanwhile is read from the kernel.
+//! Each workload runs once per round on each store, and every round starts with a different store.
+//! The servers' CPU and disk usage during a run is read from the kernel.
 
 mod admin;
 pub(crate) mod cache;
@@ -46,49 +46,51 @@ use super::{output, write};
 use crate::load::report::Load;
 use crate::load::warm_up;
 
-/// Options of all benchmarks on loopback.
+/// The options that all loopback benchmarks share.
 #[derive(Debug, Args)]
 #[group(id = "loopback")]
 pub(crate) struct Options {
-    /// Only this workload, such as S1 or set-pipe. Page and file then stay as they are.
+    /// Run only this workload, such as S1 or set-pipe. The page and the JSON file are then left
+    /// unchanged.
     #[arg(long)]
     only: Option<String>,
-    /// How long each run is measured.
+    /// The measured duration of each run.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
-    /// How often everything is measured, in alternation.
+    /// The number of rounds. Each round measures every store in turn.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// The folder for the data of all servers. It should lie on a disk that is worth measuring.
+    /// The data directory for all servers. It should be on a disk that is worth measuring.
     #[arg(long)]
     data: PathBuf,
     #[command(flatten)]
     programs: Programs,
-    /// Where the figures go, as JSON.
+    /// The JSON file to write the results to.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The page whose marked part shows the figures; left alone when it is not there. Drawings go
-    /// beside it.
+    /// The Markdown page whose marked section shows the results. Skipped if the file does not
+    /// exist. Charts are written to the same directory.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
     page: PathBuf,
 }
 
 impl Options {
-    /// Checks them, and makes the folder for the data.
+    /// Validates the options and creates the data directory.
     fn prepare(&self) -> Result<()> {
         ensure!(self.rounds > 0 && self.seconds > 0, "nothing to measure in no time");
         std::fs::create_dir_all(&self.data).with_context(|| format!("make {}", self.data.display()))
     }
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When something could not be measured.
+/// Fails if a measurement fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
     options.prepare()?;
     let peers = options.programs.peers();
     let plan = plan(options.only.as_deref(), &peers)?;
+
     let mut report = Report {
         host: Host::read()?,
         flin: env!("CARGO_PKG_VERSION").to_owned(),
@@ -100,6 +102,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         runs: Vec::new(),
     };
     println!("{}", table::environment(&report));
+
     for (setting, workloads) in plan {
         let mut systems = setting.systems.to_vec();
         if setting.with_peers {
@@ -107,18 +110,20 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         measure(&systems, &workloads, options, &mut report)?;
     }
+
     let figures = table::figures(&report);
     if options.only.is_some() {
         println!("\n{figures}");
         return Ok(());
     }
+
     if let Some(folder) = options.page.parent().filter(|_| options.page.exists()) {
         plot::draw_all(&report, folder)?;
     }
     write(&report, options.out.as_deref(), (&*options.page, table::PART), &figures)
 }
 
-/// The workloads that are wanted, with the setting that each belongs to.
+/// Returns the selected workloads, grouped by the setting that they belong to.
 fn plan(
     only: Option<&str>,
     peers: &[System],
@@ -130,6 +135,7 @@ fn plan(
     };
     let mut plan: Vec<_> = SETTINGS.iter().map(chosen).collect();
     plan.retain(|(_, workloads)| !workloads.is_empty());
+
     let only = only.unwrap_or("so");
     ensure!(!plan.is_empty(), "no workload is called {only}");
     ensure!(
@@ -139,7 +145,7 @@ fn plan(
     Ok(plan)
 }
 
-/// Runs workloads on stores, which all run meanwhile.
+/// Runs the workloads on the given systems. All of their servers stay up for the whole time.
 fn measure(
     systems: &[System],
     workloads: &[&Workload],
@@ -150,6 +156,7 @@ fn measure(
     let is_measured = |system: &&System| workloads.iter().any(|workload| workload.suits(**system));
     let systems = systems.iter().filter(is_measured);
     let mut stores = systems.map(start).collect::<Result<Vec<Store>>>()?;
+
     let about_keys = || workloads.iter().filter(|workload| !workload.has_messages());
     let mut sizes: Vec<u32> = about_keys().map(|workload| workload.value_bytes).collect();
     sizes.dedup();
@@ -158,10 +165,12 @@ fn measure(
             fill(store, *value_bytes)?;
         }
     }
+
     for workload in about_keys() {
         let ceiling = ceiling(&stores[0], workload).context("measure the generator itself")?;
         report.ceilings.insert(workload.title.to_owned(), ceiling);
     }
+
     for round in 1..=options.rounds {
         for workload in workloads {
             for store in stores.iter().filter(|store| workload.suits(store.system)) {
@@ -175,6 +184,7 @@ fn measure(
         }
         stores.rotate_left(1);
     }
+
     stores.into_iter().try_for_each(Store::stop)
 }
 
@@ -182,13 +192,14 @@ fn one(store: &Store, workload: &Workload, round: u32, seconds: u32) -> Result<R
     let before = store.usage()?;
     let warm_up = warm_up(seconds.into()).as_secs().to_string();
     let seconds = seconds.to_string();
-    let mut more = vec!["--seconds", &seconds];
+    let mut extra_args = vec!["--seconds", &seconds];
     if !store.system.is_peer() && !workload.has_messages() {
-        // `flin bench` writes every key first unless an option prevents it. Its warm-up is whole
-        // seconds, and may be none: it connects before it measures.
-        more.extend(["--no-fill", "--warm-up", &warm_up]);
+        // `flin bench` writes every key first unless told not to. Its warm-up is in whole seconds,
+        // and can be zero because it connects before it starts measuring.
+        extra_args.extend(["--no-fill", "--warm-up", &warm_up]);
     }
-    let load = load(store, workload, &more)?;
+
+    let load = load(store, workload, &extra_args)?;
     let usage = store.usage()?.since(&before);
     Ok(Run::new(store.system, workload, round, &load, &usage))
 }
@@ -203,8 +214,8 @@ fn fill(store: &Store, value_bytes: u32) -> Result<()> {
     store.fill(&workload.prefix(), workload.keys, value_bytes as usize)
 }
 
-/// What the generator reaches when nothing has to be stored. It wants a server to ask something,
-/// once.
+/// Measures the rate that the load generator reaches when nothing has to be stored. The generator
+/// still needs a server, to which it sends a single request.
 fn ceiling(store: &Store, workload: &Workload) -> Result<f64> {
     let once = ["--ceiling", "--no-fill", "--requests", "1", "--warm-up", "0"];
     load(store, workload, &once)?.ceiling_per_second.context("`flin bench` reports its ceiling")
@@ -215,12 +226,12 @@ fn load(store: &Store, workload: &Workload, more: &[&str]) -> Result<Load> {
     serde_json::from_str(&figures).context("understand the figures of the generator")
 }
 
-/// Puts a store under load, and returns what the generator said about it.
+/// Puts a store under load and returns the generator's output.
 fn generate(store: &Store, workload: &Workload, more: &[&str]) -> Result<String> {
     output(store.generator(workload)?.args(workload.arguments()).args(more))
 }
 
-/// A program that was built together with this one.
+/// Returns the path of a binary that was built alongside this one.
 fn beside(name: &str) -> Result<PathBuf> {
     let this = std::env::current_exe().context("find this program")?;
     let program = this.parent().unwrap_or(Path::new("")).join(name);

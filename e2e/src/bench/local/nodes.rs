@@ -1,5 +1,5 @@
-//! The processes of a cluster on loopback. Unlike those of `flin-node dev`, each can be started and
-//! killed by itself.
+//! The processes of a loopback cluster. Unlike with `flin-node dev`, each node can be started and
+//! killed individually.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,15 +18,15 @@ use crate::bench::local::store::free_ports;
 use crate::bench::local::system::Ports;
 use crate::bench::output;
 
-/// The memory of a node: its default outside of a control group.
+/// A node's memory budget. This is the default outside a cgroup.
 pub(super) const MEMORY_MIB: u64 = 1_024;
 const NODES_MAX: u16 = 9;
 const PAUSE: Duration = Duration::from_millis(50);
-/// A compaction that waits for the disk takes little processor time, but its file grows within this
-/// time.
+/// How long file sizes must stay unchanged for compactions to count as finished. A compaction that
+/// waits for the disk uses little CPU time, but its output file grows within this period.
 const QUIET: Duration = Duration::from_secs(3);
 const COMPACTIONS_TIME_MAX: Duration = Duration::from_secs(900);
-/// The addresses of a node, by their distance from its first port.
+/// A node's addresses, each with its offset from the node's first port.
 const ADDRESSES: [(&str, u16); 7] = [
     ("resp", 0),
     ("grpc", 1),
@@ -37,33 +37,34 @@ const ADDRESSES: [(&str, u16); 7] = [
     ("advertised-client", 4),
 ];
 
-/// Nodes that run until this is dropped. Then their data are removed, and their logs stay.
+/// A set of nodes that run until this value is dropped. Dropping it removes their data but keeps
+/// their logs.
 pub(super) struct Nodes {
     program: PathBuf,
     ports: Ports,
     data: PathBuf,
     logs: PathBuf,
     running: BTreeMap<u16, Child>,
-    /// How many unplanned elections of each node were returned.
+    /// The number of unplanned elections that have already been reported for each node.
     elections_seen: BTreeMap<u16, usize>,
 }
 
-/// The name of a node in the cluster.
+/// Returns a node's name in the cluster.
 pub(super) fn name(node: u16) -> String {
     format!("node-{node}")
 }
 
-/// The version of a `flin-node`.
+/// Returns the version of a `flin-node` binary.
 pub(super) fn version(program: &Path) -> Result<String> {
-    let said = output(Command::new(program).arg("--version"))?;
-    Ok(said.split_whitespace().last().context("the node names no version")?.to_owned())
+    let stdout = output(Command::new(program).arg("--version"))?;
+    Ok(stdout.split_whitespace().last().context("the node names no version")?.to_owned())
 }
 
 impl Nodes {
-    /// Forms a cluster, and starts its three nodes. Both folders are emptied first.
+    /// Forms a cluster and starts its three nodes. Both directories are emptied first.
     ///
     /// # Errors
-    /// When it is not formed.
+    /// Fails if the cluster does not form.
     pub(super) fn form(program: &Path, data: &Path, logs: &Path) -> Result<Self> {
         let empty = |folder: &Path| {
             fs::remove_dir_all(folder).ok();
@@ -83,7 +84,8 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Runs `flin-node dev` until it has formed the cluster. It gives up by itself after a minute.
+    /// Runs `flin-node dev` until it has formed the cluster. `flin-node dev` gives up on its own
+    /// after a minute.
     fn run_dev(&self) -> Result<()> {
         let log = self.logs.join("dev.log");
         let mut command = Command::new(&self.program);
@@ -113,7 +115,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Stops a node, and starts it with `program`, which later nodes also use.
+    /// Stops a node and restarts it with `program`. Nodes that start later use `program` too.
     pub(super) fn restart(&mut self, node: u16, program: &Path) -> Result<()> {
         let mut child = self.running.remove(&node).context("the node does not run")?;
         kill_process(Pid::from_child(&child), Signal::TERM)?;
@@ -123,8 +125,9 @@ impl Nodes {
         self.start(node)
     }
 
-    /// Kills a node, and takes its data away. They are deleted by [`Nodes::delete_lost_data`],
-    /// because a lost volume does not keep the disks of other nodes busy.
+    /// Kills a node and moves its data aside. The data is only deleted by
+    /// [`Nodes::delete_lost_data`], because a real lost volume would not keep the other nodes'
+    /// disks busy.
     pub(super) fn lose(&mut self, node: u16) -> Result<()> {
         let mut child = self.running.remove(&node).context("the node does not run")?;
         child.kill()?;
@@ -157,13 +160,15 @@ impl Nodes {
         self.address(node, 1)
     }
 
-    /// The nodes that run.
+    /// Returns the running nodes.
     pub(super) fn all(&self) -> impl Iterator<Item = u16> {
         self.running.keys().copied()
     }
 
+    /// Checks that all nodes are still running.
+    ///
     /// # Errors
-    /// When a node has ended by itself, with the end of its log.
+    /// Fails if a node has exited on its own. The error includes the end of the node's log.
     pub(super) fn check_running(&mut self) -> Result<()> {
         for node in self.all().into_iter().collect::<Vec<_>>() {
             if let Some(Some(status)) =
@@ -178,7 +183,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Waits until no node has changed the size of its files for [`QUIET`].
+    /// Waits until the size of every node's files has stayed unchanged for [`QUIET`].
     pub(super) fn await_compactions(&self) -> Result<()> {
         let sizes = || self.all().map(|node| self.state_bytes(node) >> 20).collect::<Vec<_>>();
         let began = Instant::now();
@@ -191,7 +196,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// The most resident memory that any node has had since the last call.
+    /// Returns the peak resident memory of any node since the last call.
     pub(super) fn take_peak_mib(&self) -> Result<u64> {
         let mut peak_kib = 0;
         for process in self.running.values().map(Child::id) {
@@ -202,10 +207,10 @@ impl Nodes {
         Ok(peak_kib.div_ceil(1_024))
     }
 
-    /// The unplanned elections since the last call, as lines of the logs.
+    /// Returns the log lines of the unplanned elections since the last call.
     ///
     /// # Errors
-    /// When the logs would not show any.
+    /// Fails if the logs contain no role changes, and so could not show an election.
     pub(super) fn take_elections(&mut self) -> Result<Vec<String>> {
         let logs: Vec<_> = self.all().map(|node| (node, read(&self.log(node)))).collect();
         let shows_roles = logs.iter().any(|(_, log)| elections::shows_roles(log));
@@ -219,8 +224,8 @@ impl Nodes {
         Ok(new)
     }
 
-    /// The disk space of a node without its Raft log. Deleted files count while the node has them
-    /// open.
+    /// Returns a node's disk usage, excluding its Raft log. Deleted files count as long as the node
+    /// has them open.
     pub(super) fn state_bytes(&self, node: u16) -> u64 {
         let state = self.data.join(name(node)).join("state");
         let deleted = |descriptor: PathBuf| {
@@ -251,7 +256,7 @@ impl Drop for Nodes {
     }
 }
 
-/// Starts a program without our environment, whose variables could change its settings.
+/// Starts a process with an empty environment, because our variables could change its settings.
 fn spawn(command: &mut Command, log: &Path) -> Result<Child> {
     let log = File::options().create(true).append(true).open(log)?;
     command.env_clear().stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -262,7 +267,7 @@ fn read(log: &Path) -> String {
     String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
 }
 
-/// Files may disappear while they are counted.
+/// Returns the total size of the files under `folder`, tolerating files that disappear meanwhile.
 fn folder_bytes(folder: &Path) -> u64 {
     let bytes = |path: PathBuf| match fs::metadata(&path) {
         Ok(entry) if entry.is_dir() => folder_bytes(&path),

@@ -1,5 +1,5 @@
-//! Latency against throughput, drawn: each store is a line, each point of it so many connections.
-//! The median is above the 99th percentile.
+//! Charts of latency against throughput. Each store is a line, and each point on it is a connection
+//! count. The upper panel shows the median and the lower panel the 99th percentile.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -16,12 +16,12 @@ use super::workload::{SETTINGS, Workload};
 use crate::bench::document::STRINGS;
 use crate::bench::document::latency;
 
-/// The size of a drawing.
+/// The width and height of a chart.
 const PIXELS: (u32, u32) = (860, 840);
 
-/// A drawing of the workloads whose titles begin alike and that have no pipeline.
+/// A chart of the unpipelined workloads whose titles share a prefix.
 struct Drawing {
-    /// Below the folder of the page.
+    /// The chart's path, relative to the page's directory.
     file: &'static str,
     title: &'static str,
     begins: &'static str,
@@ -40,13 +40,14 @@ const DRAWINGS: [Drawing; 2] = [
     },
 ];
 
-/// Requests per second and a latency in microseconds, by store, from few to many connections.
+/// Each store's points, in order of increasing connection count. A point is a rate in requests per
+/// second and a latency in microseconds.
 type Lines = Vec<(System, Vec<(f64, f64)>)>;
 
-/// Draws everything below `folder`, which has the page.
+/// Draws all charts under `folder`, the directory that contains the page.
 ///
 /// # Errors
-/// When a file cannot be written.
+/// Fails if a file cannot be written.
 pub(super) fn draw_all(report: &Report, folder: &Path) -> Result<()> {
     for drawing in &DRAWINGS {
         let path = folder.join(drawing.file);
@@ -57,7 +58,7 @@ pub(super) fn draw_all(report: &Report, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The drawings as the page shows them.
+/// Returns the Markdown that embeds the charts in the page.
 pub(super) fn references() -> String {
     let mut text = String::new();
     for Drawing { file, title, .. } in &DRAWINGS {
@@ -73,6 +74,7 @@ fn lines(report: &Report, begins: &str, latency_us: fn(&Run) -> f64) -> Lines {
         |workload: &&Workload| workload.title.starts_with(begins) && workload.pipeline == 1;
     let mut workloads: Vec<&Workload> = three.workloads.iter().filter(is_drawn).collect();
     workloads.sort_by_key(|workload| workload.connections);
+
     let line = |system| {
         let point = |workload: &&Workload| {
             let rate = report.spread(workload.title, system, |run| Some(run.per_second))?;
@@ -100,7 +102,7 @@ fn draw(
     Ok(svg)
 }
 
-/// Both axes are logarithmic: the stores are far apart.
+/// Draws one panel of a chart. Both axes are logarithmic, because the stores are far apart.
 fn draw_panel(
     area: &DrawingArea<SVGBackend<'_>, Shift>,
     name: &str,
@@ -114,6 +116,7 @@ fn draw_panel(
     };
     let rates = bounds(&mut points().map(|(rate, _)| *rate));
     let latencies = bounds(&mut points().map(|(_, latency)| *latency));
+
     let mut chart = ChartBuilder::on(area)
         .margin(14)
         .x_label_area_size(42)
@@ -126,6 +129,7 @@ fn draw_panel(
         .x_label_formatter(&|rate| format!("{rate:.0}"))
         .y_label_formatter(&|us| latency(*us as u64))
         .draw()?;
+
     for (index, (system, points)) in lines.iter().enumerate() {
         let style = Palette99::pick(index).stroke_width(2);
         let line = LineSeries::new(points.iter().copied(), style).point_size(4);
@@ -134,6 +138,7 @@ fn draw_panel(
             .label(system.title())
             .legend(move |(x, y)| PathElement::new(vec![(x, y), (x + 18, y)], style));
     }
+
     chart
         .configure_series_labels()
         .position(SeriesLabelPosition::UpperLeft)

@@ -1,4 +1,4 @@
-//! PostgreSQL with a synchronous standby, on which BullMQ can also keep its jobs.
+//! Runs PostgreSQL with a synchronous standby, as an alternative backend for BullMQ jobs.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -12,29 +12,31 @@ use rustix::process::geteuid;
 use super::system::Ports;
 use crate::bench::output;
 
-/// The user and group `nobody`. PostgreSQL refuses to run as root, so root starts it with these.
+/// The id of the `nobody` user and group. PostgreSQL refuses to run as root, so root starts it with
+/// this id.
 const UNPRIVILEGED: u32 = 65_534;
 
-/// An installation of PostgreSQL.
+/// A PostgreSQL installation.
 pub(super) struct Postgres {
-    /// The absolute path of the folder with its programs.
+    /// The absolute path of the directory that contains the binaries.
     programs: PathBuf,
 }
 
 impl Postgres {
-    /// The installation whose programs are in this folder.
+    /// Returns the installation whose binaries are in the directory `programs`.
     ///
     /// # Errors
-    /// When the path is empty.
+    /// Fails if the path is empty.
     pub(super) fn new(programs: &Path) -> Result<Postgres> {
         Ok(Postgres { programs: std::path::absolute(programs)? })
     }
 
-    /// Creates the data of both servers in `folder`, and returns the commands that start the
-    /// primary and the standby. Apart from addresses and replication they keep their defaults.
+    /// Creates both servers' data directories in `folder`, and returns the commands that start the
+    /// primary and the standby. Apart from addresses and replication, the servers use their default
+    /// settings.
     ///
     /// # Errors
-    /// When the data cannot be created.
+    /// Fails if the data directories cannot be created.
     pub(super) fn commands(&self, ports: Ports, folder: &Path) -> Result<Vec<Command>> {
         let folder = std::path::absolute(folder)?;
         let primary_data = folder.join("primary");
@@ -48,7 +50,7 @@ impl Postgres {
         output(initdb.arg(&primary_data))
             .context("create a database; under root, `nobody` must reach its programs and data")?;
 
-        // The files of a stopped server are a base backup.
+        // A copy of a stopped server's files is a valid base backup.
         output(Command::new("cp").arg("--archive").args([&primary_data, &standby_data]))?;
         fs::write(standby_data.join("standby.signal"), "")?;
 
@@ -62,16 +64,17 @@ impl Postgres {
         Ok(vec![primary, standby])
     }
 
-    /// Whether the primary on this port serves, and waits for its standby in each commit.
+    /// Returns whether the primary on `port` is serving and waits for its standby on every commit.
     pub(super) fn has_synchronous_standby(&self, port: u16) -> bool {
         let query = "SELECT state, sync_state FROM pg_stat_replication";
         self.query(port, query).is_ok_and(|rows| rows.trim() == "streaming|sync")
     }
 
-    /// Checks that commits wait for two syncs of `sync_us`: the primary's, and then the standby's.
+    /// Checks that commits wait for two syncs of `sync_us` each: first the primary's, then the
+    /// standby's.
     ///
     /// # Errors
-    /// When a commit is faster.
+    /// Fails if a commit is faster than that.
     pub(super) fn ensure_slow(&self, port: u16, sync_us: u64) -> Result<()> {
         let commits = format!(
             "DO $$ DECLARE began timestamptz; BEGIN FOR i IN 1..10 LOOP
@@ -99,11 +102,11 @@ impl Postgres {
         server
     }
 
-    /// One of its programs.
+    /// Returns a command that runs one of the PostgreSQL binaries.
     pub(super) fn program(&self, name: &str) -> Command {
         let mut command = Command::new(self.programs.join(name));
         if geteuid().is_root() {
-            // The current folder may be closed to that user.
+            // That user may not have access to the current directory.
             command.uid(UNPRIVILEGED).gid(UNPRIVILEGED).current_dir("/");
         }
         command

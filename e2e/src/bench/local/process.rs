@@ -1,4 +1,4 @@
-//! What processes use, as the kernel counts it.
+//! Reads the resource usage of processes from the kernel.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -6,34 +6,35 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// How the kernel counts processor time for others: hundredths of a second, on every architecture.
+/// The unit in which the kernel reports CPU time to user space. It is 10 ms on every architecture.
 const TICK_US: u64 = 10_000;
-/// Servers are idle when they use less than a fifth of a processor for this long.
+/// Servers count as idle once they have used less than 20% of a CPU for this long.
 const IDLE: Duration = Duration::from_millis(200);
-/// How long that is waited for.
+/// How long to wait for servers to become idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the servers of a store have used so far.
+/// The resources that a store's servers have used so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) cpu_us: u64,
-    /// What the disk has written, if it counts that.
+    /// The number of bytes written to the disk, if the disk reports it.
     pub(super) written_bytes: Option<u64>,
-    /// Times that a log was brought to stable storage, if the servers count that.
+    /// The number of log syncs, if the servers report it.
     pub(super) syncs: Option<u64>,
 }
 
 impl Usage {
-    /// Of one process and its children, running or ended. PostgreSQL has one for each connection.
+    /// Returns the usage of a process and its children, whether they are running or have exited.
+    /// PostgreSQL starts a child for each connection.
     ///
     /// # Errors
-    /// When it is gone.
+    /// Fails if the process no longer exists.
     pub(super) fn of(process: u32) -> Result<Usage> {
         loop {
             let running = children(process)?;
             let own_us = cpu_time_us(process)?;
 
-            // The time of a child that ends meanwhile moves to its parent, so all are read again.
+            // If a child exits meanwhile, its time moves to the parent, so read everything again.
             if let Ok(children_us) = running.into_iter().map(cpu_time_us).sum::<Result<u64>>() {
                 return Ok(Usage { cpu_us: own_us + children_us, ..Usage::default() });
             }
@@ -57,7 +58,7 @@ impl Usage {
     }
 }
 
-/// The processor time of a process and of the children that it has waited for.
+/// Returns the CPU time of a process and of the children that it has waited for.
 fn cpu_time_us(process: u32) -> Result<u64> {
     let path = format!("/proc/{process}/stat");
     let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
@@ -71,9 +72,10 @@ fn difference(now: Option<u64>, before: Option<u64>) -> Option<u64> {
 /// Waits until the processes are idle, for at most [`IDLE_TIMEOUT`].
 ///
 /// # Errors
-/// When one is gone.
+/// Fails if a process no longer exists.
 pub(super) fn await_idle(processes: &[u32]) -> Result<()> {
-    let cpu_us = || processes.iter().map(|it| Ok(Usage::of(*it)?.cpu_us)).sum::<Result<u64>>();
+    let cpu_us =
+        || processes.iter().map(|process| Ok(Usage::of(*process)?.cpu_us)).sum::<Result<u64>>();
     let deadline = Instant::now() + IDLE_TIMEOUT;
     loop {
         let before = cpu_us()?;
@@ -84,10 +86,10 @@ pub(super) fn await_idle(processes: &[u32]) -> Result<()> {
     }
 }
 
-/// A size in the status of a process, such as `VmHWM` (`man 5 proc_pid_status`).
+/// Reads a size such as `VmHWM` from a process's status (`man 5 proc_pid_status`).
 ///
 /// # Errors
-/// When it is gone.
+/// Fails if the process no longer exists.
 pub(super) fn memory_kib(process: u32, name: &str) -> Result<u64> {
     let path = format!("/proc/{process}/status");
     let status = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
@@ -96,10 +98,10 @@ pub(super) fn memory_kib(process: u32, name: &str) -> Result<u64> {
     Ok(kib.trim().parse()?)
 }
 
-/// The running child of `parent` that was started with this argument.
+/// Returns the running child of `parent` that was started with `argument`.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if there is no such child.
 pub(super) fn child_with_argument(parent: u32, argument: &str) -> Result<u32> {
     let has_argument = |child: &u32| {
         let arguments = std::fs::read_to_string(format!("/proc/{child}/cmdline"));
@@ -109,15 +111,15 @@ pub(super) fn child_with_argument(parent: u32, argument: &str) -> Result<u32> {
     child.with_context(|| format!("process {parent} has started no child with {argument}"))
 }
 
-/// The processes that `parent` has started and that run still.
+/// Returns the running children of `parent`.
 ///
 /// # Errors
-/// When the kernel does not know it.
+/// Fails if the processes cannot be listed.
 fn children(parent: u32) -> Result<Vec<u32>> {
     let mut children = Vec::new();
     for entry in std::fs::read_dir("/proc").context("list the processes")? {
         let path = entry?.path();
-        // A process may end while we look.
+        // A process may exit during the scan.
         if let Some(process) = number(&path)
             && let Ok(stat) = std::fs::read_to_string(path.join("stat"))
             && fields(&stat).nth(1) == Some(parent.into())
@@ -132,15 +134,15 @@ fn number(path: &Path) -> Option<u32> {
     path.file_name()?.to_str()?.parse().ok()
 }
 
-/// The numbers behind the name and state of a process; the parent is the second from 0 on
-/// (`man 5 proc_pid_stat`).
+/// Returns the fields that follow a process's name, as numbers. The state is at index 0 and the
+/// parent's id at index 1 (`man 5 proc_pid_stat`).
 fn fields(stat: &str) -> impl Iterator<Item = u64> {
-    // A name may have blanks and brackets of its own.
+    // The name may itself contain spaces and parentheses.
     let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     rest.split_whitespace().map(|field| field.parse().unwrap_or(0))
 }
 
-/// Time in user and kernel mode, of the process and of the children that it has waited for.
+/// Returns the user and kernel time of the process and of the children that it has waited for.
 fn ticks(stat: &str) -> Option<u64> {
     let ticks: Vec<u64> = fields(stat).skip(11).take(4).collect();
     (ticks.len() == 4).then(|| ticks.iter().sum())
@@ -162,7 +164,8 @@ mod tests {
 
     #[test]
     fn running_child_is_found_and_its_time_counts() {
-        // The inner shell computes, says so, and then runs until its input is closed.
+        // The inner shell burns some CPU time, prints a line, and then runs until its input is
+        // closed.
         let inner = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; echo; read line";
         let mut shell = Command::new("sh");
         shell.args(["-c", "sh -c \"$0\" inner; true", inner]);

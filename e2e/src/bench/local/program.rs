@@ -1,4 +1,4 @@
-//! The programs of the servers, and how each store is started from them.
+//! The server binaries, and the commands that start each store.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,46 +14,49 @@ use super::messaging::{self, versioned};
 use super::postgres::Postgres;
 use super::system::{Ports, System};
 
-/// Servers that are not ours, and what all servers are started with.
+/// The binaries of third-party servers, and the settings that all servers are started with.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Programs {
-    /// The program of the Redis server.
+    /// The Redis server binary.
     #[arg(long, default_value = "redis-server")]
     redis: PathBuf,
-    /// The program of etcd: three members are measured too, with C1 and C2.
+    /// The etcd binary. If set, three etcd members are also measured, with C1 and C2.
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// The program of the NATS server: three of them are measured too, with C1, C2, Q1, T1 and T2.
+    /// The NATS server binary. If set, three NATS servers are also measured, with C1, C2, Q1, T1
+    /// and T2.
     #[arg(long)]
     nats: Option<PathBuf>,
-    /// The folder of RabbitMQ: three servers are measured too, with Q1.
+    /// The RabbitMQ directory. If set, three RabbitMQ servers are also measured, with Q1.
     #[arg(long, requires = "load")]
     rabbitmq: Option<PathBuf>,
-    /// The folder with the jars of Kafka: three brokers are measured too, with T1 and T2.
+    /// The directory that contains Kafka's jars. If set, three brokers are also measured, with T1
+    /// and T2.
     #[arg(long, requires = "load")]
     kafka: Option<PathBuf>,
-    /// The program of `e2e/peers/load`, which puts both under load.
+    /// The binary built from `e2e/peers/load`, which generates the load for RabbitMQ and Kafka.
     #[arg(long)]
     load: Option<PathBuf>,
-    /// The program of Kvrocks, for `bench-larger-than-memory`.
+    /// The Kvrocks binary, for `bench-larger-than-memory`.
     #[arg(long)]
     kvrocks: Option<PathBuf>,
-    /// The folder with the programs of PostgreSQL: `bench-redis` also measures BullMQ on it.
+    /// The directory that contains the PostgreSQL binaries. If set, `bench-redis` also measures
+    /// BullMQ on PostgreSQL.
     #[arg(long)]
     pub(super) postgres: Option<PathBuf>,
     /// A library that is preloaded into every server.
     #[arg(skip)]
     pub(super) preload: Option<PathBuf>,
-    /// The memory of a node of Flin and of Kvrocks, in place of their defaults.
+    /// The memory of each Flin node and of Kvrocks, overriding their defaults.
     #[arg(skip)]
     pub(super) memory_mib: Option<u32>,
-    /// Further flags of each node of Flin.
+    /// Additional flags for each Flin node.
     #[arg(skip)]
     pub(super) node_flags: Vec<String>,
 }
 
 impl Programs {
-    /// The peers that there are programs for.
+    /// Returns the peers whose binaries were given.
     pub(super) fn peers(&self) -> Vec<System> {
         let etcd = self.etcd.as_ref().map(|_| System::EtcdThree);
         let nats = self.nats.as_ref().map(|_| System::NatsThree);
@@ -62,21 +65,23 @@ impl Programs {
         [etcd, nats, rabbitmq, kafka].into_iter().flatten().collect()
     }
 
-    /// The names and versions of all that Flin is compared with.
+    /// Returns the name and version of every store that Flin is compared with.
     ///
     /// # Errors
-    /// When one does not say.
+    /// Fails if a store does not report its version.
     pub(super) fn versions(&self) -> Result<BTreeMap<String, String>> {
         let redis = Some(("Redis", redis_server(&self.redis), "v="));
         let etcd = self.etcd.as_ref().map(|etcd| ("etcd", Command::new(etcd), "etcd Version: "));
         let nats = self.nats.as_ref();
         let nats = nats.map(|nats| ("nats-server", Command::new(nats), "nats-server: v"));
-        let kvrocks = self.kvrocks.as_ref().map(|it| ("Kvrocks", Command::new(it), "version "));
+        let kvrocks = self.kvrocks.as_ref().map(|path| ("Kvrocks", Command::new(path), "version "));
         let programs = [redis, etcd, nats, kvrocks].into_iter().flatten();
+
         let mut versions = BTreeMap::new();
         for (name, program, mark) in programs {
             versions.insert(name.to_owned(), version(program, mark)?);
         }
+
         if self.postgres.is_some() {
             let server = self.postgres()?.program("postgres");
             versions.insert("PostgreSQL".to_owned(), version(server, "(PostgreSQL) ")?);
@@ -91,26 +96,26 @@ impl Programs {
         Ok(versions)
     }
 
-    /// The program of `e2e/peers/load`.
+    /// Returns the binary built from `e2e/peers/load`.
     ///
     /// # Errors
-    /// When it was not named.
+    /// Fails if its path was not given.
     pub(super) fn load(&self) -> Result<&Path> {
         self.load.as_deref().context("no program was named that puts others under load")
     }
 
-    /// The installation of PostgreSQL.
+    /// Returns the PostgreSQL installation.
     ///
     /// # Errors
-    /// When it was not named.
+    /// Fails if its path was not given.
     pub(super) fn postgres(&self) -> Result<Postgres> {
         Postgres::new(self.postgres.as_deref().context("no PostgreSQL was named")?)
     }
 
-    /// What starts a store that keeps its data in `folder`, one command for each process.
+    /// Returns the commands that start a store with its data in `folder`, one per process.
     ///
     /// # Errors
-    /// When a program is missing, or a file of settings cannot be written.
+    /// Fails if a binary is missing or a configuration file cannot be written.
     pub(super) fn commands(
         &self,
         system: System,
@@ -134,9 +139,9 @@ impl Programs {
                     command.args(["floor", "--port", &ports.client(node).to_string(), "--log"]);
                     command.arg(folder.join(node.to_string()));
                     match node {
-                        0 => {
-                            command.args((1..system.nodes()).map(|it| ports.client(it).to_string()))
-                        }
+                        0 => command.args(
+                            (1..system.nodes()).map(|follower| ports.client(follower).to_string()),
+                        ),
                         _ => command.arg("--follow"),
                     };
                     Ok(command)
@@ -169,8 +174,8 @@ impl Programs {
                 (0..system.nodes()).map(server).collect()
             }
             System::RabbitmqThree => {
-                let folder_of_all = self.rabbitmq.as_ref().context("no RabbitMQ was named")?;
-                let (program, _) = versioned(folder_of_all, "rabbitmq_server-", "")?;
+                let install_dir = self.rabbitmq.as_ref().context("no RabbitMQ was named")?;
+                let (program, _) = versioned(install_dir, "rabbitmq_server-", "")?;
                 messaging::rabbitmq(&program, ports, system.nodes(), folder)
             }
             System::KafkaThree => {
@@ -188,8 +193,8 @@ impl Programs {
         command
     }
 
-    /// Kvrocks has no setting for all its memory. Its block cache gets a half, and its four write
-    /// buffers a quarter.
+    /// Returns the command that starts Kvrocks. It has no setting for its total memory, so its
+    /// block cache gets 50% of the budget and its four write buffers share 25%.
     fn kvrocks(&self, port: u16, folder: &Path) -> Result<Command> {
         let program = self.kvrocks.as_ref().context("no program of Kvrocks was named")?;
         let mut command = Command::new(program);
@@ -203,8 +208,8 @@ impl Programs {
     }
 }
 
-/// Everything at its default, but for the quota: old versions of keys stay, and those of long
-/// rounds need more than 2 GiB.
+/// Returns the arguments of an etcd member. All settings are defaults except the quota: etcd keeps
+/// old versions of keys, which need more than 2 GiB in long rounds.
 fn etcd_arguments(ports: Ports, node: u16, nodes: u16) -> Vec<String> {
     let client = format!("http://127.0.0.1:{}", ports.client(node));
     let peer = |node| format!("http://127.0.0.1:{}", ports.peer(node));
@@ -222,8 +227,8 @@ fn etcd_arguments(ports: Ports, node: u16, nodes: u16) -> Vec<String> {
     ]
 }
 
-/// Everything at its default, but for the sync before each acknowledgement, which Flin and etcd do
-/// unasked.
+/// Returns the configuration of a NATS server. All settings are defaults, except that it syncs
+/// before each acknowledgement, as Flin and etcd do by default.
 fn nats_settings(ports: Ports, node: u16, nodes: u16, data: &Path) -> String {
     let routes: Vec<String> =
         (0..nodes).map(|node| format!("\"nats://127.0.0.1:{}\"", ports.peer(node))).collect();
@@ -241,15 +246,15 @@ fn nats_settings(ports: Ports, node: u16, nodes: u16, data: &Path) -> String {
     )
 }
 
-/// Debian's redis-tools have one program for everything: it does what the name says that it is
-/// started by.
+/// Returns a command that runs `program` under the name `redis-server`. Debian's redis-tools
+/// package has a multi-call binary whose behaviour depends on the name it is started with.
 fn redis_server(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.arg0("redis-server");
     command
 }
 
-/// Asks a program for its version, which follows `mark`.
+/// Runs a binary with `--version` and returns the word that follows `mark`.
 fn version(mut program: Command, mark: &str) -> Result<String> {
     let output = program.arg("--version").output();
     let output = output.with_context(|| format!("start {}", program.get_program().display()))?;

@@ -1,4 +1,4 @@
-//! Everything one run of the benchmark found: the JSON of `--out`.
+//! The complete results of one benchmark run, as written to the `--out` JSON file.
 
 use std::collections::BTreeMap;
 
@@ -11,51 +11,53 @@ use crate::bench::environment::Host;
 use crate::bench::spread::Spread;
 use crate::load::report::Load;
 
-/// A benchmark.
+/// The results of one benchmark.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(flatten)]
     pub(super) host: Host,
     pub(super) flin: String,
-    /// The versions of the others, by their names.
+    /// The versions of the other stores, by name.
     pub(super) others: BTreeMap<String, String>,
-    /// What writing one page and syncing it takes on this disk.
+    /// The time to write and sync one page on this disk.
     pub(super) sync_us: u64,
     pub(super) seconds: u32,
     pub(super) rounds: u32,
-    /// Requests per second that the generator itself reaches, by the title of a workload.
+    /// The maximum requests per second that the generator itself can reach, by workload title.
     pub(super) ceilings: BTreeMap<String, f64>,
     pub(super) runs: Vec<Run>,
 }
 
-/// One workload on one store in one round.
+/// The result of one workload on one store in one round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Run {
     pub(super) workload: String,
     pub(super) title: String,
     pub(super) system: System,
-    /// Counted from 1.
+    /// The round, starting at 1.
     pub(super) round: u32,
     pub(super) per_second: f64,
     pub(super) p50_us: f64,
     pub(super) p99_us: f64,
     pub(super) p999_us: f64,
-    /// Processor time of all servers for each request, warm-up included as in all that follows.
+    /// The CPU time per request, summed over all servers. This field and the following ones include
+    /// the warm-up.
     pub(super) cpu_us: f64,
-    /// Bytes that the disk of the data wrote for each byte of keys and values written.
+    /// The bytes written to the data disk per byte of keys and values written.
     pub(super) written: Option<f64>,
-    /// Times that a log was synced for each write, on all servers together.
+    /// The number of log syncs per write, summed over all servers.
     pub(super) syncs: Option<f64>,
-    /// Requests that were answered with an error or not at all, and reads that found nothing.
+    /// The number of requests that failed or got no reply, plus reads that found nothing.
     pub(super) errors: u64,
-    /// The first of them.
+    /// The first error.
     pub(super) error: Option<String>,
-    /// Processors that the generator used.
+    /// The number of CPUs that the generator used.
     pub(super) generator: f64,
 }
 
 impl Report {
-    /// A figure of one workload on one store, over all rounds; `None` if it was not measured.
+    /// Returns the spread of a measurement across all rounds of one workload on one store, or
+    /// `None` if it was not measured.
     pub(super) fn spread(
         &self,
         title: &str,

@@ -1,4 +1,5 @@
-//! The lag and the memory of a standby whose source is under load, and the time of its promotion.
+//! Measures a standby's lag and memory usage while its source is under load, and how long its
+//! promotion takes.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -20,22 +21,23 @@ use crate::bench::document::{Part, STRINGS};
 use crate::bench::environment::Host;
 use crate::bench::{output, write};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --standby");
 
-/// The folder for nodes and store, within that for the data.
+/// The subdirectory of the data directory that holds the nodes and the backup store.
 const FOLDER: &str = "regions";
 const LOAD: &str = "--keys 100000 --reads 0 --value-size 256 --connections 64 --warm-up 0";
-/// The sizes of the standbys that are promoted, in values of 4 KiB.
+/// The data sizes of the standbys that are promoted. The data consists of 4 KiB values.
 const PROMOTED_MIB: [u32; 2] = [100, 2_048];
-/// The disk is idle when it has synced a small file for [`IDLE_TIME`], and no sync took longer than
-/// [`IDLE_SYNC`].
+/// The disk counts as idle once a small file has been synced repeatedly for [`IDLE_TIME`] without
+/// any sync taking longer than [`IDLE_SYNC`].
 const IDLE_TIME: Duration = Duration::from_secs(3);
 const IDLE_SYNC: Duration = Duration::from_millis(50);
-/// How long a standby may take to reach a moment, and the disk to become idle.
+/// How long to wait for a standby to reach a consistent point in time, or for the disk to become
+/// idle.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     #[serde(flatten)]
@@ -51,32 +53,32 @@ struct UnderLoad {
     highest_per_second: u64,
     per_second: u64,
     minutes: Vec<Minute>,
-    /// From the demotion to the end of the promotion.
+    /// The time from the start of the demotion to the end of the promotion.
     switch_ms: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Minute {
-    /// The least and the greatest.
+    /// The minimum and maximum lag.
     lag_ms: [i64; 2],
-    /// Of source, standby, archive and follower.
+    /// The peak memory of the source, the standby, the archiver and the follower.
     memory_mib: [u64; 4],
 }
 
-/// A source, its standby, and the folder with their store.
+/// A source, its standby, and the directory that contains their backup store.
 struct Regions {
     source: Store,
     standby: Store,
     folder: PathBuf,
 }
 
-/// A `flin` that runs until it is dropped.
+/// A `flin` process that runs until this value is dropped.
 struct Background(Child);
 
-/// Measures, prints the tables and writes the files.
+/// Runs the benchmark, prints the tables and writes the result files.
 ///
 /// # Errors
-/// When a command fails, or a promoted standby has other keys than its source.
+/// Fails if a command fails, or if a promoted standby's keys differ from its source's.
 pub(crate) fn run(local: &Options) -> Result<()> {
     local.prepare()?;
     ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
@@ -141,8 +143,8 @@ fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> R
 fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     regions.source.fill("key:", mib * 256, 4_096)?;
     drop(regions.follow()?);
-    // Deleting gigabytes would slow down the syncs of the promotion, and so would writing them
-    // back.
+    // Rename the store instead of deleting it, and wait for the disk. Deleting gigabytes or writing
+    // them back would slow down the promotion's syncs.
     fs::rename(regions.folder.join("store"), regions.folder.join("lost"))?;
     regions.source.await_idle()?;
     regions.standby.await_idle()?;
@@ -180,7 +182,7 @@ impl Regions {
         let mut programs = local.programs.clone();
         let folder = local.data.join(FOLDER);
         programs.node_flags = vec!["--memory-bytes=512MiB".into()];
-        // What an earlier run left.
+        // Remove any leftovers of an earlier run.
         fs::remove_dir_all(&folder).ok();
         fs::create_dir_all(folder.join("store"))?;
         let start = |name| Store::start(System::FlinOne, &folder.join(name), &programs);
@@ -189,7 +191,7 @@ impl Regions {
 
     fn flin(&self, words: &str, cluster: &Store) -> Result<Command> {
         let mut command = Command::new(beside("flin")?);
-        // The port for gRPC follows that for Redis clients.
+        // The gRPC port is the RESP port plus one.
         let address = format!("127.0.0.1:{}", cluster.leader_port()? + 1);
         command.args(words.split(' ')).args(["-o", "json", "--address", &address]);
         command.env("FLIN_BACKUP_STORE", self.folder.join("store"));
@@ -197,8 +199,8 @@ impl Regions {
         Ok(command)
     }
 
-    /// Makes a backup, starts the archive and the follower, and returns them once the standby has a
-    /// moment.
+    /// Takes a backup and starts the archiver and the follower. Returns both processes once the
+    /// standby has reached a consistent point in time.
     fn follow(&self) -> Result<[Background; 2]> {
         let start = |words, cluster, log| {
             let log = File::create(self.folder.join(log))?;
@@ -216,7 +218,7 @@ impl Regions {
         Ok([archive, follower])
     }
 
-    /// The last moment that the follower has printed.
+    /// Returns the point in time of the standby's data, as last printed by the follower.
     fn moment(&self) -> Result<Option<Timestamp>> {
         let moment = |line| {
             serde_json::from_str::<serde_json::Value>(line).ok()?["data_time"]

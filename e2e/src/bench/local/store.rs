@@ -1,4 +1,4 @@
-//! The servers: started on free ports of loopback with an empty folder, and stopped.
+//! Starts a store's servers on free loopback ports with an empty data directory, and stops them.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -25,44 +25,47 @@ use super::workload::Workload;
 use crate::client::Topology;
 use crate::harness::metric_value;
 
-/// How long servers may take to be ready, and to end.
+/// How long servers may take to become ready or to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Where ports are looked for: below those that the kernel gives away.
+/// The range that is searched for free ports. It is below the kernel's ephemeral port range.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// How many ports the store with the most of them uses for each node.
+/// The maximum number of ports per node that any store uses.
 const PORTS_USED: u16 = 5;
-/// So many connections fill a store, each with so many keys at a time.
+/// The number of connections that fill a store. Each writes `FILL_BATCH` keys per request.
 const FILL_CONNECTIONS: usize = 4;
 const FILL_BATCH: u32 = 256;
 
-/// A store that runs, until it is dropped.
+/// A running store. Dropping it kills its servers.
 pub(super) struct Store {
     pub(super) system: System,
     ports: Ports,
     folder: PathBuf,
-    /// What was started.
+    /// The processes that were spawned.
     children: Vec<Child>,
-    /// The processes that serve: those, or what they have started. In the order of the nodes.
+    /// The server processes, in node order. These are either the spawned processes or their
+    /// children.
     processes: Vec<u32>,
-    /// What puts a store under load that no program of ours can talk to.
+    /// The load generator for a store that none of Flin's tools can talk to.
     foreign_load: Option<PathBuf>,
-    /// The programs that talk to it, if it is PostgreSQL.
+    /// The installation that provides the client tools, if the store is PostgreSQL.
     pub(super) postgres: Option<Postgres>,
 }
 
 impl Store {
-    /// Starts a store without data in a folder of its own below `data`, and returns once it serves.
+    /// Starts an empty store in its own directory under `data`, and returns once the store is
+    /// serving.
     ///
     /// # Errors
-    /// When it does not, with what it said.
+    /// Fails if the store does not become ready. The error includes the store's log.
     pub(super) fn start(system: System, data: &Path, programs: &Programs) -> Result<Store> {
         let ports = free_ports(system.nodes())?;
         let folder = data.join(format!("{system:?}"));
-        // What an earlier run left.
+        // Remove any leftovers of an earlier run.
         std::fs::remove_dir_all(&folder).ok();
         std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+
         let commands = programs.commands(system, ports, &folder)?;
         let log = File::options().create(true).append(true).open(folder.join("log"))?;
         let foreign_load =
@@ -77,12 +80,14 @@ impl Store {
             foreign_load,
             postgres,
         };
+
         for mut command in commands {
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
             command.envs(programs.preload.iter().map(|library| ("LD_PRELOAD", library)));
             let child = command.spawn().with_context(|| format!("start {}", system.title()))?;
             store.children.push(child);
         }
+
         store.await_ready()?;
         for child in &store.children {
             if system.is_flin() {
@@ -97,56 +102,58 @@ impl Store {
         Ok(store)
     }
 
-    /// The port for clients on its first node.
+    /// Returns the client port of the first node.
     fn port(&self) -> u16 {
         self.ports.client(0)
     }
 
-    /// The port for clients on the leader.
+    /// Returns the leader's client port.
     ///
     /// # Errors
-    /// When there is no leader.
+    /// Fails if there is no leader.
     pub(super) fn leader_port(&self) -> Result<u16> {
         Ok(self.ports.client(self.leader()?))
     }
 
-    /// The process of the leader.
+    /// Returns the leader's process id.
     ///
     /// # Errors
-    /// When there is no leader.
+    /// Fails if there is no leader.
     pub(super) fn leader_process(&self) -> Result<u32> {
         Ok(self.processes[usize::from(self.leader()?)])
     }
 
-    /// The node that gets the load. Three nodes of Flin have one Raft group, so the leader of the
-    /// first slot leads all.
+    /// Returns the node that receives the load. A three-node Flin cluster has a single Raft group,
+    /// so the leader of the first slot leads all slots.
     fn leader(&self) -> Result<u16> {
         if self.system != System::FlinThree {
             return Ok(0);
         }
+
         let slots =
             redis::cmd("CLUSTER").arg("SLOTS").query(&mut connect(self.ports.cluster(0))?)?;
         let topology = Topology::default();
         topology.learn(&slots).map_err(anyhow::Error::msg)?;
         let leader = topology.owner(0).context("no node leads the first slot")?;
+
         let leads = |node: &u16| leader.ends_with(&format!(":{}", self.ports.cluster(*node)));
         let node = (0..self.system.nodes()).find(leads);
         node.with_context(|| format!("{leader} is none of the nodes"))
     }
 
-    /// A connection to the leader.
+    /// Opens a connection to the leader.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the connection is refused.
     pub(super) fn connect(&self) -> Result<redis::Connection> {
         connect(self.leader_port()?)
     }
 
-    /// Writes random values to the keys that `flin bench` and `redis-benchmark` use: the prefix and
-    /// twelve digits.
+    /// Writes random values to the keys that `flin bench` and `redis-benchmark` use, which consist
+    /// of `prefix` and twelve digits.
     ///
     /// # Errors
-    /// When a write is refused.
+    /// Fails if a write is rejected.
     pub(super) fn fill(&self, prefix: &str, keys: u32, value_bytes: usize) -> Result<()> {
         let pool = ValuePool::new(value_bytes);
         let write = |share: usize| {
@@ -162,45 +169,47 @@ impl Store {
             }
             anyhow::Ok(())
         };
+
         let written = std::thread::scope(|scope| {
             let writers = (0..FILL_CONNECTIONS).map(|share| scope.spawn(move || write(share)));
             writers
                 .into_iter()
                 .collect::<Vec<_>>()
                 .into_iter()
-                .try_for_each(|it| it.join().expect("no panic"))
+                .try_for_each(|writer| writer.join().expect("no panic"))
         });
         written.with_context(|| format!("fill {}", self.system.title()))
     }
 
-    /// Waits until its compactions have ended, for at most a minute.
+    /// Waits up to a minute for the store's compactions to finish.
     ///
     /// # Errors
-    /// When a process has ended.
+    /// Fails if a server process has exited.
     pub(super) fn await_idle(&self) -> Result<()> {
         await_idle(&self.processes)
             .with_context(|| format!("it has ended, and said: {}", self.said()))
     }
 
-    /// The sum of a [size](memory_kib) over its processes.
+    /// Returns the sum of a [size](memory_kib) over the store's processes.
     ///
     /// # Errors
-    /// When one has ended.
+    /// Fails if a server process has exited.
     pub(super) fn memory_mib(&self, name: &str) -> Result<u64> {
         let sizes = self.processes.iter().map(|process| memory_kib(*process, name));
         Ok(sizes.sum::<Result<u64>>()?.div_ceil(1_024))
     }
 
-    /// The folder with its data.
+    /// Returns the store's data directory.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The load generator for it, with the addresses of the nodes: in a cluster of Flin to the
-    /// leaders. Queues and topics have one and the same for all.
+    /// Returns the load generator command for the store, including the nodes' addresses. In a Flin
+    /// cluster, the generator sends requests to the leaders. Queue and topic workloads use the same
+    /// generator for Flin and NATS.
     ///
     /// # Errors
-    /// When it is not built.
+    /// Fails if the generator has not been built.
     pub(super) fn generator(&self, workload: &Workload) -> Result<Command> {
         let address = |node| format!("127.0.0.1:{}", self.ports.client(node));
         if let Some(program) = &self.foreign_load {
@@ -209,6 +218,7 @@ impl Store {
             command.args([workload.verb(), "--members", &members.join(",")]);
             return Ok(command);
         }
+
         let store = match self.system {
             System::EtcdThree => "etcd",
             System::NatsThree => "nats",
@@ -231,16 +241,17 @@ impl Store {
                 return Ok(command);
             }
         };
+
         let mut command = Command::new(beside("flin-e2e")?);
         command.args(["load", workload.verb(), "--store", store]);
         command.args((0..self.system.nodes()).map(address));
         Ok(command)
     }
 
-    /// What all its processes have used so far.
+    /// Returns the total resource usage of the store's processes so far.
     ///
     /// # Errors
-    /// When one has ended.
+    /// Fails if a server process has exited.
     pub(super) fn usage(&self) -> Result<Usage> {
         let mut all = Usage::default();
         for process in &self.processes {
@@ -248,6 +259,7 @@ impl Store {
             all = all
                 .plus(usage.with_context(|| format!("it has ended, and said: {}", self.said()))?);
         }
+
         all.written_bytes = disk::written_bytes(&self.folder);
         if self.system.is_flin() {
             let mut syncs = 0;
@@ -261,19 +273,21 @@ impl Store {
         Ok(all)
     }
 
-    /// Ends it in order and removes its data. Servers that may wait for each other then are just
-    /// ended.
+    /// Shuts the store down gracefully and removes its data. Servers that might wait for each other
+    /// during shutdown are killed instead.
     ///
     /// # Errors
-    /// When it does not end.
+    /// Fails if the store does not exit in time.
     pub(super) fn stop(mut self) -> Result<()> {
         if self.system.is_foreign() {
             return Ok(());
         }
+
         for child in &self.children {
             let process = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
             kill_process(process.context("a process has an id")?, Signal::TERM)?;
         }
+
         let deadline = Instant::now() + TIMEOUT;
         while !self.has_ended()? {
             if Instant::now() > deadline {
@@ -312,7 +326,7 @@ impl Store {
     fn is_ready(&self) -> bool {
         let mut nodes = 0..self.system.nodes();
         match self.system {
-            // Said once all nodes have caught up.
+            // This is printed once all nodes have caught up.
             System::FlinOne | System::FlinThree => self.said().contains("Ready: "),
             System::RedisAlways | System::RedisEverySecond | System::Kvrocks => {
                 ask(self.port(), "PING\r\n", "+PONG").is_ok()
@@ -320,10 +334,11 @@ impl Store {
             System::FloorOne | System::FloorThree => {
                 ask(self.port(), "*1\r\n$4\r\nPING\r\n", "+OK").is_ok()
             }
-            System::Postgres => {
-                self.postgres.as_ref().is_some_and(|it| it.has_synchronous_standby(self.port()))
-            }
-            // Both say so once there is a leader that they follow.
+            System::Postgres => self
+                .postgres
+                .as_ref()
+                .is_some_and(|postgres| postgres.has_synchronous_standby(self.port())),
+            // etcd and NATS servers report themselves healthy once they follow a leader.
             System::EtcdThree => nodes
                 .all(|node| get(self.ports.client(node), "/health", "\"health\":\"true\"").is_ok()),
             System::NatsThree => nodes
@@ -332,7 +347,8 @@ impl Store {
                 let met = messaging::rabbitmq_meetings(&self.folder, self.system.nodes());
                 self.said().matches("completed with").count() == nodes.len() && met >= nodes.len()
             }
-            // Whoever makes a topic waits until the brokers know each other.
+            // An open port is enough, because creating a topic waits until the brokers know each
+            // other.
             System::KafkaThree => nodes.all(|node| {
                 TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports.client(node))).is_ok()
             }),
@@ -346,7 +362,7 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
-        // Nodes of Flin end with their parent. After `stop` there is nothing left to end.
+        // Flin nodes exit with their parent. After `stop`, there is nothing left to kill.
         for child in self.children.iter_mut().rev() {
             let _ = child.kill();
             let _ = child.wait();
@@ -361,7 +377,7 @@ fn connect(port: u16) -> Result<redis::Connection> {
     Ok(connection)
 }
 
-/// Free ports for so many nodes.
+/// Finds free ports for `nodes` nodes.
 pub(super) fn free_ports(nodes: u16) -> Result<Ports> {
     let is_free = |port: &u16| {
         (0..nodes)
@@ -373,28 +389,29 @@ pub(super) fn free_ports(nodes: u16) -> Result<Ports> {
     PORTS.step_by(100).find(is_free).map(Ports).context("no ports are free")
 }
 
-/// Reads a page up to its expected end.
+/// Fetches an HTTP page, reading until `end` appears.
 fn get(port: u16, path: &str, end: &str) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     ask(port, &request, end).with_context(|| format!("read {path} on port {port}"))
 }
 
-/// Sends a request to a port of loopback, and returns the answer up to the expected end.
+/// Sends a request to a loopback port and returns the response, reading until `end` appears.
 fn ask(port: u16, request: &str, end: &str) -> Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
+
     let mut answer = Vec::new();
     let mut piece = [0; 4_096];
     loop {
         let count = stream.read(&mut piece)?;
         answer.extend_from_slice(&piece[..count]);
-        let said = String::from_utf8_lossy(&answer);
-        if said.contains(end) {
-            return Ok(said.into_owned());
+        let text = String::from_utf8_lossy(&answer);
+        if text.contains(end) {
+            return Ok(text.into_owned());
         }
         if count == 0 {
-            bail!("port {port} answered {said:?}");
+            bail!("port {port} answered {text:?}");
         }
     }
 }

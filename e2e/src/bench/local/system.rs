@@ -5,33 +5,33 @@ use serde::{Deserialize, Serialize};
 /// The distance between the ports of two nodes, as in `flin-node dev`.
 pub(super) const PORTS_PER_NODE: u16 = 10;
 
-/// A store that is measured.
+/// A store to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum System {
-    /// One node of Flin.
+    /// A single Flin node.
     FlinOne,
-    /// Three nodes of Flin, each key on all of them.
+    /// Three Flin nodes, with every key replicated on all three.
     FlinThree,
-    /// A Redis that syncs before it answers.
+    /// Redis, syncing before it replies.
     RedisAlways,
-    /// A Redis that syncs every second: what it acknowledged last may be lost.
+    /// Redis, syncing once per second. It can lose the most recently acknowledged writes.
     RedisEverySecond,
     /// The [floor](super::floor) with one process.
     FloorOne,
     /// The floor with a leader and two followers.
     FloorThree,
-    /// A Kvrocks that syncs before it answers.
+    /// Kvrocks, syncing before it replies.
     Kvrocks,
-    /// A PostgreSQL whose commits wait until it and one standby have synced them.
+    /// PostgreSQL, with commits waiting until the primary and one standby have synced them.
     Postgres,
-    /// Three members of etcd.
+    /// Three etcd members.
     EtcdThree,
-    /// Three servers of NATS that sync before they answer, each key on all of them.
+    /// Three NATS servers that sync before they reply, with every key replicated on all three.
     NatsThree,
-    /// Three servers of RabbitMQ with quorum queues.
+    /// Three RabbitMQ servers with quorum queues.
     RabbitmqThree,
-    /// Three brokers of Kafka that sync before they answer.
+    /// Three Kafka brokers that sync before they reply.
     KafkaThree,
 }
 
@@ -51,11 +51,11 @@ impl System {
         System::KafkaThree,
     ];
 
-    /// The clusters that are compared with three nodes of Flin. They do not speak RESP.
+    /// The clusters that are compared with three Flin nodes. They do not speak RESP.
     pub(super) const PEERS: [System; 4] =
         [System::EtcdThree, System::NatsThree, System::RabbitmqThree, System::KafkaThree];
 
-    /// The name in tables.
+    /// Returns the name that is shown in tables.
     pub(super) const fn title(self) -> &'static str {
         match self {
             System::FlinOne => "Flin, one node",
@@ -94,53 +94,55 @@ impl System {
         matches!(self, System::FlinOne | System::FlinThree)
     }
 
-    /// Whether it keeps values by their keys.
+    /// Returns whether the system is a key-value store.
     pub(super) const fn has_keys(self) -> bool {
         !self.is_foreign() && !matches!(self, System::Postgres)
     }
 
-    /// Whether workers can lease messages from it, which three nodes keep.
+    /// Returns whether the system has queues that are replicated on three nodes and from which
+    /// workers can lease messages.
     pub(super) const fn has_queues(self) -> bool {
         matches!(self, System::FlinThree | System::NatsThree | System::RabbitmqThree)
     }
 
-    /// Whether groups can read topics from it, which three nodes keep.
+    /// Returns whether the system has topics that are replicated on three nodes and that consumer
+    /// groups can read.
     pub(super) const fn has_topics(self) -> bool {
         matches!(self, System::FlinThree | System::NatsThree | System::KafkaThree)
     }
 
-    /// Whether only the program in `e2e/peers/load` can talk to it.
+    /// Returns whether only the generator in `e2e/peers/load` can talk to the system.
     pub(super) const fn is_foreign(self) -> bool {
         matches!(self, System::RabbitmqThree | System::KafkaThree)
     }
 
-    /// Whether it is one of [`System::PEERS`].
+    /// Returns whether the system is one of the [`System::PEERS`].
     pub(super) fn is_peer(self) -> bool {
         System::PEERS.contains(&self)
     }
 }
 
-/// Where the nodes of a store listen: from this port on.
+/// The base port from which the ports of a store's nodes are derived.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ports(pub(super) u16);
 
 impl Ports {
-    /// For clients.
+    /// Returns a node's client port.
     pub(super) const fn client(self, node: u16) -> u16 {
         self.0 + node * PORTS_PER_NODE
     }
 
-    /// For the other nodes of a peer; those of Flin choose for themselves.
+    /// Returns the port for traffic between the nodes of a peer store. Flin nodes choose their own.
     pub(super) const fn peer(self, node: u16) -> u16 {
         self.client(node) + 1
     }
 
-    /// For clients of Redis Cluster, on a node of Flin.
+    /// Returns a Flin node's port for Redis Cluster clients.
     pub(super) const fn cluster(self, node: u16) -> u16 {
         self.client(node) + 4
     }
 
-    /// For health checks; etcd answers them on the port for clients.
+    /// Returns a node's health check port. etcd serves health checks on its client port instead.
     pub(super) const fn http(self, node: u16) -> u16 {
         self.client(node) + 2
     }

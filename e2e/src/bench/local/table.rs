@@ -1,4 +1,4 @@
-//! The figures as Markdown, and as lines for the console.
+//! Formats the results as Markdown and as console output.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,10 +9,10 @@ use super::system::System;
 use super::workload::KEYS;
 use crate::bench::document::{Part, STRINGS, latency};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --local");
 
-/// The machine and the versions, in one sentence.
+/// Summarizes the host and the versions in one sentence.
 pub(super) fn environment(report: &Report) -> String {
     let others = report.others.iter().map(|(name, version)| format!(", {name} {version}"));
     format!(
@@ -24,7 +24,7 @@ pub(super) fn environment(report: &Report) -> String {
     )
 }
 
-/// One run in one line.
+/// Formats a run as one line.
 pub(super) fn run_line(run: &Run) -> String {
     let errors = match &run.error {
         _ if run.errors == 0 => String::new(),
@@ -50,7 +50,7 @@ pub(super) fn run_line(run: &Run) -> String {
     )
 }
 
-/// The figures that are worth a place on the page; the JSON has all.
+/// Formats the most important results for the page. The JSON file has the complete results.
 pub(super) fn figures(report: &Report) -> String {
     let mut text = format!(
         "{}.\n\n{KEYS} keys for each size of values; medians of {} rounds of {} s.\n",
@@ -58,10 +58,12 @@ pub(super) fn figures(report: &Report) -> String {
         report.rounds,
         report.seconds,
     );
+
     text += &table(report, "Requests per second", true, |title, system| {
         let speed = report.spread(title, system, |run| Some(run.per_second))?;
         Some(format!("{:.0}", speed.median))
     });
+
     text += &table(
         report,
         "Median latency, 99th percentile, processor time of all servers per request",
@@ -78,6 +80,7 @@ pub(super) fn figures(report: &Report) -> String {
             ))
         },
     );
+
     text += &plot::references();
     text.push('\n');
     let mut errors = BTreeMap::<_, u64>::new();
@@ -103,14 +106,15 @@ pub(super) fn figures(report: &Report) -> String {
     text
 }
 
-/// The most that the generator used of a processor on any of these stores, in percent.
+/// Returns the generator's highest CPU usage on any store that matches `is_one`, in percent of one
+/// CPU.
 fn busiest(report: &Report, is_one: impl Fn(System) -> bool) -> f64 {
     let runs = report.runs.iter().filter(|run| is_one(run.system));
     runs.map(|run| run.generator * 100.0).fold(0.0, f64::max)
 }
 
-/// A row for each workload and a column for each store that was measured. One node and three of
-/// Flin share a column, because no workload is given to both.
+/// Builds a table with a row for each workload and a column for each measured store. Single-node
+/// and three-node Flin share a column, because no workload runs on both.
 fn table(
     report: &Report,
     name: &str,
@@ -120,6 +124,7 @@ fn table(
     let is_measured = |system: &System| report.runs.iter().any(|run| run.system == *system);
     let others: Vec<System> =
         System::ALL.into_iter().filter(|system| !system.is_flin() && is_measured(system)).collect();
+
     let mut text = format!("\n{name}:\n\n| | workload | Flin |");
     let mut rule = "|---|---|---:|".to_owned();
     let ceiling = has_ceilings.then_some("the generator alone");
@@ -128,6 +133,7 @@ fn table(
         rule += "---:|";
     }
     writeln!(text, "\n{rule}").expect(STRINGS);
+
     let mut titles: Vec<&str> = Vec::new();
     for run in &report.runs {
         let title = &*run.title;
@@ -135,6 +141,7 @@ fn table(
             continue;
         }
         titles.push(title);
+
         let flin = cell(title, System::FlinOne).or_else(|| cell(title, System::FlinThree));
         let mut cells = vec![flin];
         cells.extend(others.iter().map(|system| cell(title, *system)));
@@ -154,7 +161,7 @@ pub(super) mod tests {
     use crate::bench::document::tests::page_shows;
     use crate::bench::environment::tests::host;
 
-    /// A run that found this.
+    /// Returns a run with the given rate.
     pub(in crate::bench::local) fn run(system: System, round: u32, per_second: f64) -> Run {
         Run {
             workload: "S1".into(),
@@ -174,7 +181,7 @@ pub(super) mod tests {
         }
     }
 
-    /// A benchmark that found this.
+    /// Returns a report with the given runs.
     pub(in crate::bench::local) fn report(runs: Vec<Run>) -> Report {
         Report {
             host: host(),

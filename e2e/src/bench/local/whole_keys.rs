@@ -1,5 +1,6 @@
-//! Whether a command on a whole large key holds up others: each one that removes, stores or copies
-//! a key runs on three nodes of Flin and on Redis, beside a client that increments another key.
+//! Measures whether a command on an entire large key blocks other clients. Each command that
+//! removes, stores or copies a key runs on three Flin nodes and on Redis, while another client
+//! increments a different key.
 
 use std::fmt::Write as _;
 use std::fs::{File, read_to_string};
@@ -21,23 +22,23 @@ use crate::bench::document::{Part, STRINGS};
 use crate::bench::environment::Host;
 use crate::bench::write;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --whole-keys");
 
-/// The longest wait that is always allowed.
+/// The longest wait that is acceptable regardless of how Redis performs.
 const ALLOWED_MS: u64 = 100;
-/// The other client pauses so long between two requests, and goes on for so long after the reply to
-/// the command.
+/// The other client's pause between requests. It keeps sending for `AFTERMATH` after the measured
+/// command has returned.
 const PAUSE: Duration = Duration::from_millis(1);
 const AFTERMATH: Duration = Duration::from_millis(300);
-/// The pause between two syncs that watch the disk.
+/// The pause between the syncs that probe the disk's latency.
 const SYNC_PAUSE: Duration = Duration::from_millis(20);
-/// Values of this size push everything else out of the table in memory.
+/// The amount of data that pushes everything else out of the row cache.
 const PADDING_BYTES: usize = 16 << 20;
 
-/// For each data type the commands, in their order. Each works on what the ones before it have
-/// left, beginning with `a`. The keys `a` and `b` are in different partitions. `all` is the number
-/// of elements, and `payload` the last reply to `DUMP`.
+/// The sequence of commands for each data type. The first command works on the key `a`, and each
+/// later one on what the earlier ones left behind. The keys `a` and `b` are in different
+/// partitions. `all` stands for the number of elements, and `payload` for the last reply to `DUMP`.
 const SEQUENCES: [(&str, &str); 6] = [
     (
         "set",
@@ -65,12 +66,12 @@ const SEQUENCES: [(&str, &str); 6] = [
 pub(crate) struct Options {
     #[command(flatten)]
     local: super::Options,
-    /// The elements of each key.
+    /// The number of elements in each key.
     #[arg(long, default_value_t = 1_000_000)]
     elements: u64,
 }
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     #[serde(flatten)]
@@ -86,9 +87,9 @@ struct Report {
 struct Row {
     kind: String,
     command: String,
-    /// Flin, right after the keys were written.
+    /// Flin's times right after the keys were written.
     fresh: Times,
-    /// Flin, with the keys in RocksDB.
+    /// Flin's times after the keys were flushed to RocksDB.
     flushed: Times,
     redis: Times,
 }
@@ -96,17 +97,18 @@ struct Row {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Times {
     command_ms: u64,
-    /// The longest wait of the other client.
+    /// The other client's longest wait.
     wait_ms: u64,
-    /// The longest sync of a small file on the same disk meanwhile. No durable write is quicker.
+    /// The longest concurrent sync of a small file on the same disk. No durable write can be
+    /// faster.
     #[serde(default)]
     sync_ms: u64,
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When a command is refused, or the stores count differently.
+/// Fails if a command is rejected, or if the stores return different counts.
 pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
     local.prepare()?;
     let mut programs = local.programs.clone();
@@ -153,7 +155,7 @@ pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
     write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
 }
 
-/// The times of each command, and the number or the length that it has returned.
+/// Runs the commands, and returns each one's times and the count or length that it returned.
 fn measure(
     store: &Store,
     (kind, elements): (&str, u64),
@@ -164,7 +166,8 @@ fn measure(
     let mut other = store.connect()?;
     connection.set_read_timeout(None)?;
     redis::cmd("FLUSHALL").exec(&mut connection)?;
-    let collection = COLLECTIONS.iter().find(|it| it.name == kind).context("a data type")?;
+    let collection =
+        COLLECTIONS.iter().find(|candidate| candidate.name == kind).context("a data type")?;
     collection.fill(&mut connection, "a".to_owned(), elements)?;
 
     let probe = File::create(store.folder().join("probe"))?;
@@ -244,6 +247,7 @@ fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> 
         host.summary(),
         rows.len(),
     );
+
     for row @ Row { kind, command, fresh, flushed, redis } in rows {
         let [fresh_wait, flushed_wait] =
             [*fresh, *flushed].map(|times| match is_late(row, times) {

@@ -1,49 +1,51 @@
-//! What is measured, on which stores.
+//! The workloads, and the stores that they run on.
 
 use super::system::System;
 
-/// Stores that run side by side, and what they are given to do.
+/// A set of stores that run side by side, and their workloads.
 pub(super) struct Setting {
     pub(super) systems: &'static [System],
-    /// Whether other clusters run beside them when there are programs for them.
+    /// Whether the peer clusters run too, if their binaries are available.
     pub(super) with_peers: bool,
     pub(super) workloads: &'static [Workload],
 }
 
-/// One load.
+/// The parameters of a workload.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Workload {
     pub(super) id: &'static str,
     pub(super) title: &'static str,
     pub(super) connections: u32,
-    /// How many requests go out together, or entries for a topic.
+    /// The number of requests per pipeline or, for a topic, the number of entries published
+    /// together.
     pub(super) pipeline: u32,
     pub(super) keys: u32,
     pub(super) value_bytes: u32,
-    /// How many of a hundred requests read. Where some write too, few keys are asked for often.
+    /// The percentage of requests that are reads. In a mix of reads and writes, a few hot keys
+    /// receive most requests.
     pub(super) reads: u32,
     pub(super) about: About,
 }
 
-/// What a load works on.
+/// The kind of data that a workload operates on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum About {
     Keys,
-    /// So many queues: each message in three steps.
+    /// This many queues. Each message is pushed, leased and acknowledged.
     Queues(u32),
-    /// A topic with so many shards, to which all connections publish while a group of consumers
-    /// reads it.
+    /// A topic with this many shards. All connections publish to it while a consumer group reads
+    /// it.
     Topic(u32),
 }
 
-/// How many keys there are for each size of values.
+/// The number of keys for each value size.
 pub(super) const KEYS: u32 = 100_000;
 
-/// What writes every key of a peer once.
+/// The workload that writes every key of a peer once.
 pub(super) const FILL: Workload = Workload::new("", "", 256, 1, 0, 100);
 
-/// One node, and three; a Redis beside both, and the clusters of others beside the latter.
-/// `SET` and `GET` with 64 connections are left to [`redis`](super::redis).
+/// The single-node and the three-node setting. Redis runs in both, and the peer clusters in the
+/// three-node setting. `SET` and `GET` with 64 connections are covered by [`redis`](super::redis).
 pub(super) const SETTINGS: [Setting; 2] = [
     Setting {
         systems: &[System::FlinOne, System::RedisAlways, System::RedisEverySecond],
@@ -116,17 +118,17 @@ impl Workload {
         }
     }
 
-    /// 64 connections that have to do with messages of 1 KiB.
+    /// Returns a messaging workload with 64 connections and 1 KiB messages.
     const fn messages(id: &'static str, title: &'static str, about: About) -> Workload {
         Workload { about, ..Workload::new(id, title, 64, 1, 1_024, 0) }
     }
 
-    /// Whether it is about messages in queues or topics, not about keys.
+    /// Returns whether the workload uses queues or topics rather than keys.
     pub(super) fn has_messages(&self) -> bool {
         self.about != About::Keys
     }
 
-    /// The verb of `flin-e2e load` that stands for it.
+    /// Returns the `flin-e2e load` subcommand that runs the workload.
     pub(super) fn verb(&self) -> &'static str {
         match self.about {
             About::Keys => "peer",
@@ -135,8 +137,8 @@ impl Workload {
         }
     }
 
-    /// Whether a store can be given this: not all have keys, queues or topics, and the clients of
-    /// peers have one request in flight and no favourite keys.
+    /// Returns whether the workload can run on `system`. Not every store has keys, queues or
+    /// topics, and the peers' clients support neither pipelining nor hot keys.
     pub(super) fn suits(&self, system: System) -> bool {
         match self.about {
             About::Queues(_) => system.has_queues(),
@@ -148,23 +150,26 @@ impl Workload {
         }
     }
 
-    /// Whether some keys are asked for more often than others (Zipf's law, as in YCSB).
+    /// Returns whether some keys are accessed more often than others (a Zipfian distribution, as in
+    /// YCSB).
     fn has_favourites(&self) -> bool {
         (1..100).contains(&self.reads)
     }
 
-    /// What the names of keys begin with, so that each size of values has its own. NATS takes no
-    /// colon.
+    /// Returns the key prefix, which gives each value size its own keys. It has no colon because
+    /// NATS does not allow one.
     pub(super) fn prefix(&self) -> String {
         format!("v{}/", self.value_bytes)
     }
 
-    /// The length of the names of keys: a number of twelve digits is added. Messages have none.
+    /// Returns the length of a key name, which is the prefix plus twelve digits. Messages have no
+    /// name.
     pub(super) fn name_bytes(&self) -> usize {
         if self.has_messages() { 0 } else { self.prefix().len() + 12 }
     }
 
-    /// The arguments of the generator. That of peers has no pipeline, whose default is 1.
+    /// Returns the generator's arguments. `--pipeline` is omitted when it has its default of 1,
+    /// because the peers' generator does not accept it.
     pub(super) fn arguments(&self) -> Vec<String> {
         let parts = match self.about {
             About::Keys => None,
@@ -176,13 +181,14 @@ impl Workload {
                 [("--connections", self.connections), parts, ("--value-size", self.value_bytes)];
             let together = (self.pipeline > 1).then_some(("--together", self.pipeline));
             let numbers = numbers.into_iter().chain(together);
-            // What goes out together can be compressed together.
+            // Entries that are published together can be compressed together.
             let text = together.map(|_| "--text".to_owned());
             return numbers
                 .flat_map(|(flag, n)| [flag.into(), n.to_string()])
                 .chain(text)
                 .collect();
         }
+
         let pipeline = (self.pipeline > 1).then(|| ("--pipeline", self.pipeline.to_string()));
         let order = self.has_favourites().then(|| ("--order", "zipfian".to_owned()));
         [

@@ -1,6 +1,7 @@
-//! Watches a FlinCluster while a scenario runs: the object, its pods, its PodDisruptionBudget, and
-//! what a Job beside the cluster measures. The status is compared with the measurements every
-//! second; the first wrong status ends the scenario.
+//! Watches a FlinCluster while a scenario runs. The watcher follows the object, its pods, its
+//! PodDisruptionBudget, and the measurements of a probe Job that runs alongside the cluster. It
+//! compares the status with the measurements every second and fails the scenario at the first
+//! incorrect status.
 
 mod observation;
 mod pods;
@@ -34,27 +35,27 @@ use crate::traffic::{Note, OutputLine};
 
 /// How often the status is compared with the measurements.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// How long the Job that measures may run: longer than any scenario.
+/// The time limit of the probe Job, which is longer than any scenario.
 const JOB_MAX: Duration = Duration::from_secs(3_600);
 
-/// Options of the watcher.
+/// The watcher's options.
 #[derive(Debug, Clone)]
 pub(crate) struct WatchOptions {
-    /// How many partitions the cluster has.
+    /// The number of partitions in the cluster.
     pub(crate) partitions: u32,
-    /// How often each is read.
+    /// The interval between reads of each partition.
     pub(crate) probe_ms: u64,
-    /// The machine that the Job beside the cluster runs on.
+    /// The Kubernetes node that the probe Job runs on.
     pub(crate) machine: Option<String>,
 }
 
-/// The watcher. It runs concurrently with the scenario.
+/// The watcher, which runs concurrently with the scenario.
 pub(crate) struct StatusWatcher {
     cluster: FlinCluster,
     job: Job,
 }
 
-/// What the watcher has observed so far.
+/// Everything that the watcher has observed so far.
 pub(crate) struct Observer {
     observation: watch::Sender<Observation>,
     phases: RefCell<Vec<PhaseChange>>,
@@ -62,10 +63,10 @@ pub(crate) struct Observer {
 }
 
 impl StatusWatcher {
-    /// Starts the Job that measures.
+    /// Starts the probe Job.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Fails if the Job does not start.
     pub(crate) async fn start(cluster: &FlinCluster, options: &WatchOptions) -> Result<Self> {
         let partitions = options.partitions.to_string();
         let probe_ms = options.probe_ms.to_string();
@@ -85,16 +86,17 @@ impl StatusWatcher {
             "--request-timeout-ms",
             "1000",
         ];
+
         let mut job = cluster.job("watch", args.map(str::to_owned).into());
         job.machine.clone_from(&options.machine);
         let job = cluster.namespace.start_job(job, JOB_MAX).await.context("watch the cluster")?;
         Ok(Self { cluster: cluster.clone(), job })
     }
 
-    /// Watches until a status is wrong.
+    /// Watches the cluster until its status is incorrect.
     ///
     /// # Errors
-    /// The first wrong status, or why watching failed.
+    /// Returns the first incorrect status, or the reason why watching failed.
     pub(crate) async fn run(self, observer: &Observer) -> Result<Infallible> {
         let Self { cluster, job } = self;
         let ended = futures::try_join!(
@@ -109,21 +111,22 @@ impl StatusWatcher {
 }
 
 impl Observer {
-    /// An observer that has seen nothing yet.
+    /// Creates an observer that has not seen anything yet.
     pub(crate) fn new() -> Self {
         let (observation, _) = watch::channel(Observation::default());
         Self { observation, phases: RefCell::default(), pods: RefCell::default() }
     }
 
-    /// The latest observation.
+    /// Returns the latest observation.
     pub(crate) fn now(&self) -> Observation {
         self.observation.borrow().clone()
     }
 
-    /// Waits until an observation `holds`, and returns it. Every change is looked at.
+    /// Waits until an observation satisfies `holds`, and returns that observation. The predicate is
+    /// evaluated on every change.
     ///
     /// # Errors
-    /// After `time_limit`, with the latest observation.
+    /// Fails after `time_limit`. The error includes the latest observation.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -144,7 +147,7 @@ impl Observer {
         }
     }
 
-    /// The phases that the status had since a moment, in microseconds since 1970.
+    /// Returns the status's phase changes since `from_us` (microseconds since the Unix epoch).
     pub(crate) fn phases_since(&self, from_us: u64) -> Vec<PhaseChange> {
         self.phases.borrow().iter().filter(|phases| phases.at_us >= from_us).cloned().collect()
     }
@@ -154,7 +157,7 @@ impl Observer {
         self.pods.borrow_mut().forget();
     }
 
-    /// The pods that were seen since [`Observer::forget_pods`].
+    /// Returns the pods seen since the last call to [`Observer::forget_pods`].
     pub(crate) fn pods(&self) -> Pods {
         self.pods.borrow().clone()
     }
@@ -185,8 +188,8 @@ async fn follow_facts(mut job: Job, observer: &Observer) -> Result<Infallible> {
 }
 
 async fn follow_object(cluster: &FlinCluster, observer: &Observer) -> Result<Infallible> {
-    let only = watcher::Config::default().fields(&format!("metadata.name={}", cluster.name));
-    follow(cluster.api.clone(), only, |event| {
+    let selector = watcher::Config::default().fields(&format!("metadata.name={}", cluster.name));
+    follow(cluster.api.clone(), selector, |event| {
         let (Event::Apply(object) | Event::InitApply(object)) = event else { return };
         let mut data = object.data;
         data["metadata"] = json!({"generation": object.metadata.generation});
@@ -196,22 +199,23 @@ async fn follow_object(cluster: &FlinCluster, observer: &Observer) -> Result<Inf
 }
 
 async fn follow_pods(cluster: &FlinCluster, observer: &Observer) -> Result<Infallible> {
-    let only = watcher::Config::default().labels(&format!("flin.io/cluster={}", cluster.name));
-    follow(cluster.namespace.api::<Pod>(), only, |event| observer.pods.borrow_mut().take(event))
+    let selector = watcher::Config::default().labels(&format!("flin.io/cluster={}", cluster.name));
+    follow(cluster.namespace.api::<Pod>(), selector, |event| observer.pods.borrow_mut().take(event))
         .await
 }
 
 async fn follow_budget(cluster: &FlinCluster, observer: &Observer) -> Result<Infallible> {
-    let only = watcher::Config::default().fields(&format!("metadata.name={}", cluster.name));
-    follow(cluster.namespace.api::<PodDisruptionBudget>(), only, |event| {
+    let selector = watcher::Config::default().fields(&format!("metadata.name={}", cluster.name));
+    follow(cluster.namespace.api::<PodDisruptionBudget>(), selector, |event| {
         let disruptions = match event {
             Event::Apply(budget) | Event::InitApply(budget) => {
-                // The number includes the pods without replicas, which the selector leaves out.
+                // `maxUnavailable` also counts the pods without replicas, which the selector
+                // excludes, so subtract them.
                 let spec = budget.spec.unwrap_or_default();
                 let exempt = &json!(spec.selector)["matchExpressions"][0]["values"];
                 let exempt = i32::try_from(exempt.as_array().map_or(0, Vec::len));
                 match (spec.max_unavailable, exempt) {
-                    (Some(IntOrString::Int(most)), Ok(exempt)) => Some(most - exempt),
+                    (Some(IntOrString::Int(max)), Ok(exempt)) => Some(max - exempt),
                     _ => None,
                 }
             }
@@ -223,7 +227,7 @@ async fn follow_budget(cluster: &FlinCluster, observer: &Observer) -> Result<Inf
     .await
 }
 
-/// Handles every event without end. A broken watch is started again.
+/// Passes every watch event to `take`, indefinitely. Restarts the watch if it breaks.
 async fn follow<K>(
     api: Api<K>,
     config: watcher::Config,
@@ -248,8 +252,9 @@ async fn compare(cluster: &FlinCluster, observer: &Observer) -> Result<Infallibl
     let mut checker = StatusChecker::default();
     loop {
         sleep(COMPARE_EVERY).await;
-        // Without an active operator the status may be old; the next operator gets time to update
-        // it.
+
+        // The status may be stale while no operator is active, so the next operator is given time
+        // to update it.
         let operator = operator::active_pod(&cluster.namespace.kubernetes).await;
         let is_active = operator.is_ok_and(|pod| pod.is_some());
         let observation = observer.now();

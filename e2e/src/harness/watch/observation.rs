@@ -1,4 +1,4 @@
-//! One observation of a FlinCluster: its status, and measurements.
+//! A single observation of a FlinCluster, which combines its status with measurements.
 
 use std::collections::BTreeSet;
 
@@ -7,76 +7,78 @@ use serde_json::Value;
 use crate::harness::flincluster::{condition, summary};
 use crate::traffic::results::{ClusterInfo, MemberInfo, ProbeResult};
 
-/// A node may hold one replica more or fewer than its share, which need not be a whole number.
+/// The maximum difference between two nodes' replica counts. A node may hold one replica more or
+/// fewer than its share, and the share need not be a whole number.
 const REPLICAS_APART_MAX: u32 = 3;
 
-/// The state at one moment.
+/// The state of the cluster at one point in time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observation {
-    /// The FlinCluster: its generation, spec and status. Null before it was seen.
+    /// The FlinCluster's generation, spec and status, or null if the object has not been seen yet.
     pub(crate) object: Value,
-    /// How many nodes its PodDisruptionBudget lets go at a time; none while there is no budget.
+    /// The number of nodes that the PodDisruptionBudget allows to be disrupted at the same time, or
+    /// `None` if there is no budget.
     pub(crate) disruptions: Option<i32>,
     pub(crate) probe: ProbeResult,
 }
 
-/// The phases of a status from some moment on.
+/// The phases that the status changed to at some point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PhaseChange {
-    /// When they were first seen, microseconds since 1970.
+    /// When these phases were first seen, in microseconds since the Unix epoch.
     pub(crate) at_us: u64,
-    /// `status.phase`.
+    /// The value of `status.phase`.
     pub(crate) phase: String,
-    /// `status.scale.phase`.
+    /// The value of `status.scale.phase`.
     pub(crate) scale: String,
-    /// `status.rollout.phase`.
+    /// The value of `status.rollout.phase`.
     pub(crate) rollout: String,
 }
 
 impl Observation {
-    /// A word of the object, by its pointer; empty when it is not there.
+    /// Returns the string at a JSON pointer in the object, or an empty string if there is none.
     pub(crate) fn word(&self, pointer: &str) -> &str {
         self.object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// `status.scale.phase`.
+    /// Returns `status.scale.phase`.
     pub(crate) fn scale_phase(&self) -> &str {
         self.word("/status/scale/phase")
     }
 
-    /// `status.rollout.phase`.
+    /// Returns `status.rollout.phase`.
     pub(crate) fn rollout_phase(&self) -> &str {
         self.word("/status/rollout/phase")
     }
 
-    /// The message of a condition.
+    /// Returns the message of a condition.
     pub(crate) fn message(&self, kind: &str) -> &str {
         condition(&self.object, kind)["message"].as_str().unwrap_or_default()
     }
 
-    /// Whether a condition has this status.
+    /// Returns whether a condition has this status.
     pub(crate) fn is(&self, kind: &str, status: &str) -> bool {
         condition(&self.object, kind)["status"] == status
     }
 
-    /// Whether the status is of the current generation of the spec.
+    /// Returns whether the status reflects the current generation of the spec.
     pub(crate) fn is_current(&self) -> bool {
         let observed = &self.object["status"]["observedGeneration"];
         observed.is_i64() && *observed == self.object["metadata"]["generation"]
     }
 
-    /// What the nodes report.
+    /// Returns the cluster state as reported by the nodes.
     pub(crate) fn cluster(&self) -> Option<&ClusterInfo> {
         self.probe.cluster.as_ref()
     }
 
-    /// Whether replicas are being moved at this moment.
+    /// Returns whether any replicas are currently being moved.
     pub(crate) fn is_moving(&self) -> bool {
         self.cluster().is_some_and(|cluster| cluster.moving > 0)
     }
 
-    /// Whether the cluster has reached its desired state: so many nodes, all ready and balanced,
-    /// nothing in progress, and a status that says so.
+    /// Returns whether the cluster has reached its desired state: it has `nodes` nodes, all of them
+    /// are ready and balanced, nothing is in progress, and the status reflects all this.
     pub(crate) fn is_settled(&self, nodes: u32) -> bool {
         let status = &self.object["status"];
         let is_reported = self.is_current()
@@ -104,7 +106,8 @@ impl Observation {
             })
     }
 
-    /// The number of Raft groups in the status; 0 if the operator is too old to show it.
+    /// Returns the number of Raft groups in the status, or 0 if the operator is too old to report
+    /// it.
     pub(crate) fn raft_groups(&self) -> u64 {
         self.object["status"]["raftGroups"]["count"].as_u64().unwrap_or(0)
     }
@@ -114,8 +117,8 @@ impl Observation {
         members.filter(|member| member["leaders"].as_u64() > Some(0)).count() as u64
     }
 
-    /// The members of the status with their replicas, in the zones that the nodes of `cluster`
-    /// report. Empty if one is not reported.
+    /// Returns the members and replica counts from the status, combined with the zones reported in
+    /// `cluster`. The result is empty if any member is missing from `cluster`.
     fn shown_members(&self, cluster: &ClusterInfo) -> Vec<MemberInfo> {
         let member = |shown: &Value| {
             let reported = cluster.members.iter().find(|member| shown["name"] == member.name)?;
@@ -126,13 +129,14 @@ impl Observation {
         shown.map(member).collect::<Option<_>>().unwrap_or_default()
     }
 
-    /// Whether replicas are moved, or have yet to be.
+    /// Returns whether any replicas are being moved or still have to be moved.
     pub(super) fn has_yet_to_move(&self) -> bool {
         self.cluster().is_some_and(|cluster| cluster.moving > 0 || cluster.replicas_left > 0)
     }
 
-    /// The nodes that the status shows, that should be there and well, and are not among `ready`:
-    /// those within the number asked for that have been well before.
+    /// Returns the members in the status that should be healthy but are not in `ready`. A member
+    /// should be healthy if its ordinal is below the requested node count and it has finished
+    /// joining.
     pub(super) fn missed(&self, ready: &BTreeSet<&str>) -> Vec<&str> {
         let names = |pointer: &str| self.object.pointer(pointer).and_then(Value::as_array);
         let joining: Vec<_> = names("/status/scale/joining").into_iter().flatten().collect();
@@ -147,12 +151,12 @@ impl Observation {
         members.filter_map(|member| member["name"].as_str()).filter(should_be).collect()
     }
 
-    /// A summary in a few lines.
+    /// Summarizes the observation in a few lines.
     pub(crate) fn summary(&self) -> String {
         format!(
             "{}; {}; scale {}, rollout {}\n  measured: {}",
             summary(&self.object),
-            self.disruptions.map_or("no budget".to_owned(), |most| format!("{most} may go")),
+            self.disruptions.map_or("no budget".to_owned(), |max| format!("{max} may go")),
             self.object["status"]["scale"],
             self.object["status"]["rollout"],
             self.probe.summary()
@@ -160,10 +164,11 @@ impl Observation {
     }
 }
 
-/// Whether nodes hold about equally much if their zones are equally large. A node of a smaller zone
-/// may hold more.
+/// Returns whether nodes in equally sized zones hold about the same number of replicas. A node in a
+/// smaller zone may hold more.
 fn have_even_shares(members: &[MemberInfo]) -> bool {
-    let zone_size = |one: &MemberInfo| members.iter().filter(|it| it.zone == one.zone).count();
+    let zone_size =
+        |one: &MemberInfo| members.iter().filter(|member| member.zone == one.zone).count();
     let is_fair = |one: &MemberInfo, other: &MemberInfo| {
         one.replicas <= other.replicas + REPLICAS_APART_MAX || zone_size(one) < zone_size(other)
     };
@@ -171,7 +176,7 @@ fn have_even_shares(members: &[MemberInfo]) -> bool {
 }
 
 impl PhaseChange {
-    /// The phases of an object.
+    /// Extracts the phases from an object.
     pub(super) fn of(at_us: u64, object: &Value) -> Self {
         let word = |pointer: &str| {
             object.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
@@ -184,12 +189,12 @@ impl PhaseChange {
         }
     }
 
-    /// Whether the phases are the same.
+    /// Returns whether both values have the same phases.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         (&self.phase, &self.scale, &self.rollout) == (&other.phase, &other.scale, &other.rollout)
     }
 
-    /// Whether `all` contain these phases of a scale, in this order.
+    /// Returns whether `all` contains these scale phases in this order.
     pub(crate) fn has_scale_phases(all: &[Self], phases: &[&str]) -> bool {
         let mut changes = all.iter();
         phases.iter().all(|phase| changes.any(|change| change.scale == *phase))

@@ -1,24 +1,24 @@
-//! The pods of a cluster as they come and go.
+//! Tracks a cluster's pods as they are created and deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::watcher::Event;
 
-/// Pods by name.
+/// The observed pods, keyed by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pods {
-    /// The uid of each and whether it is ready.
+    /// The uid and readiness of each existing pod.
     there: BTreeMap<String, (String, bool)>,
-    /// Every uid that a name had.
+    /// All uids seen for each pod name.
     pub(crate) uids: BTreeMap<String, BTreeSet<String>>,
-    /// The most pods that were not ready or not there at one moment, of all the names that were
-    /// seen.
+    /// The maximum number of pods that were missing or not ready at the same time, out of all the
+    /// pod names seen.
     pub(crate) missing_max: usize,
 }
 
 impl Pods {
-    /// The names of those that are ready.
+    /// Returns the names of the ready pods.
     pub(super) fn ready(&self) -> BTreeSet<&str> {
         let ready = self.there.iter().filter(|(_, (_, ready))| *ready);
         ready.map(|(name, _)| name.as_str()).collect()
@@ -26,10 +26,10 @@ impl Pods {
 
     /// Forgets pods that no longer exist.
     pub(super) fn forget(&mut self) {
-        let one = |(name, (uid, _)): (&String, &(String, bool))| {
+        let current_uid = |(name, (uid, _)): (&String, &(String, bool))| {
             (name.clone(), BTreeSet::from([uid.clone()]))
         };
-        self.uids = self.there.iter().map(one).collect();
+        self.uids = self.there.iter().map(current_uid).collect();
         self.missing_max = 0;
     }
 
@@ -44,7 +44,7 @@ impl Pods {
             Event::Delete(pod) => {
                 self.there.remove(pod.metadata.name.as_deref().unwrap_or_default());
             }
-            // The new list contains every pod that exists.
+            // The watch is restarting, and the list that follows contains every existing pod.
             Event::Init => self.there.clear(),
             Event::InitDone => {}
         }

@@ -1,5 +1,5 @@
-//! Rules that the status must keep, compared with measurements. The status may be late; it is wrong
-//! when it stays different.
+//! Checks the status against measurements. The status may lag behind the measurements, so it only
+//! counts as incorrect if a difference persists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,15 +9,15 @@ use super::observation::Observation;
 /// How long the status may lag behind the measurements while an operator is active.
 const STATUS_LAG_MAX: Duration = Duration::from_secs(20);
 
-/// Remembers since when each rule has been broken.
+/// A checker that tracks how long each rule has been violated.
 #[derive(Default)]
 pub(super) struct StatusChecker {
     since: BTreeMap<&'static str, Duration>,
 }
 
 impl StatusChecker {
-    /// Checks one observation. `now` is the time of any clock, `ready` the names of the ready pods.
-    /// Returns the broken rule.
+    /// Checks one observation and returns a description of the violated rule, if any. `now` may
+    /// come from any clock, and `ready` holds the names of the ready pods.
     pub(super) fn check(
         &mut self,
         now: Duration,
@@ -31,11 +31,14 @@ impl StatusChecker {
         if let Some(problem) = contradiction(observation) {
             return Some(problem);
         }
+
         let wrong = differences(observation, ready);
         if !is_active {
             self.since.clear();
             return None;
         }
+
+        // Forget the rules that hold again, and report a rule that has been violated for too long.
         self.since.retain(|rule, _| wrong.iter().any(|(wrong, _)| wrong == rule));
         wrong.into_iter().find_map(|(rule, message)| {
             let since = *self.since.entry(rule).or_insert(now);
@@ -45,7 +48,7 @@ impl StatusChecker {
     }
 }
 
-/// Values that contradict each other within one status.
+/// Describes a contradiction within the status itself, if there is one.
 fn contradiction(observation: &Observation) -> Option<String> {
     let scale = observation.scale_phase();
     let rollout = observation.rollout_phase();
@@ -60,7 +63,7 @@ fn contradiction(observation: &Observation) -> Option<String> {
         .then(|| "the phase is Running while Available is not True".to_owned())
 }
 
-/// Differences from the measurements: the name of the rule, and a message.
+/// Returns the rule name and a message for each difference between the status and the measurements.
 fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'static str, String)> {
     let mut wrong = Vec::new();
     let silent = observation.probe.silent;
@@ -72,6 +75,7 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
         let message = "Available is not True while every partition answers".to_owned();
         wrong.push(("answering", message));
     }
+
     let reported = &observation.object["status"]["readyReplicas"];
     let count = ready.len();
     if *reported != count {
@@ -80,6 +84,7 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
     if !observation.is_current() {
         wrong.push(("generation", "the status is of an earlier generation".to_owned()));
     }
+
     let healthy = observation.is("Degraded", "False");
     let short = observation.cluster().map_or(0, |cluster| cluster.under_replicated);
     if healthy && short > 0 && !observation.is("Progressing", "True") {
@@ -91,17 +96,20 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
         let message = format!("Degraded is False while {} is not ready", missed.join(", "));
         wrong.push(("missing", message));
     }
+
     wrong.extend(moves(observation, short));
     wrong
 }
 
-/// Differences in the replicas that move; `short` partitions miss a replica.
+/// Returns the differences that concern replica moves. `short` is the number of under-replicated
+/// partitions.
 fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     let Some(cluster) = observation.cluster() else { return Vec::new() };
     let mut wrong = Vec::new();
     let moving = cluster.moving;
     let left = cluster.replicas_left;
     let message = |what: &str| format!("{what} while {moving} replicas move and {left} are left");
+
     if observation.has_yet_to_move() {
         if observation.is("Progressing", "False") {
             wrong.push(("progressing", message("Progressing is False")));
@@ -112,9 +120,9 @@ fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     } else if cluster.balanced && observation.is("Rebalancing", "True") {
         wrong.push(("balanced", "Rebalancing is True while all is in balance".to_owned()));
     }
+
     let silent = observation.probe.silent;
-    if observation.disruptions.is_some_and(|most| most > 0)
-        && (moving > 0 || short > 0 || silent > 0)
+    if observation.disruptions.is_some_and(|max| max > 0) && (moving > 0 || short > 0 || silent > 0)
     {
         let message = format!(
             "a node may be disrupted while {moving} replicas move, {short} partitions miss one and \
@@ -132,7 +140,7 @@ mod tests {
     use super::*;
     use crate::traffic::results::ClusterInfo;
 
-    /// A cluster of three nodes, of which every one is a member that was well before.
+    /// Returns an observation of a three-node cluster in which every node has finished joining.
     fn observation(conditions: [&str; 3], scale: &str, silent: u32) -> Observation {
         let kinds = ["Available", "Progressing", "Degraded"];
         let conditions: Vec<_> = kinds
@@ -155,7 +163,7 @@ mod tests {
         observation
     }
 
-    /// An idle cluster, with changed measurements.
+    /// Returns an observation of an idle cluster, with the measurements modified by `change`.
     fn at_rest(change: impl FnOnce(&mut Observation, &mut ClusterInfo)) -> Observation {
         let mut observation = observation(["True", "False", "False"], "Idle", 0);
         let mut cluster = ClusterInfo { balanced: true, ..ClusterInfo::default() };
@@ -170,14 +178,14 @@ mod tests {
         conditions.expect("there are some").push(rebalancing);
     }
 
-    /// Checks the same observation every second with so many ready pods; returns the second at
-    /// which a rule was broken.
+    /// Checks the same observation once per second with `ready` pods ready, and returns the second
+    /// at which a violation is reported.
     fn seconds_until_wrong(observation: &Observation, ready: usize) -> Option<u64> {
         let ready = ["demo-0", "demo-1", "demo-2"].into_iter().take(ready).collect();
         let mut checker = StatusChecker::default();
-        let looks =
+        let is_wrong_at =
             |at: &u64| checker.check(Duration::from_secs(*at), true, observation, &ready).is_some();
-        (0..60).find(looks)
+        (0..60).find(is_wrong_at)
     }
 
     #[test]

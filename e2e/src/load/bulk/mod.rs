@@ -1,5 +1,5 @@
-//! Writes gigabytes in large requests, and checks them later. `load fill` and `load verify` do that
-//! in a Job.
+//! Writes gigabytes of data in large requests and verifies the data later. `load fill` and
+//! `load verify` run these steps in a Job.
 
 mod retry;
 mod series;
@@ -18,18 +18,18 @@ use crate::client::{Reply as _, Target, Topology, Value};
 use crate::traffic::TargetOptions;
 use crate::traffic::note::{self, Note};
 
-/// The connections for each series. A queue has one, which keeps its messages in order.
+/// The number of connections per series. A queue uses only one, to keep its messages in order.
 const CONNECTIONS: usize = 8;
 
-/// Options of `load fill` and `load verify`. Both must be given the same.
+/// The options of `load fill` and `load verify`. Both commands must be given the same options.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: TargetOptions,
-    /// How many keys.
+    /// The number of keys.
     #[arg(long)]
     keys: u64,
-    /// The size of each value.
+    /// The size of each value in bytes.
     #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(8..))]
     value_bytes: u32,
 }
@@ -42,12 +42,12 @@ impl Options {
     }
 }
 
-/// `load fill`.
+/// Runs `load fill`.
 pub(super) async fn run_fill(options: Options) -> Result<()> {
     Bulk::new(options.target.target(), &options.series(), &print_progress).fill().await.map(drop)
 }
 
-/// `load verify`.
+/// Runs `load verify`.
 pub(super) async fn run_verify(options: Options) -> Result<()> {
     Bulk::new(options.target.target(), &options.series(), &print_progress).verify(0).await
 }
@@ -56,12 +56,12 @@ fn print_progress(percent: u64) {
     note::print(&Note::Progress { done: percent });
 }
 
-/// One pass over all values of some series, which writes or reads them.
+/// A single pass that writes or reads all values of one or more series.
 pub(crate) struct Bulk<'a> {
     target: Arc<Target>,
     topology: Arc<Topology>,
     series: &'a [Series],
-    /// Called with the percentage after each tenth.
+    /// A callback that receives the percentage completed, in steps of 10%.
     progress: &'a dyn Fn(u64),
     done: Cell<u64>,
 }
@@ -75,22 +75,22 @@ impl<'a> Bulk<'a> {
         Self { target, topology: Arc::default(), series, progress, done: Cell::new(0) }
     }
 
-    /// Writes every value, and returns the attempts that had to be repeated.
+    /// Writes every value and returns the attempts that had to be retried.
     ///
     /// # Errors
-    /// When a request is refused, or fails for minutes.
+    /// Fails if a request is rejected or keeps failing for several minutes.
     pub(crate) async fn fill(self) -> Result<Failures> {
         let fills = self.series.iter().map(|series| self.for_batches(series, write));
         let mut failures = Failures::default();
-        try_join_all(fills).await?.into_iter().flatten().for_each(|it| failures.add(it));
+        try_join_all(fills).await?.into_iter().flatten().for_each(|failed| failures.add(failed));
         Ok(failures)
     }
 
-    /// Reads every value, which empties the queues. `unknown_writes` requests of the fill may have
-    /// been done twice.
+    /// Reads every value, which empties the queues. `unknown_writes` is the number of fill requests
+    /// that may have been applied twice.
     ///
     /// # Errors
-    /// At the first value that is missing or wrong.
+    /// Fails at the first missing or incorrect value.
     pub(crate) async fn verify(self, unknown_writes: u64) -> Result<()> {
         let verify = async |series: &Series| match series.kind {
             Kind::Strings => self.for_batches(series, check_strings).await.map(drop),
@@ -105,7 +105,7 @@ impl<'a> Bulk<'a> {
         try_join_all(self.series.iter().map(verify)).await.map(drop)
     }
 
-    /// Does `request` for each batch, and returns the failures of each connection.
+    /// Calls `request` for each batch, and returns each connection's failures.
     async fn for_batches(
         &self,
         series: &Series,
@@ -131,6 +131,7 @@ impl<'a> Bulk<'a> {
         let mut client = self.client();
         let mut next = 0;
         let mut duplicates = 0;
+
         loop {
             let messages = elements(client.call(series.tag(0), &words).await?)?;
             ensure!(client.failures.unknown == 0, "a reply of Q.POP is lost with its messages");
@@ -148,6 +149,7 @@ impl<'a> Bulk<'a> {
                 }
             }
         }
+
         ensure!(next == series.count, "the queue has {next} of {} messages", series.count);
         ensure!(duplicates <= duplicates_max, "{duplicates} messages are in the queue twice");
         Ok(())
@@ -190,8 +192,8 @@ async fn check_strings(client: &mut RetryingClient, series: &Series, batch: &[u6
     compare(series, batch, &elements(client.call(series.tag(batch[0]), &words).await?)?)
 }
 
-/// Reads the members by rank. Finding one of them by its name shows that the other index is there,
-/// too.
+/// Reads the members by rank. Also looks up one member by name, to verify that the other index
+/// exists too.
 async fn check_members(client: &mut RetryingClient, series: &Series, batch: &[u64]) -> Result<()> {
     let first = batch[0];
     let last = batch[batch.len() - 1];
@@ -216,7 +218,7 @@ fn compare(series: &Series, batch: &[u64], found: &[Value]) -> Result<()> {
     Ok(())
 }
 
-/// The number of a message in a reply of `Q.POP`, if its payload is right.
+/// Verifies the payload of a message in a `Q.POP` reply and returns the message's number.
 fn message_number(series: &Series, message: Value) -> Result<u64> {
     let fields = elements(message)?;
     let payload = fields.get(2).and_then(Value::bytes).context("a message has no payload")?;

@@ -1,4 +1,4 @@
-//! A client that repeats each request until it is done, and counts the attempts that failed.
+//! A client that retries each request until it succeeds, and counts the failed attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::{Answer, Client, Target, Topology, Value};
 use crate::load::RETRY_PAUSE;
 
-/// How long a request is repeated.
+/// How long to keep retrying a request.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// A client with one request in flight.
@@ -18,31 +18,33 @@ pub(crate) struct RetryingClient {
     pub(crate) failures: Failures,
 }
 
-/// Attempts that failed.
+/// A summary of failed attempts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Failures {
     pub(crate) count: u64,
-    /// Those of them that may have taken effect.
+    /// The number of failed attempts that may have taken effect.
     pub(crate) unknown: u64,
-    /// The error of one of them.
+    /// The error from one of the failed attempts.
     pub(crate) example: Option<String>,
 }
 
 impl RetryingClient {
-    /// A client that connects with its first request.
+    /// Creates a client that connects on its first request.
     pub(crate) fn new(target: &Arc<Target>, topology: &Arc<Topology>) -> Self {
         let client = Client::new(Arc::clone(target), Arc::clone(topology));
         Self { client, failures: Failures::default() }
     }
 
-    /// Has a command done whose keys have this hash tag. A write may take effect more than once.
+    /// Executes a command whose keys have the hash tag `tag`. A write may take effect more than
+    /// once.
     ///
     /// # Errors
-    /// When it is refused, or not done in [`RETRY_TIME_MAX`].
+    /// Fails if the command is rejected or does not succeed within [`RETRY_TIME_MAX`].
     pub(crate) async fn call(&mut self, tag: &str, words: &[Vec<u8>]) -> Result<Value> {
         let began = Instant::now();
         let name = String::from_utf8_lossy(&words[0]);
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+
         loop {
             let (why, unknown) = match self.client.attempt(tag.as_bytes(), &words).await {
                 Answer::Done(reply) => return Ok(reply),
@@ -50,6 +52,7 @@ impl RetryingClient {
                 Answer::NotDone(why) => (why, 0),
                 Answer::Unknown(why) => (why, 1),
             };
+
             let waited = began.elapsed();
             ensure!(waited < RETRY_TIME_MAX, "{name} was not done in {waited:.0?}: {why}");
             self.failures.add(Failures { count: 1, unknown, example: Some(why) });

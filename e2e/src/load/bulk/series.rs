@@ -1,5 +1,5 @@
-//! Numbered values that can be computed again from their numbers, so that checking gigabytes needs
-//! no record of them.
+//! Numbered values that can be recomputed from their numbers, so that gigabytes of data can be
+//! verified without keeping a record of them.
 
 use std::sync::LazyLock;
 
@@ -8,39 +8,42 @@ use rand::{RngCore as _, SeedableRng as _};
 
 use crate::client::keys_of_partitions;
 
-/// The default number of partitions. With another number the data are only spread less evenly.
+/// The default number of partitions. If the cluster has a different number, the data is merely
+/// spread less evenly.
 const PARTITIONS: u16 = 64;
-/// The most bytes and values of one request. `Q.POP` returns no more than 1,000 messages.
+/// The maximum number of value bytes in one request.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// The maximum number of values in one request. `Q.POP` returns at most 1,000 messages.
 const BATCH_VALUES_MAX: usize = 1_000;
 
 /// A hash tag for each partition.
 static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| keys_of_partitions("", PARTITIONS));
 
-/// Random values with the numbers `0..count`.
+/// A series of random values, numbered `0..count`.
 #[derive(Debug, Clone)]
 pub(crate) struct Series {
     pub(crate) kind: Kind,
-    /// Part of its keys.
+    /// The name of the series, which is included in its keys.
     pub(crate) name: String,
     pub(crate) count: u64,
-    /// At least 8.
+    /// The size of each value, which must be at least 8 bytes.
     pub(crate) value_bytes: usize,
 }
 
 /// How the values of a series are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Each in a key of its own. Consecutive numbers lie in different partitions.
+    /// Each value has its own key. Consecutive numbers are stored in different partitions.
     Strings,
-    /// As the members of one sorted set, with their numbers as scores.
+    /// The values are the members of one sorted set, with their numbers as scores.
     SortedSet,
-    /// As the messages of one queue, in the order of their numbers.
+    /// The values are the messages of one queue, ordered by number.
     Queue,
 }
 
 impl Series {
-    /// The hash tag of the key that holds a value.
+    /// Returns the hash tag of the key that holds a value.
     pub(crate) fn tag(&self, number: u64) -> &'static str {
         let partition = match self.kind {
             Kind::Strings => number as usize % TAGS.len(),
@@ -50,7 +53,7 @@ impl Series {
         &TAGS[partition]
     }
 
-    /// The key that holds a value.
+    /// Returns the key that holds a value.
     pub(crate) fn key(&self, number: u64) -> Vec<u8> {
         let tag = self.tag(number);
         let name = &self.name;
@@ -60,7 +63,7 @@ impl Series {
         }
     }
 
-    /// A value. Members and messages begin with their number.
+    /// Computes a value. Sorted set members and queue messages start with their number.
     pub(crate) fn value(&self, number: u64) -> Vec<u8> {
         let name = crc16::State::<crc16::XMODEM>::calculate(self.name.as_bytes());
         let mut value = vec![0; self.value_bytes];
@@ -71,12 +74,12 @@ impl Series {
         value
     }
 
-    /// The number of values in a full batch.
+    /// Returns the number of values in a full batch.
     pub(super) fn batch_len(&self) -> u64 {
         (BATCH_BYTES / self.value_bytes).clamp(1, BATCH_VALUES_MAX) as u64
     }
 
-    /// All numbers, in batches that are not empty and lie in one partition each.
+    /// Returns all numbers, split into non-empty batches that each belong to a single partition.
     pub(super) fn batches(&self) -> impl Iterator<Item = Vec<u64>> + use<> {
         let stride = if self.kind == Kind::Strings { TAGS.len() } else { 1 };
         let count = self.count;
@@ -103,7 +106,7 @@ mod tests {
                 let series = series(kind, "a", count);
                 for batch in series.batches() {
                     assert!(batch.len() as u64 <= series.batch_len());
-                    assert!(batch.iter().all(|it| series.tag(*it) == series.tag(batch[0])));
+                    assert!(batch.iter().all(|number| series.tag(*number) == series.tag(batch[0])));
                 }
                 let mut all: Vec<u64> = series.batches().flatten().collect();
                 all.sort_unstable();

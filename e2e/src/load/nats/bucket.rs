@@ -1,28 +1,30 @@
-//! A key-value bucket, by what the official clients send for a put and a get.
+//! A NATS key-value bucket, accessed with the same put and get requests that the official clients
+//! send.
 
 use serde_json::json;
 
 use super::link::{Server, accepted};
 
-/// A bucket is a stream by this name.
+/// The name of the stream that backs the bucket.
 const STREAM: &str = "KV_bench";
-/// What the subjects of its keys begin with.
+/// The subject prefix of the bucket's keys.
 const KEYS: &str = "$KV.bench.";
 
-/// The bucket, as one server shows it.
+/// The bucket, accessed through one server.
 pub(in crate::load) struct Bucket(Server);
 
 impl Bucket {
-    /// The bucket on the server at `host:port`, which is connected to at the first request.
+    /// Returns a handle to the bucket on the server at `host:port`. It connects on the first
+    /// request.
     pub(in crate::load) fn new(address: &str) -> Bucket {
         Bucket(Server::new(address))
     }
 
-    /// Creates the bucket with a copy on each of three servers, else as the official clients do it.
-    /// It may be there.
+    /// Creates the bucket with three replicas, and otherwise with the same settings as the official
+    /// clients. The bucket may already exist.
     ///
     /// # Errors
-    /// Why it is not there, or not known to be.
+    /// Fails if the bucket was not created or the outcome is unknown.
     pub(in crate::load) async fn create(&mut self) -> Result<(), String> {
         let config = json!({
             "name": STREAM,
@@ -43,19 +45,19 @@ impl Bucket {
         accepted(&self.0.request(&subject, config.to_string().as_bytes()).await?)
     }
 
-    /// Writes a key. It is acknowledged once a majority of the copies has it.
+    /// Writes a key. The write is acknowledged once a majority of the replicas has it.
     ///
     /// # Errors
-    /// Why there was no acknowledgement; the write may have happened.
+    /// Fails if the write is not acknowledged. It may still have taken effect.
     pub(in crate::load) async fn put(&mut self, key: &str, value: &[u8]) -> Result<(), String> {
         accepted(&self.0.request(&format!("{KEYS}{key}"), value).await?)
     }
 
-    /// Reads a key from whichever copy answers, as the official clients do. Nothing makes sure that
-    /// this copy knows of the last acknowledged write: the value may be an old one.
+    /// Reads a key from whichever replica responds, like the official clients. That replica is not
+    /// guaranteed to have the last acknowledged write, so the value may be stale.
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Returns the reason why the read failed.
     pub(in crate::load) async fn get(&mut self, key: &str) -> Result<Option<Vec<u8>>, String> {
         let subject = format!("$JS.API.DIRECT.GET.{STREAM}.{KEYS}{key}");
         let message = self.0.request(&subject, b"").await?;

@@ -1,43 +1,45 @@
-//! What a NATS server says: lines, some of them with a message behind.
+//! Parses the frames that a NATS server sends. A frame is a line that may be followed by a message.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
 const LINE_END: &[u8] = b"\r\n";
 
-/// One thing that a server says.
+/// A frame sent by the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// It wants to know whether we are still there.
+    /// A check that the client is still alive.
     Ping,
-    /// It was asked the same.
+    /// The reply to the client's `PING`.
     Pong,
     Message(Message),
-    /// Something that it does not put up with.
+    /// An error reported by the server.
     Error(String),
-    /// What asks for nothing: `INFO` and `+OK`.
+    /// A frame that needs no action: `INFO` or `+OK`.
     Notice,
 }
 
-/// What came to a subject that we listen to.
+/// A message delivered to a subject that the client subscribes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Message {
-    /// The subject for a reply; empty when none is expected.
+    /// The subject to reply to, or an empty string if no reply is expected.
     pub(super) reply: String,
-    /// With the line of the status; empty when there are none.
+    /// The headers, including the status line. Empty if the message has no headers.
     pub(super) headers: Bytes,
     pub(super) payload: Bytes,
 }
 
 impl Frame {
-    /// Takes the first frame out of what was received; `None` while a part of it is still to come.
+    /// Removes the first frame from `received` and returns it, or returns `None` if the frame is
+    /// still incomplete.
     ///
     /// # Errors
-    /// When this is not the protocol of NATS.
+    /// Fails if the data is not valid NATS protocol.
     pub(super) fn take(received: &mut BytesMut) -> Result<Option<Frame>, String> {
         let ends = |pair: &[u8]| pair == LINE_END;
         let Some(length) = received.windows(LINE_END.len()).position(ends) else {
             return Ok(None);
         };
+
         let line = String::from_utf8_lossy(&received[..length]);
         let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
         let frame = match word {
@@ -54,14 +56,15 @@ impl Frame {
             }
             _ => return Err(format!("no word of NATS: {line:?}")),
         };
+
         received.advance(length + LINE_END.len());
         Ok(Some(frame))
     }
 }
 
 impl Message {
-    /// Takes a message of `all` bytes that begins at `begin`, once it is there with the end of its
-    /// line.
+    /// Removes and returns the message of `all` bytes that starts at offset `begin`, provided that
+    /// the message and its line terminator have been fully received.
     fn take(
         received: &mut BytesMut,
         begin: usize,
@@ -79,7 +82,8 @@ impl Message {
         Some(Message { reply, headers, payload })
     }
 
-    /// What the server says instead of what was asked for, such as `404 Message Not Found`.
+    /// Returns the status that the server sent instead of the requested data, such as
+    /// `404 Message Not Found`.
     pub(super) fn status(&self) -> Option<String> {
         let line = self.headers.split(|byte| *byte == b'\r').next()?;
         let status = String::from_utf8_lossy(line.strip_prefix(b"NATS/1.0")?).trim().to_owned();
@@ -87,8 +91,8 @@ impl Message {
     }
 }
 
-/// The bytes of the headers and of all: the last numbers of a line, behind subjects that may be
-/// numbers too.
+/// Returns the header size and the total size in bytes. They are parsed from the end of the line,
+/// because the subjects before them may also be numeric.
 fn sizes(line: &str, has_headers: bool) -> Option<(usize, usize)> {
     let mut words = line.rsplit(' ').map(str::parse::<usize>);
     let all = words.next()?.ok()?;
@@ -96,7 +100,8 @@ fn sizes(line: &str, has_headers: bool) -> Option<(usize, usize)> {
     (headers <= all).then_some((headers, all))
 }
 
-/// Where an answer is to go: between the subject with our number for it, and the sizes.
+/// Returns the reply subject, if any. It follows the subject and the subscription id, and precedes
+/// the sizes.
 fn reply(line: &str, has_headers: bool) -> String {
     let words: Vec<&str> = line.split(' ').collect();
     let sizes = if has_headers { 2 } else { 1 };
@@ -113,9 +118,9 @@ mod tests {
 
     #[test]
     fn frames_are_taken_one_after_the_other() {
-        let said = "INFO {\"max_payload\":1048576}\r\nPING\r\nMSG _INBOX.7 1 4\r\na\r\nb\r\n\
+        let input = "INFO {\"max_payload\":1048576}\r\nPING\r\nMSG _INBOX.7 1 4\r\na\r\nb\r\n\
                     HMSG _INBOX.7 1 12 14\r\nNATS/1.0\r\n\r\nok\r\n-ERR 'Stale Connection'\r\n";
-        let mut received = BytesMut::from(said);
+        let mut received = BytesMut::from(input);
         let mut frames = Vec::new();
         while let Some(frame) = Frame::take(&mut received).expect("the protocol") {
             frames.push(frame);

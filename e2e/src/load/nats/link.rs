@@ -13,16 +13,16 @@ use tokio::time::timeout;
 use super::frame::{Frame, Message};
 use crate::load::REQUEST_TIMEOUT;
 
-/// Room for a reply with its headers, made before each read.
+/// The buffer space reserved before each read, which is enough for a reply and its headers.
 const READ_BYTES: usize = 4_096;
 
-/// A server, connected to at the first request.
+/// A NATS server. The connection is established on the first request.
 pub(super) struct Server {
     address: String,
     link: Option<Link>,
 }
 
-/// A connection that listens to a subject of its own, where answers come to.
+/// A connection that subscribes to its own inbox subject in order to receive replies.
 struct Link {
     socket: TcpStream,
     inbox: String,
@@ -30,7 +30,7 @@ struct Link {
     request: Vec<u8>,
 }
 
-/// What JetStream answers to a write, as far as it matters here.
+/// The relevant fields of JetStream's reply to a write.
 #[derive(Debug, Deserialize)]
 struct PublishAck {
     error: Option<Refusal>,
@@ -42,15 +42,15 @@ struct Refusal {
 }
 
 impl Server {
-    /// The server at `host:port`.
+    /// Returns a handle to the server at `host:port`.
     pub(super) fn new(address: &str) -> Server {
         Server { address: address.to_owned(), link: None }
     }
 
-    /// Sends something to a subject, and returns what comes back.
+    /// Sends a request to a subject and returns the reply.
     ///
     /// # Errors
-    /// Why there was no answer; what was sent may have been done.
+    /// Fails if no reply is received. The request may still have taken effect.
     pub(super) async fn request(
         &mut self,
         subject: &str,
@@ -63,10 +63,11 @@ impl Server {
         .await
     }
 
-    /// Sends something to a subject each, all at once, and returns what comes back to any of them.
+    /// Sends each request to its subject without waiting in between, and returns all replies in the
+    /// order of arrival.
     ///
     /// # Errors
-    /// Why there was no answer to one; what was sent may have been done.
+    /// Fails if any reply is missing. The requests may still have taken effect.
     pub(super) async fn request_all(
         &mut self,
         requests: impl ExactSizeIterator<Item = (String, &[u8])>,
@@ -76,20 +77,20 @@ impl Server {
             for (subject, payload) in requests {
                 link.send(&subject, payload).await?;
             }
-            let mut answers = Vec::with_capacity(count);
-            while answers.len() < count {
-                answers.push(link.message().await?);
+            let mut replies = Vec::with_capacity(count);
+            while replies.len() < count {
+                replies.push(link.message().await?);
             }
-            Ok(answers)
+            Ok(replies)
         })
         .await
     }
 
-    /// Asks for messages, and returns those that come until there are so many or the server says
-    /// that there are no more.
+    /// Sends a request for messages, and collects them until `count` have arrived or the server
+    /// reports that there are no more.
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Returns the reason why the request failed.
     pub(super) async fn requests(
         &mut self,
         subject: &str,
@@ -112,11 +113,11 @@ impl Server {
         .await
     }
 
-    /// Creates a stream with a copy on each of three servers, which keeps everything that
-    /// `retention` lets it. It may be there.
+    /// Creates a stream with three replicas that keeps everything its `retention` policy allows.
+    /// The stream may already exist.
     ///
     /// # Errors
-    /// Why it is not there, or not known to be.
+    /// Fails if the stream was not created or the outcome is unknown.
     pub(super) async fn create_stream(
         &mut self,
         name: &str,
@@ -143,20 +144,21 @@ impl Server {
         talk: impl AsyncFnOnce(&mut Link) -> Result<T, String>,
     ) -> Result<T, String> {
         let exchange = async {
-            // Only a connection that had its answer is used again: a late one would be taken for
-            // that to the next request.
+            // Only reuse a connection that received its reply. Otherwise, a late reply would be
+            // mistaken for the reply to the next request.
             let mut link = match self.link.take() {
                 Some(link) => link,
                 None => Link::open(&self.address).await?,
             };
-            let said = talk(&mut link).await?;
+            let reply = talk(&mut link).await?;
             self.link = Some(link);
-            Ok(said)
+            Ok(reply)
         };
-        let done = timeout(REQUEST_TIMEOUT, exchange).await;
-        let done =
-            done.unwrap_or_else(|_| Err(format!("no answer in {} s", REQUEST_TIMEOUT.as_secs())));
-        done.map_err(|why: String| format!("{}: {why}", self.address))
+
+        let result = timeout(REQUEST_TIMEOUT, exchange).await;
+        let result =
+            result.unwrap_or_else(|_| Err(format!("no answer in {} s", REQUEST_TIMEOUT.as_secs())));
+        result.map_err(|why: String| format!("{}: {why}", self.address))
     }
 }
 
@@ -164,6 +166,7 @@ impl Link {
     async fn open(address: &str) -> Result<Link, String> {
         let socket = TcpStream::connect(address).await.map_err(to_text)?;
         socket.set_nodelay(true).map_err(to_text)?;
+
         let inbox = format!("_INBOX.{:016x}", rand::random::<u64>());
         let options = json!({
             "verbose": false,
@@ -176,13 +179,14 @@ impl Link {
         let hello = format!("CONNECT {options}\r\nSUB {inbox} 1\r\nPING\r\n");
         let received = BytesMut::with_capacity(READ_BYTES);
         let mut link = Link { socket, inbox, received, request: Vec::new() };
+
         link.socket.write_all(hello.as_bytes()).await.map_err(to_text)?;
-        // The answer to what came last says that the server listens for us.
+        // The reply to the final `PING` confirms that the server has processed the subscription.
         while link.next().await? != Frame::Pong {}
         Ok(link)
     }
 
-    /// Sends something to a subject; answers are to come to ours.
+    /// Publishes a payload to a subject, with this connection's inbox as the reply subject.
     async fn send(&mut self, subject: &str, payload: &[u8]) -> Result<(), String> {
         self.request.clear();
         write!(self.request, "PUB {subject} {} {}\r\n", self.inbox, payload.len())
@@ -200,7 +204,7 @@ impl Link {
         }
     }
 
-    /// What the server says next, its questions whether we are there aside.
+    /// Returns the next frame from the server. Pings are answered rather than returned.
     async fn next(&mut self) -> Result<Frame, String> {
         loop {
             match Frame::take(&mut self.received)? {
@@ -219,7 +223,7 @@ impl Link {
     }
 }
 
-/// Whether JetStream did what it was asked to.
+/// Checks that JetStream accepted a request.
 pub(super) fn accepted(message: &Message) -> Result<(), String> {
     if let Some(status) = message.status() {
         return Err(status);
@@ -228,7 +232,7 @@ pub(super) fn accepted(message: &Message) -> Result<(), String> {
     answer.error.map_or(Ok(()), |refusal| Err(refusal.description))
 }
 
-/// A time as JetStream wants it.
+/// Converts a duration to nanoseconds, the unit that JetStream expects.
 pub(super) fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,5 +1,5 @@
-//! A client of NATS, as small as it can be: what the official ones send, over a connection with one
-//! request in flight.
+//! A minimal NATS client. It sends the same requests as the official clients, over a connection
+//! with one request in flight.
 
 mod bucket;
 mod frame;

@@ -1,8 +1,9 @@
-//! A queue in JetStream: a stream whose messages go once they are acknowledged, and a consumer from
-//! which workers pull.
+//! A JetStream queue, which consists of a stream that deletes messages once they are acknowledged,
+//! and a consumer that workers pull from.
 //!
-//! 64 queues on one stream, a subject and a consumer for each, were no faster than 64 streams: what
-//! each consumer knows is replicated and synced by itself.
+//! Each queue has its own stream. Putting 64 queues on one stream, each with its own subject and
+//! consumer, is no faster than using 64 streams, because each consumer's state is replicated and
+//! synced separately.
 
 use std::time::Duration;
 
@@ -13,29 +14,29 @@ use crate::load::REQUEST_TIMEOUT;
 
 /// The consumer that all workers of a queue share.
 const WORKERS: &str = "workers";
-/// How long a worker has a message.
+/// How long a worker may hold a message.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// A queue, as one server shows it.
+/// A queue, accessed through one server.
 pub(in crate::load) struct Queue {
     server: Server,
     name: String,
 }
 
-/// A message that was pulled: the subject that acknowledgements go to.
+/// A pulled message, represented by the subject that its acknowledgement is sent to.
 pub(in crate::load) struct Leased(String);
 
 impl Queue {
-    /// The queue of this name on the server at `host:port`, which is connected to at the first
+    /// Returns a handle to the named queue on the server at `host:port`. It connects on the first
     /// request.
     pub(in crate::load) fn new(address: &str, name: &str) -> Queue {
         Queue { server: Server::new(address), name: name.to_owned() }
     }
 
-    /// Creates it with a copy on each of three servers. It may be there.
+    /// Creates the queue with three replicas. The queue may already exist.
     ///
     /// # Errors
-    /// Why it is not there, or not known to be.
+    /// Fails if the queue was not created or the outcome is unknown.
     pub(in crate::load) async fn create(&mut self) -> Result<(), String> {
         let name = &self.name;
         self.server.create_stream(name, name, "workqueue").await?;
@@ -53,23 +54,23 @@ impl Queue {
         accepted(&self.server.request(&subject, consumer.to_string().as_bytes()).await?)
     }
 
-    /// Adds a message. It is acknowledged once a majority of the copies has it.
+    /// Adds a message. The write is acknowledged once a majority of the replicas has it.
     ///
     /// # Errors
-    /// Why there was no acknowledgement; it may be there.
+    /// Fails if the write is not acknowledged. The message may still have been added.
     pub(in crate::load) async fn push(&mut self, payload: &[u8]) -> Result<(), String> {
         accepted(&self.server.request(&self.name, payload).await?)
     }
 
-    /// Waits for a message; none when none came in time.
+    /// Waits for a message, and returns `None` if none arrives in time.
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Returns the reason why the request failed.
     pub(in crate::load) async fn take(&mut self) -> Result<Option<Leased>, String> {
         let request = json!({"batch": 1, "expires": nanoseconds(REQUEST_TIMEOUT / 2)}).to_string();
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.{WORKERS}", self.name);
         match self.server.requests(&subject, request.as_bytes(), 1).await?.pop() {
-            // It is none, but says why there is none.
+            // Without a reply subject, this is an error response rather than a queue message.
             Some(message) if message.reply.is_empty() => {
                 accepted(&message)?;
                 Err("a message that cannot be acknowledged".into())
@@ -78,10 +79,11 @@ impl Queue {
         }
     }
 
-    /// Ends a message, and waits until a majority of the copies knows that.
+    /// Acknowledges a message, and waits until a majority of the replicas has recorded the
+    /// acknowledgement.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Fails if the acknowledgement is not confirmed.
     pub(in crate::load) async fn acknowledge(&mut self, leased: Leased) -> Result<(), String> {
         let answer = self.server.request(&leased.0, b"+ACK").await?;
         answer.status().map_or(Ok(()), Err)

@@ -1,5 +1,5 @@
-//! A topic in JetStream: a stream whose subjects are the shards, and a consumer for each reader of
-//! some of them.
+//! A JetStream topic, which consists of a stream with one subject per shard, and one consumer per
+//! reader that covers a subset of the shards.
 
 use std::time::{Duration, Instant};
 
@@ -7,27 +7,29 @@ use serde_json::json;
 
 use super::link::{Server, accepted, nanoseconds};
 
-/// The most messages that a reader is given at a time.
+/// The maximum number of messages that a reader receives at a time.
 const BATCH: usize = 500;
-/// How long it waits for one when there is none.
+/// How long a reader waits for a message when none is available.
 const WAIT: Duration = Duration::from_secs(1);
-/// How long the server waits until it gives a message again.
+/// How long the server waits before redelivering a message.
 const LEASE: Duration = Duration::from_secs(30);
-/// How often a reader says how far it is, as one of Flin does.
+/// How often a reader acknowledges its position, matching Flin's consumers.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(250);
 
-/// A topic, as one server shows it.
+/// A topic, accessed through one server.
 pub(in crate::load) struct Topic {
     server: Server,
     name: String,
     shards: u32,
-    /// Where the last message that was read is acknowledged, and when that was done for one before.
+    /// The acknowledgement subject of the last message read, if that message has not been
+    /// acknowledged yet.
     unsaid: Option<String>,
+    /// When the last acknowledgement was sent.
     said: Instant,
 }
 
 impl Topic {
-    /// The topic of this name on the server at `host:port`, which is connected to at the first
+    /// Returns a handle to the named topic on the server at `host:port`. It connects on the first
     /// request.
     pub(in crate::load) fn new(address: &str, name: &str, shards: u32) -> Topic {
         let name = name.to_owned();
@@ -35,23 +37,24 @@ impl Topic {
         Topic { server: Server::new(address), name, shards, unsaid: None, said }
     }
 
-    /// Creates it with a copy on each of three servers, and so many readers who share the shards.
-    /// It may be there.
+    /// Creates the topic with three replicas, along with `readers` consumers that divide the shards
+    /// between them. The topic may already exist.
     ///
     /// # Errors
-    /// Why it is not there, or not known to be.
+    /// Fails if the topic was not created or the outcome is unknown.
     pub(in crate::load) async fn create(&mut self, readers: u32) -> Result<(), String> {
         let name = &self.name;
         self.server.create_stream(name, &format!("{name}.*"), "limits").await?;
+
         for reader in 0..readers {
-            let mine = (0..self.shards).filter(|shard| shard % readers == reader);
-            let subjects: Vec<String> = mine.map(|shard| format!("{name}.{shard}")).collect();
+            let assigned = (0..self.shards).filter(|shard| shard % readers == reader);
+            let subjects: Vec<String> = assigned.map(|shard| format!("{name}.{shard}")).collect();
             let consumer = json!({
                 "stream_name": name,
                 "config": {
                     "durable_name": reader_name(reader),
                     "deliver_policy": "all",
-                    // One acknowledgement says how far the reader is.
+                    // Acknowledging one message also acknowledges all earlier ones.
                     "ack_policy": "all",
                     "ack_wait": nanoseconds(LEASE),
                     "max_ack_pending": 1_000_000,
@@ -65,11 +68,11 @@ impl Topic {
         Ok(())
     }
 
-    /// Adds messages, each to the shard of its key. They are acknowledged one by one, once a
-    /// majority of the copies has them.
+    /// Adds each message to the shard of its key. Each message is acknowledged individually once a
+    /// majority of the replicas has it.
     ///
     /// # Errors
-    /// Why there was no acknowledgement of one; it may be there.
+    /// Fails if any message is not acknowledged. That message may still have been added.
     pub(in crate::load) async fn publish(
         &mut self,
         messages: &[(u32, &[u8])],
@@ -79,11 +82,11 @@ impl Topic {
         self.server.request_all(messages).await?.iter().try_for_each(accepted)
     }
 
-    /// Takes what there is for a reader, or waits a while for it, and returns how many messages
-    /// that were. Now and then it says that they are done.
+    /// Fetches the messages available to a reader, waiting briefly if there are none, and returns
+    /// their count. The messages are acknowledged periodically.
     ///
     /// # Errors
-    /// Why there was no answer; the messages come again then.
+    /// Returns the reason why the request failed. The messages are then redelivered.
     pub(in crate::load) async fn read(&mut self, reader: u32) -> Result<u64, String> {
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.{}", self.name, reader_name(reader));
         let all = json!({"batch": BATCH, "no_wait": true}).to_string();
@@ -92,6 +95,7 @@ impl Topic {
             let next = json!({"batch": 1, "expires": nanoseconds(WAIT)}).to_string();
             messages = self.server.requests(&subject, next.as_bytes(), 1).await?;
         }
+
         let count = messages.len() as u64;
         if let Some(last) = messages.pop() {
             self.unsaid = Some(last.reply);

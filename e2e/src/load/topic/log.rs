@@ -1,4 +1,5 @@
-//! A topic of Flin or of NATS behind the same interface, used as its own documentation recommends.
+//! A common interface to Flin and NATS topics. Each store is used the way its documentation
+//! recommends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,26 +11,26 @@ use tokio::time::sleep;
 use crate::load::messaging::{Kind, Member};
 use crate::load::{RETRY_PAUSE, nats};
 
-/// The group that all consumers are in.
+/// The consumer group that all consumers belong to.
 const GROUP: &str = "readers";
 
-/// A publisher with connections of its own.
+/// A publisher with its own connections.
 pub(super) enum Publisher {
     Flin { topic: Topic, shards: u32 },
     Nats(nats::Topic),
 }
 
-/// A consumer of some of the shards.
+/// A consumer that reads a subset of the shards.
 pub(super) enum Consumer {
     Flin(flin_client::Consumer),
     Nats { topic: Box<nats::Topic>, number: u32 },
 }
 
 impl Publisher {
-    /// Connects by way of a member.
+    /// Connects through a member.
     ///
     /// # Errors
-    /// Why that is not possible.
+    /// Fails if the connection cannot be established.
     pub(super) async fn new(member: &Member, name: &str, shards: u32) -> Result<Publisher, String> {
         Ok(match member.store {
             Kind::Flin => Publisher::Flin { topic: topic(member, name).await?, shards },
@@ -37,10 +38,10 @@ impl Publisher {
         })
     }
 
-    /// Makes the topic, for so many consumers.
+    /// Creates the topic for the given number of consumers.
     ///
     /// # Errors
-    /// Why it is not there, or not known to be.
+    /// Fails if the topic was not created or the outcome is unknown.
     pub(super) async fn create(&mut self, consumers: u32) -> Result<(), String> {
         match self {
             Publisher::Flin { topic, shards } => {
@@ -50,10 +51,10 @@ impl Publisher {
         }
     }
 
-    /// Adds entries, each with its key, and returns once a majority has all on disk.
+    /// Adds keyed entries, and returns once a majority of the replicas has all of them on disk.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Fails if the writes are not confirmed.
     pub(super) async fn publish(&mut self, entries: &[(u32, &[u8])]) -> Result<(), String> {
         match (self, entries) {
             (Publisher::Flin { topic, .. }, [(key, payload)]) => {
@@ -70,10 +71,10 @@ impl Publisher {
 }
 
 impl Consumer {
-    /// Becomes a member of the group.
+    /// Joins the consumer group.
     ///
     /// # Errors
-    /// Why it is none.
+    /// Fails if the consumer cannot join.
     pub(super) async fn join(member: &Member, name: &str, number: u32) -> Result<Consumer, String> {
         Ok(match member.store {
             Kind::Flin => {
@@ -86,7 +87,7 @@ impl Consumer {
         })
     }
 
-    /// Reads and counts entries, and reports its progress, until the program ends.
+    /// Reads, counts and acknowledges entries until the process exits.
     pub(super) async fn read(self, read: Arc<AtomicU64>) {
         match self {
             Consumer::Flin(mut consumer) => {

@@ -1,6 +1,6 @@
-//! `flin-e2e load topic`: publishers that each add one entry after the other to a topic, while a
-//! group of consumers reads all of them. The latency is that of publishing; entries that no
-//! consumer has read in the end count as misses.
+//! `flin-e2e load topic` runs publishers that each add entries to a topic one after another, while
+//! a consumer group reads all entries. The reported latency is the publish latency. Entries that no
+//! consumer has read by the end count as misses.
 
 mod log;
 
@@ -21,31 +21,31 @@ use super::closed_loop::{Requester, Response};
 use super::messaging::{MessagingOptions, until_accepted};
 use super::{REQUEST_TIMEOUT, bench};
 
-/// How many keys entries have: those of one key stay in order.
+/// The number of distinct entry keys. Entries with the same key stay in order.
 const KEYS: u32 = 1_000;
-/// The pause between two checks whether everything was read.
+/// The interval at which to check whether all entries have been read.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Options of `load topic`.
+/// The options of `load topic`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: MessagingOptions,
-    /// How many parts the topic has.
+    /// The number of shards in the topic.
     #[arg(long, default_value_t = 8)]
     shards: u32,
-    /// How many consumers share them.
+    /// The number of consumers that share the shards.
     #[arg(long, default_value_t = 3)]
     consumers: u32,
-    /// How many entries are published at once; what is counted are entries.
+    /// The number of entries published in one batch. The results count entries, not batches.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     together: u32,
-    /// Publish text, which can be compressed, and not random bytes.
+    /// Publish compressible text instead of random bytes.
     #[arg(long)]
     text: bool,
 }
 
-/// A publisher and its values.
+/// A publisher and its source of values.
 struct TopicWorker {
     publisher: Publisher,
     pool: ValuePool,
@@ -53,17 +53,18 @@ struct TopicWorker {
     together: u32,
 }
 
-/// Creates a topic, measures, and prints the figures as JSON.
+/// Creates a topic, measures it, and prints the results as JSON.
 ///
 /// # Errors
-/// When the topic cannot be created or joined.
+/// Fails if the topic cannot be created or a consumer cannot join.
 pub(super) async fn run(
     Options { common, shards, consumers, together, text }: Options,
 ) -> Result<()> {
     ensure!(common.connections > 0 && shards > 0, "there are publishers and shards");
-    // A new topic, because the consumers of an earlier load did not leave their group.
+    // Use a new topic, because the consumers of an earlier run never left their group.
     let name = format!("topic-{:08x}", SmallRng::from_os_rng().random::<u32>());
     let failed = |why: String| anyhow!("{name}: {why}");
+
     let mut workers = Vec::new();
     for (number, member) in common.members(common.connections) {
         let mut publisher = Publisher::new(&member, &name, shards).await.map_err(failed)?;
@@ -73,16 +74,20 @@ pub(super) async fn run(
         let pool = if text { text_pool } else { ValuePool::new }(common.value_size);
         workers.push(TopicWorker { publisher, pool, rng: SmallRng::from_os_rng(), together });
     }
+
     let read = Arc::<AtomicU64>::default();
-    let mut at_work = JoinSet::new();
+    let mut consumer_tasks = JoinSet::new();
     for (number, member) in common.members(consumers) {
         let consumer = Consumer::join(&member, &name, number).await.map_err(failed)?;
-        at_work.spawn(consumer.read(Arc::clone(&read)));
+        consumer_tasks.spawn(consumer.read(Arc::clone(&read)));
     }
+
     let mut load = bench(workers, common.seconds).await?;
     load.all.answered *= u64::from(together);
     load.answered_before *= u64::from(together);
     load.all.per_second *= f64::from(together);
+
+    // Give the consumers time to catch up before counting unread entries as misses.
     let published = load.all.answered + load.answered_before;
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     while read.load(Ordering::Relaxed) < published && Instant::now() < deadline {
@@ -93,9 +98,9 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// A pool of words, which can be compressed.
+/// Returns a pool of compressible values made up of words.
 fn text_pool(value_bytes: usize) -> ValuePool {
-    /// LZ4 halves a text that has so many different words.
+    /// The number of distinct words. With this many, LZ4 compresses the text to half its size.
     const WORDS: usize = 256;
 
     let mut rng = SmallRng::from_os_rng();

@@ -1,4 +1,5 @@
-//! A queue of Flin or of NATS behind the same interface, used as its own documentation recommends.
+//! A common interface to Flin and NATS queues. Each store is used the way its documentation
+//! recommends.
 
 use std::sync::Arc;
 
@@ -6,19 +7,20 @@ use crate::client::{Answer, Client, Message, Topology, Value};
 use crate::load::messaging::{Kind, Member};
 use crate::load::nats;
 
-/// How long a worker has a message, milliseconds.
+/// How long a worker may hold a message, in milliseconds.
 const LEASE_MS: &[u8] = b"30000";
-/// How long it waits for one, milliseconds.
+/// How long a worker waits for a message, in milliseconds.
 const WAIT_MS: &[u8] = b"2500";
 
-/// One queue, over a connection with one request in flight.
+/// A queue, accessed over a connection with one request in flight.
 pub(super) enum Broker {
     Flin { client: Client, queue: String },
     Nats(nats::Queue),
 }
 
 impl Broker {
-    /// A queue, reached by way of a member. Clients of Flin go on to the node that has it.
+    /// Returns a handle to a queue that is reached through `member`. Flin clients follow redirects
+    /// to the node that owns the queue.
     pub(super) fn new(member: Member, queue: &str, topology: &Arc<Topology>) -> Broker {
         let Member { store, target } = member;
         match store {
@@ -30,10 +32,10 @@ impl Broker {
         }
     }
 
-    /// Makes a queue that does not come by itself.
+    /// Creates the queue, unless the store creates queues automatically.
     ///
     /// # Errors
-    /// Why it is not there.
+    /// Fails if the queue cannot be created.
     pub(super) async fn create(&mut self) -> Result<(), String> {
         match self {
             Broker::Flin { .. } => Ok(()),
@@ -41,10 +43,10 @@ impl Broker {
         }
     }
 
-    /// Adds a message, and returns once a majority has it on disk.
+    /// Adds a message, and returns once a majority of the replicas has it on disk.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Fails if the write is not confirmed.
     pub(super) async fn push(&mut self, payload: &[u8]) -> Result<(), String> {
         match self {
             Broker::Flin { client, queue } => {
@@ -54,11 +56,11 @@ impl Broker {
         }
     }
 
-    /// Leases a message and ends it, and returns once a majority knows that; false when there was
-    /// none.
+    /// Leases and acknowledges a message, and returns once a majority of the replicas has recorded
+    /// the acknowledgement. Returns `false` if no message was available.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Fails if the lease or the acknowledgement is not confirmed.
     pub(super) async fn take_and_acknowledge(&mut self) -> Result<bool, String> {
         match self {
             Broker::Flin { client, queue } => {

@@ -1,5 +1,5 @@
-//! `flin-e2e load work`: workers that each push a message, lease one, and acknowledge it, one step
-//! after the other. The latency of a message is that of all three requests.
+//! `flin-e2e load work` runs workers that each push a message, lease a message and acknowledge it,
+//! in sequence. The latency of a message covers all three requests.
 
 mod broker;
 
@@ -17,34 +17,34 @@ use super::closed_loop::{Requester, Response};
 use super::messaging::{MessagingOptions, until_accepted};
 use crate::client::Topology;
 
-/// Options of `load work`.
+/// The options of `load work`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     common: MessagingOptions,
-    /// How many queues the workers are dealt out over.
+    /// The number of queues to spread the workers across.
     #[arg(long, default_value_t = 1)]
     queues: u32,
 }
 
-/// A worker of one queue.
+/// A worker that uses one queue.
 struct QueueWorker {
     broker: Broker,
     pool: ValuePool,
     rng: SmallRng,
 }
 
-/// Creates the queues unless they are there, measures, and prints the figures as JSON.
+/// Creates any missing queues, measures them, and prints the results as JSON.
 ///
 /// # Errors
-/// When a queue cannot be created.
+/// Fails if a queue cannot be created.
 pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
     ensure!(common.connections > 0 && queues > 0, "there are workers and queues");
     let topology = Arc::<Topology>::default();
     let pool = ValuePool::new(common.value_size);
     let mut workers = Vec::new();
     for (number, member) in common.members(common.connections) {
-        // The number of queues is part of the name: each load finds its own.
+        // The name includes the number of queues, so that each configuration uses its own queues.
         let queue = format!("work-{queues}-{}", number % queues);
         let mut broker = Broker::new(member, &queue, &topology);
         if number < queues {
@@ -53,6 +53,7 @@ pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
         }
         workers.push(QueueWorker { broker, pool: pool.clone(), rng: SmallRng::from_os_rng() });
     }
+
     println!("{}", serde_json::to_string(&bench(workers, common.seconds).await?)?);
     Ok(())
 }
@@ -60,7 +61,8 @@ pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
 impl Requester for QueueWorker {
     type Error = String;
 
-    /// There is always a message to take: no worker takes more than it has pushed.
+    /// Pushes a message and then takes one. A message is always available, because no worker takes
+    /// more than it has pushed.
     async fn request(&mut self) -> Result<Response, String> {
         self.broker.push(self.pool.value(&mut self.rng)).await?;
         self.broker.take_and_acknowledge().await.map(|found| Response::Read { found })

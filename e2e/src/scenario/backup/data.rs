@@ -1,4 +1,4 @@
-//! The load of the backup scenarios, and the reads that show all of its effects.
+//! The write load for the backup scenarios, and the reads that reveal all of its effects.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use crate::client::{Connection, Credentials, Reply as _, Value};
 use crate::harness::FlinCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// After so many rounds new queues, streams and topics are used, so that one reply shows each.
+/// The number of rounds after which a new set of queues, streams and topics is used, so that the
+/// contents of each fit in one reply.
 const ROUNDS_PER_SET: usize = 50;
 
-/// What was acknowledged.
+/// A record of the acknowledged writes.
 #[derive(Default)]
 pub(super) struct Written {
-    /// The receipt of the message that each round has leased.
+    /// The receipt of the message leased in each round.
     receipts: Vec<String>,
 }
 
@@ -41,13 +42,14 @@ impl Session {
         cluster.namespace.connect(&format!("{}-0", cluster.name), credentials).await.map(Self)
     }
 
-    /// Repeats the command during elections. A write that takes effect twice does so before the
-    /// content is read.
+    /// Sends a command, retrying it during elections. A retried write may take effect twice, which
+    /// is harmless because it happens before the content is read.
     pub(super) async fn call(&mut self, command: &str) -> Result<Value> {
         let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
         let is_transient = |error: &str| {
             ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWNOUTCOME"].iter().any(|code| error.starts_with(code))
         };
+
         let start = Instant::now();
         loop {
             let reply = self.0.call(&words, TIMEOUT).await.with_context(|| command.to_owned())?;
@@ -72,6 +74,7 @@ impl Session {
             self.call(&format!("T.JOIN orders{set} billing worker")).await?;
             self.call(&format!("T.LEAVE orders{set} billing worker")).await?;
         }
+
         for write in [
             format!("SET key{round} {round}"),
             format!("Q.PUSH jobs{set} VALUES a{round} b{round} c{round}"),
@@ -82,6 +85,7 @@ impl Session {
         ] {
             self.call(&write).await?;
         }
+
         let taken = self.call(&format!("Q.TAKE jobs{set} VISIBLE 3600000")).await?;
         let receipt = items(&taken).first().and_then(|message| items(message).get(1)?.text());
         written
@@ -90,7 +94,7 @@ impl Session {
         Ok(())
     }
 
-    /// Reads, with their replies.
+    /// Reads back the written data, and returns each read command with its reply.
     pub(super) async fn content(&mut self, written: &Written) -> Result<Vec<(String, Value)>> {
         let of_set = [
             "Q.LEN jobs#",
@@ -104,6 +108,7 @@ impl Session {
         ];
         let sets = 0..written.receipts.len().div_ceil(ROUNDS_PER_SET);
         let reads = sets.flat_map(|set| of_set.map(|read| read.replace('#', &set.to_string())));
+
         let mut content = Vec::new();
         for read in reads.chain(["MGET first second", "DBSIZE"].map(String::from)) {
             let reply = self.call(&read).await?;
@@ -112,7 +117,7 @@ impl Session {
         Ok(content)
     }
 
-    /// Checks that the reads give the replies of `expected`, and then as [`Session::check`].
+    /// Checks that the reads return the replies in `expected`, and then runs [`Session::check`].
     pub(super) async fn compare(
         &mut self,
         written: &Written,
@@ -127,7 +132,7 @@ impl Session {
         self.check(written).await
     }
 
-    /// Checks that every key has its value, and that the receipts end all their leases.
+    /// Checks that every key has its value and that every receipt still acknowledges its lease.
     async fn check(&mut self, written: &Written) -> Result<()> {
         for round in 0..written.receipts.len() {
             let value = self.call(&format!("GET key{round}")).await?;

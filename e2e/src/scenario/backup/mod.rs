@@ -1,5 +1,5 @@
-//! A cluster is backed up under load, deleted with its volumes, and restored with other numbers of
-//! nodes and partitions to a moment between two known writes.
+//! Backs up a cluster under load, deletes it along with its volumes, and restores it to a point
+//! between two known writes, with a different number of nodes and partitions.
 
 mod data;
 pub(super) mod settings;
@@ -64,7 +64,7 @@ async fn create_store(namespace: &TestNamespace, name: &str) -> Result<Value> {
     Ok(json!({"volume": {"claimName": name}, "path": "flin"}))
 }
 
-/// Writes from before the full backup until the log archive runs.
+/// Writes continuously from before the full backup until the log archive is running.
 async fn back_up_under_load(
     session: &mut Session,
     schedule: &Resource,
@@ -72,10 +72,12 @@ async fn back_up_under_load(
 ) -> Result<Written> {
     let mut written = Written::default();
     session.write_round(&mut written).await?;
+
     let archive = json!({"intervalSeconds": 1});
     let spec =
         json!({"cluster": CLUSTER, "schedule": "@yearly", "store": store, "logArchive": archive});
     schedule.create(spec).await?;
+
     let has_backup = |status: &Value| status["lastBackup"]["keys"].as_u64() > Some(0);
     let mut ready = std::pin::pin!(schedule.await_ready("the log is archived", has_backup));
     loop {
@@ -86,7 +88,7 @@ async fn back_up_under_load(
     }
 }
 
-/// A millisecond in which nothing is written. The nodes have the clock of this machine.
+/// Returns a millisecond during which nothing is written. The nodes share this host's clock.
 async fn moment_between_writes() -> Timestamp {
     let margin = || tokio::time::sleep(Duration::from_millis(50));
     margin().await;
@@ -100,7 +102,8 @@ async fn await_archive(schedule: &Resource, time: Timestamp) -> Result<()> {
     schedule.await_ready("the last write is archived", |status| until(status) > Some(time)).await
 }
 
-/// Begins with a wrong name of the backup, which must keep clients away until it is corrected.
+/// Restores the cluster. The first attempt uses a wrong backup name, and clients must not be able
+/// to reach the cluster until the name is corrected.
 async fn restore(
     namespace: &TestNamespace,
     store: &Value,
@@ -109,10 +112,12 @@ async fn restore(
     let from = json!({"store": store, "time": format!("{moment:.3}"), "backupName": "mistyped"});
     let spec = json!({"replicas": 2, "replicationFactor": 1, "partitions": 5, "bootstrap": {"restoreFrom": from}});
     let cluster = FlinCluster::create(namespace, CLUSTER, small_spec_with(spec)).await?;
+
     let has_failed = |object: &Value| object["status"]["restore"]["phase"] == "Failed";
     cluster.await_status("the restore fails", RESTORE_TIMEOUT, has_failed).await?;
     let message = cluster.await_reason("Ready", "False", "RestoreFailed").await?;
     ensure!(message.contains("mistyped"), "the message does not name the backup: {message}");
+
     let service = ListParams::default().labels(&format!("kubernetes.io/service-name={CLUSTER}"));
     for slice in namespace.api::<EndpointSlice>().list(&service).await? {
         ensure!(
@@ -120,6 +125,7 @@ async fn restore(
             "clients reach a cluster that is not restored"
         );
     }
+
     cluster.change(json!({"bootstrap": {"restoreFrom": {"backupName": null}}})).await?;
     cluster.await_available().await?;
     Ok(cluster)

@@ -1,6 +1,6 @@
-//! Each Secret and the store of a schedule change in turn under writes: from a volume to S3, whose
-//! keys are then revoked. Then the cluster and the volume are deleted, and the newest settings
-//! alone restore all data up to the last write.
+//! Changes each of a schedule's Secrets and its store in turn while writes continue. The store
+//! changes from a volume to S3, and the S3 keys are later revoked. The cluster and the volume are
+//! then deleted, and the latest settings alone must restore all data up to the last write.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -36,7 +36,8 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let cluster = FlinCluster::create_available(namespace, CLUSTER, spec()).await?;
         let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
 
-        // The connections of `default` would be closed with its old password.
+        // Connect as the test user, because connections of `default` are closed when its old
+        // password expires.
         let mut session = Session::open_as(&cluster, &cluster.user().credentials().await?).await?;
         let is_done = Cell::new(false);
         let changes = async {
@@ -64,7 +65,8 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
     result.and_then(|summary| removed.map(|()| summary))
 }
 
-/// One node, on which an old password ends after two seconds instead of ten minutes.
+/// Returns the spec of a single node on which an old password expires after two seconds instead of
+/// ten minutes.
 fn spec() -> Value {
     let node = json!({"name": "node", "env": [{"name": "FLIN_SECRET_GRACE_MS", "value": "2000"}]});
     small_spec_with(json!({
@@ -113,7 +115,7 @@ async fn change_in_turn(
     let operator_password = change_operator_password(namespace);
     await_backup_after(schedule, "a new password of the operator", operator_password).await?;
 
-    // A merge patch keeps the fields that it does not name.
+    // A merge patch keeps any fields that it omits, so remove the volume explicitly.
     let mut store = new_store.clone();
     store["volume"] = Value::Null;
     let store = schedule.change(json!({"store": store}));
@@ -127,7 +129,7 @@ async fn change_in_turn(
     await_backup_after(schedule, "new keys of S3", keys).await
 }
 
-/// Makes a change, and waits until the schedule is ready with other settings than before.
+/// Makes a change, and waits until the schedule is ready with different settings than before.
 async fn await_backup_after(
     schedule: &Resource,
     what: &str,
@@ -139,7 +141,7 @@ async fn await_backup_after(
     schedule.await_ready(&format!("there is a backup after {what}"), has_backup).await
 }
 
-/// Changes `client-password` and `peer-secret`, and waits until the old password has ended.
+/// Changes `client-password` and `peer-secret`, and waits until the old password has expired.
 async fn change_passwords(cluster: &FlinCluster) -> Result<()> {
     let old = cluster.admin_credentials().await?;
     let new = json!({
@@ -154,7 +156,7 @@ async fn change_passwords(cluster: &FlinCluster) -> Result<()> {
     .await
 }
 
-/// Removes the password that backups log in with, so that the operator generates another.
+/// Removes the password that backups log in with, so that the operator generates a new one.
 async fn change_operator_password(namespace: &TestNamespace) -> Result<()> {
     let name = format!("{CLUSTER}-internal");
     let data = namespace.api::<Secret>().get(&name).await?.data.unwrap_or_default();

@@ -1,6 +1,6 @@
-//! A standby of another size follows a source through S3 while that scales. It takes over by a
-//! planned switch, and the old source becomes its standby. Then it is destroyed without warning,
-//! and the old source takes over again.
+//! A standby of a different size follows a source through S3 while the source scales. The standby
+//! takes over in a planned switch, and the old source becomes its standby. The new source is then
+//! destroyed without warning, and the old source takes over again.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -25,16 +25,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const LOSS_MAX: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(180);
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
-/// How long the new source takes writes before it is lost. That is longer than [`LOSS_MAX`].
+/// How long the new source accepts writes before it is destroyed. This is longer than [`LOSS_MAX`].
 const SERVICE_TIME: Duration = Duration::from_secs(25);
 
-/// Moves money, and reports that in a queue and a topic. It may be repeated.
+/// An idempotent script that transfers money and records the transfer in a queue and a topic.
 const TRANSFER: &str = "if redis.call('SADD', 'done', ARGV[1]) == 1 then
     redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1])
     redis.call('Q.PUSH', 'jobs', ARGV[1]) redis.call('T.PUBLISH', 'events', KEYS[1], 'amount', ARGV[1])
 end";
 
-/// When each transfer was acknowledged. Its number is also its amount.
+/// The time at which each transfer was acknowledged. A transfer's index is also its amount.
 #[derive(Default)]
 struct Bank(Vec<Instant>);
 
@@ -68,7 +68,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
     result.and_then(|summary| removed.map(|()| summary))
 }
 
-/// Returns for how long no transfer was acknowledged.
+/// Performs a planned switch, and returns how long no transfer was acknowledged.
 async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) -> Result<Duration> {
     let mut session = Session::open(source).await?;
     session.call("T.CREATE events 1").await?;
@@ -100,8 +100,8 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
     Ok(pause)
 }
 
-/// Returns how many transfers are missing after a forced promotion, and in what time they were
-/// acknowledged.
+/// Destroys the source and forces a promotion. Returns the number of lost transfers and the time
+/// span over which they were acknowledged.
 async fn lose(
     bank: &mut Bank,
     source: &FlinCluster,
@@ -116,7 +116,8 @@ async fn lose(
     };
     bank.transfer_during(&mut Session::open(source).await?, steps).await?;
 
-    // The archive goes first, so that it gets nothing from nodes that are ending.
+    // Delete the archive's schedule first, so that the archive receives nothing from nodes that are
+    // shutting down.
     let namespace = &source.namespace;
     namespace
         .delete(&format!("apis/flin.io/v1alpha1/{{ns}}/flinbackupschedules/{}", source.name))
@@ -135,24 +136,24 @@ fn is_ready(cluster: &Value) -> bool {
     condition(cluster, "Ready")["status"] == "True"
 }
 
-/// Returns `status.standby` once the cluster is ready in this phase.
+/// Waits until the cluster is ready in this phase, and returns `status.standby`.
 async fn await_standby(cluster: &FlinCluster, phase: &str) -> Result<Value> {
     let holds = |it: &Value| it["status"]["standby"]["phase"] == phase && is_ready(it);
     let object = cluster.await_status(&format!("the standby is {phase}"), TIMEOUT, holds).await?;
     Ok(object["status"]["standby"].clone())
 }
 
-/// The accounts that a transfer takes from, and gives to.
+/// Returns the source and destination accounts of a transfer.
 fn accounts(number: usize) -> [usize; 2] {
     [number % ACCOUNTS, (number * 7 + 3) % ACCOUNTS]
 }
 
 impl Bank {
-    /// Tries the next transfer, and returns whether it was acknowledged.
+    /// Attempts the next transfer and returns whether it was acknowledged.
     async fn transfer(&mut self, session: &mut Session) -> Result<bool> {
         sleep(TRANSFER_INTERVAL).await;
         let number = self.0.len();
-        let [from, to] = accounts(self.0.len()).map(|it| format!("account{it}"));
+        let [from, to] = accounts(self.0.len()).map(|account| format!("account{account}"));
         let number = number.to_string();
         let words = ["EVAL", TRANSFER, "2", &from, &to, &number].map(str::as_bytes);
         let Some(error) = session.0.call(&words, TIMEOUT).await?.error() else {
@@ -180,8 +181,7 @@ impl Bank {
     }
 }
 
-/// Checks that accounts, queue and topic have exactly the first so many transfers, and returns
-/// their number.
+/// Checks that the accounts, queue and topic reflect exactly the first N transfers, and returns N.
 async fn audit(session: &mut Session) -> Result<usize> {
     let count: usize = from_redis_value(session.call("SCARD done").await?)?;
     let mut expected = [0; ACCOUNTS];

@@ -1,5 +1,5 @@
-//! Running nodes learn their zones as before Kubernetes 1.35, and advertise ports of their
-//! machines.
+//! Checks that running nodes learn their zones the way they do on Kubernetes versions before 1.35,
+//! and that they advertise node ports.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
@@ -12,7 +12,7 @@ use crate::harness::{FlinCluster, Kubernetes, small_spec_with, with_namespace};
 use crate::traffic::recorder::unix_us;
 use crate::under_load::{LoadOptions, with_load};
 
-/// How long clients use the advertised addresses.
+/// How long clients use the advertised addresses, in microseconds.
 const LOAD_US: u64 = 3_000_000;
 
 pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
@@ -48,10 +48,11 @@ async fn node_ports(cluster: &FlinCluster) -> Result<()> {
     let object = apply(cluster, json!({"externalAccess": {"type": "NodePort"}})).await?;
     let members = object["status"]["members"].as_array().context("there are members")?;
     let is_external = |member: &Value| {
-        members.iter().any(|one| one["externalAddress"] == member["clientAddress"])
+        members.iter().any(|shown| shown["externalAddress"] == member["clientAddress"])
     };
     await_members(cluster, "the nodes advertise their ports", is_external).await?;
     cluster.await_reason("TLSReady", "True", "Settled").await?;
+
     let (impact, _) = with_load(cluster, &LoadOptions::modest(200, 8), async |loaded| {
         loaded.settled(3, TIMEOUT).await?;
         let now_us = unix_us();

@@ -1,5 +1,5 @@
-//! Nodes are taken out of service under load: for maintenance, after `flin cluster drain`, and with
-//! each machine in turn. No client sees an error.
+//! Takes nodes out of service under load: for maintenance, after `flin cluster drain`, and by
+//! draining each Kubernetes node in turn. No client may see an error.
 
 use std::time::Duration;
 
@@ -20,14 +20,16 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
-/// The client retries an eviction that is refused; after this long it counts as refused.
+/// The time after which an eviction counts as rejected. A timeout is needed because the Kubernetes
+/// client retries rejected evictions.
 const REFUSED: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run_drain(kubernetes: &Kubernetes) -> Result<String> {
     without_errors(kubernetes, "e2e-worker-drained", 3, async |loaded| {
         for machine in Machine::workers(kubernetes).await? {
             let drained = drain(loaded, &machine).await;
-            // The volumes are on the machine: its pods wait for it.
+            // The volumes are local to the Kubernetes node, so its pods cannot start until it is
+            // uncordoned.
             machine.uncordon().await?;
             drained.with_context(|| format!("drain {}", machine.name))?;
             loaded.settled(3, TIMEOUT).await?;
@@ -58,7 +60,8 @@ pub(crate) async fn run_maintenance(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// The rollout of a sidecar without an image leaves one pod broken, and the budget at zero.
+/// Checks that a broken pod can be evicted. Rolling out a sidecar with a missing image leaves one
+/// pod broken and the disruption budget at zero.
 pub(crate) async fn run_unhealthy(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-unhealthy-evicted", async |namespace| {
         let spec = small_spec_with(json!({"replicas": 3}));
@@ -90,6 +93,7 @@ async fn without_errors(
             loaded.impact(begin_us, unix_us()).await
         })
         .await?;
+
         let summary = format!("{impact}; {}", summarize(&settled));
         ensure!(impact.proxied_retries == 0 && settled.maybe == 0, "clients saw errors: {summary}");
         Ok(summary)
@@ -97,7 +101,8 @@ async fn without_errors(
     .await
 }
 
-/// Moves the operator away and evicts the node; no other one may be evicted until it is back.
+/// Moves the operator off the Kubernetes node and evicts the Flin node on it. No other node may be
+/// evicted until that node is back.
 async fn drain(loaded: &LoadedCluster, machine: &Machine) -> Result<()> {
     let cluster = &loaded.cluster;
     let (here, elsewhere): (Vec<Pod>, Vec<Pod>) =
@@ -105,8 +110,10 @@ async fn drain(loaded: &LoadedCluster, machine: &Machine) -> Result<()> {
     let ([pod], [other, ..]) = (&here[..], &elsewhere[..]) else {
         bail!("it has {} nodes, not one", here.len());
     };
+
     machine.clear().await?;
     await_eviction(cluster, &pod.name_any()).await?;
+
     let missing = |seen: &Observation| seen.is("Degraded", "True") && seen.probe.silent == 0;
     loaded
         .observer
@@ -116,7 +123,8 @@ async fn drain(loaded: &LoadedCluster, machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Evicts a pod as `kubectl drain` does: it tries until that is allowed, and waits for its end.
+/// Evicts a pod like `kubectl drain`. Retries until the eviction is allowed, and then waits for the
+/// pod to terminate.
 async fn await_eviction(cluster: &FlinCluster, pod: &str) -> Result<()> {
     let uid = cluster.pod(pod).await?.uid().unwrap_or_default();
     await_condition(&format!("{pod} may go"), TIMEOUT, async || {
@@ -129,7 +137,7 @@ async fn await_eviction(cluster: &FlinCluster, pod: &str) -> Result<()> {
     .await
 }
 
-/// Evicts a pod; returns whether that was allowed.
+/// Attempts to evict a pod and returns whether the eviction was allowed.
 async fn evict(cluster: &FlinCluster, pod: &str) -> Result<bool> {
     let pods = cluster.namespace.api::<Pod>();
     match timeout(REFUSED, pods.evict(pod, &EvictParams::default())).await {

@@ -1,5 +1,6 @@
-//! All volumes fill up, until no node can start. The status advises to grow them, and never says
-//! that data is lost. Once they have grown, the cluster comes back by itself with every key.
+//! Fills all volumes until no node can start. The status must advise growing the volumes and must
+//! never report data loss. Once the volumes have grown, the cluster must recover automatically with
+//! every key.
 
 use std::time::Duration;
 
@@ -21,13 +22,15 @@ use crate::traffic::recorder::unix_us;
 
 const CLASS: &str = "e2e-full-volumes";
 const NODES: [&str; 3] = ["full-0", "full-1", "full-2"];
-/// The claims say 1Gi, but a tmpfs takes memory. A node keeps half of so small a volume in reserve.
+/// The real size of each disk. The claims request 1Gi, but a tmpfs consumes memory. On a volume
+/// this small, a node keeps half of the space in reserve.
 const DISK_MIB: u32 = 256;
-/// Half of the reserve.
+/// The space left on a nearly full disk, which is half of the reserve.
 const LEFT_MIB: u32 = 64;
 const KEYS: u64 = 5_000;
 const EXIT_DISK_FULL: i32 = 73;
-/// A node that frees files of its own may start once more on a full volume.
+/// The maximum number of restarts. A node that frees some of its own files may manage to start
+/// again on a full volume.
 const RESTARTS_MAX: u32 = 3;
 /// How long the pods may take to stop, start and fail.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(45);
@@ -38,15 +41,15 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, CLASS, async |namespace| {
         let classes = Api::all(kubernetes.client.clone());
         apply_class(&classes, CLASS, true).await?;
-        let tried = async {
+        let result = async {
             let disks = SmallDisks::make(kubernetes, CLASS, DISK_MIB).await?;
-            let tried = fill_and_grow(namespace, &disks).await;
+            let result = fill_and_grow(namespace, &disks).await;
             let removed = disks.remove().await.context("remove the small disks");
-            tried.and_then(|summary| removed.map(|()| summary))
+            result.and_then(|summary| removed.map(|()| summary))
         };
-        let tried = tried.await;
+        let result = result.await;
         let removed = classes.delete(CLASS, &DeleteParams::default()).await;
-        let summary = tried?;
+        let summary = result?;
         removed.context("remove the StorageClass")?;
         Ok(summary)
     })
@@ -96,7 +99,8 @@ async fn traffic(cluster: &FlinCluster, verb: &str, prefix: &str, epoch_us: u64)
     output.with_context(|| format!("{verb} the keys {prefix}*"))
 }
 
-/// Waits until the condition Degraded has this reason and names every node. Returns its message.
+/// Waits until the `Degraded` condition has this reason and names every node, and returns its
+/// message.
 async fn await_degraded(cluster: &FlinCluster, reason: &str) -> Result<String> {
     let message = |object: &Value| {
         condition(object, "Degraded")["message"].as_str().unwrap_or_default().to_owned()
@@ -120,8 +124,8 @@ async fn ensure_writes_are_refused(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// Restarts the pods until each has failed for lack of space. What a node frees meanwhile is taken,
-/// too.
+/// Restarts the pods until each has failed for lack of space. Any space that a node frees in the
+/// meantime is filled too.
 async fn restart_on_full_disks(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let api = cluster.namespace.api::<Pod>();
     let mut restarts = 0;
@@ -153,8 +157,8 @@ fn has_run_out_of_space(pod: &Pod) -> bool {
         && (has_exited("state") || (node["state"]["running"].is_null() && has_exited("lastState")))
 }
 
-/// Each reason of the condition Degraded leaves an event, also one that lasted too briefly for a
-/// poll to see it.
+/// Checks that data loss was never reported. Every reason of the `Degraded` condition leaves an
+/// event, even if it lasted too briefly for a poll to see it.
 async fn ensure_no_loss_was_reported(namespace: &TestNamespace) -> Result<()> {
     let events = namespace.api::<Event>().list(&ListParams::default()).await?.items;
     let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));

@@ -1,4 +1,5 @@
-//! With `storage.retain: Delete` the data outlives everything but the deletion of the FlinCluster.
+//! Checks that with `storage.retain: Delete`, the data survives everything except the deletion of
+//! the FlinCluster.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -20,12 +21,14 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
                 .await?;
         await_ready(&cluster).await?;
         cluster.flin(&["kv", "set", "greeting", "hello"]).await?;
+
         hibernate(&cluster).await.context("hibernate")?;
         delete_statefulset(&cluster).await.context("delete the StatefulSet")?;
         lose_status(&cluster).await.context("lose the status")?;
         protect(&cluster).await.context("protect it")?;
         let value = cluster.flin(&["kv", "get", "greeting"]).await?;
         ensure!(value.contains("hello"), "the key has the value {value:?}");
+
         cluster.delete().await?;
         await_condition("the volume is deleted with the FlinCluster", TIMEOUT, async || {
             let claims =
@@ -45,7 +48,8 @@ async fn hibernate(cluster: &FlinCluster) -> Result<()> {
     apply(cluster, json!({"hibernated": false})).await.map(drop)
 }
 
-/// The pause gives the garbage collector time to delete everything that the StatefulSet owns.
+/// Deletes the StatefulSet while the cluster is paused. Pausing gives the garbage collector time to
+/// delete everything that the StatefulSet owns.
 async fn delete_statefulset(cluster: &FlinCluster) -> Result<()> {
     cluster.change(json!({"paused": true})).await?;
     cluster.await_reason("Ready", "False", "Paused").await?;
@@ -59,13 +63,14 @@ async fn delete_statefulset(cluster: &FlinCluster) -> Result<()> {
     apply(cluster, json!({"paused": false})).await.map(drop)
 }
 
-/// First the status alone; then the FlinCluster is created again as a backup tool does it.
+/// First removes only the status, and then recreates the FlinCluster like a backup tool would.
 async fn lose_status(cluster: &FlinCluster) -> Result<()> {
     let api = flinclusters(&cluster.namespace);
     let before = pod_uids(cluster).await?;
     let patch = Patch::Merge(json!({"status": null}));
     api.patch_status(&cluster.name, &PatchParams::default(), &patch).await?;
     await_ready(cluster).await?;
+
     let mut saved = cluster.get().await?;
     (saved.metadata.uid, saved.metadata.resource_version) = (None, None);
     api.delete(&cluster.name, &DeleteParams::orphan()).await?;
@@ -86,6 +91,7 @@ async fn protect(cluster: &FlinCluster) -> Result<()> {
     let of_cluster = flinclusters(namespace).delete(&cluster.name, &dry_run).await;
     let of_namespace = namespaces.delete(&namespace.name, &dry_run).await;
     apply(cluster, json!({"deletionProtection": false})).await?;
+
     let object = protected?;
     let reported = condition(&object, "DeletionProtected");
     ensure!(reported["status"] == "True", "the condition DeletionProtected is {reported}");

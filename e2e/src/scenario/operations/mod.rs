@@ -1,4 +1,4 @@
-//! What administrators do with a cluster after its first day.
+//! Scenarios for the day-2 operations that administrators perform on a cluster.
 
 pub(super) mod addresses;
 pub(super) mod evictions;
@@ -18,13 +18,13 @@ use crate::harness::{FlinCluster, Poll, await_condition, condition, small_spec_w
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The spec of a single node, with other fields.
+/// Returns a single-node spec with the given additional fields.
 fn single_node(mut fields: Value) -> Value {
     (fields["replicas"], fields["replicationFactor"]) = (json!(1), json!(1));
     small_spec_with(fields)
 }
 
-/// Waits as deployment tools do, and returns the object.
+/// Waits for the `Ready` condition like a deployment tool would, and returns the object.
 async fn await_ready(cluster: &FlinCluster) -> Result<Value> {
     let is_ready = |object: &Value| condition(object, "Ready")["status"] == "True";
     cluster.await_status("it is Ready", TIMEOUT, is_ready).await
@@ -40,7 +40,7 @@ async fn pod_uids(cluster: &FlinCluster) -> Result<Vec<String>> {
     Ok(cluster.pods().await?.iter().filter_map(ResourceExt::uid).collect())
 }
 
-/// Waits until something holds for every member, as the nodes report them.
+/// Waits until `holds` is true for every member that the nodes report.
 async fn await_members(
     cluster: &FlinCluster,
     what: &str,
@@ -54,7 +54,7 @@ async fn await_members(
     .await
 }
 
-/// Checks that a request was refused with these words.
+/// Checks that a request was rejected with an error that contains `words`.
 fn ensure_refused<T>(result: Result<T, impl Into<anyhow::Error>>, words: &str) -> Result<()> {
     let error = result.err().map(|error| format!("{:#}", error.into()));
     ensure!(

@@ -1,5 +1,6 @@
-//! A pod template with other ids, as OpenShift assigns them, and one node for each machine. Five
-//! nodes do not fit, so the cluster is shrunk while it forms. Then come mistakes in the template.
+//! Tests a pod template with custom ids like the ones that OpenShift assigns, and at most one node
+//! per Kubernetes node. Five nodes do not fit, so the cluster is shrunk while it forms. The
+//! scenario then introduces mistakes into the template.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -47,7 +48,7 @@ fn spec() -> Value {
     small_spec_with(json!({"replicas": 5, "resources": {}, "podTemplate": template}))
 }
 
-/// Sets a field of the pod, expects the status to name the mistake, and reverts it.
+/// Sets an invalid pod field, expects the status to describe the mistake, and reverts the field.
 async fn mistake(
     cluster: &FlinCluster,
     field: &str,

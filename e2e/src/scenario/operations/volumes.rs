@@ -1,4 +1,5 @@
-//! Volumes grow: refused at first, and without a restart once their class allows it.
+//! Tests volume expansion. It is rejected at first, and succeeds without a restart once the storage
+//! class allows it.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -20,7 +21,8 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let classes = Api::all(kubernetes.client.clone());
         apply_class(&classes, CLASS, false).await?;
         let disks = SmallDisks::make(kubernetes, CLASS, 1_024).await?;
-        let tried = async {
+
+        let result = async {
             let spec =
                 small_spec_with(json!({"storage": {"size": "1Gi", "storageClassName": CLASS}}));
             let cluster = FlinCluster::create_available(namespace, "growing", spec).await?;
@@ -28,10 +30,11 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             apply_class(&classes, CLASS, true).await?;
             grow(&cluster, &disks).await.context("with allowVolumeExpansion")
         };
-        let tried = tried.await;
+        let result = result.await;
+
         disks.remove().await?;
         classes.delete(CLASS, &DeleteParams::default()).await?;
-        tried.map(|()| "refused, withdrawn, then grown to 2Gi without a restart".to_owned())
+        result.map(|()| "refused, withdrawn, then grown to 2Gi without a restart".to_owned())
     })
     .await
 }
@@ -73,8 +76,8 @@ async fn grow(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     ensure_refused(cluster.change(size("1Gi")).await, "never shrinks")
 }
 
-/// Grows the volumes to 2Gi once their claims ask for it. The kind cluster has no storage driver
-/// that would do this.
+/// Grows the volumes to 2Gi once their claims request it. The kind cluster has no storage driver
+/// that could do this.
 pub(super) async fn expand(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let claims = cluster.namespace.api::<PersistentVolumeClaim>();
     let requested =

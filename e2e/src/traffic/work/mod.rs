@@ -1,6 +1,6 @@
-//! Producers push numbered messages to queues; workers lease them and acknowledge them, return
-//! them, or disconnect. Every request and its answer is recorded. Once all queues are drained, the
-//! checker judges the history.
+//! Producers push numbered messages to queues. Workers lease the messages and then acknowledge
+//! them, return them or disconnect. Every request and reply is recorded, and the checker verifies
+//! the history once all queues are drained.
 
 mod producer;
 mod recording_client;
@@ -22,54 +22,56 @@ use super::recorder::with_progress;
 use super::results::QueueResult;
 use crate::client::{Lengths, Message};
 
-/// After so many deliveries a message is dead.
+/// The number of deliveries after which a message becomes a dead letter.
 const DELIVERIES_MAX: u32 = 5;
-/// How often the lengths of the queues are read while they are drained.
+/// How often the queue lengths are read while the queues drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long draining may take: every message may have to wait for the ends of some leases.
+/// How long draining may take. Any message may have to wait for several leases to expire.
 const DRAIN_MAX: Duration = Duration::from_secs(60);
-/// The most dead messages that one request can list.
+/// The maximum number of dead letters that one request can list.
 const LETTERS_MAX: &[u8] = b"1000";
 
-/// Options of `traffic work`.
+/// The options of `traffic work`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     target: TargetOptions,
-    /// How many queues, dealt out over the partitions.
+    /// The number of queues, which are spread across the partitions.
     #[arg(long, default_value_t = 6)]
     queues: u16,
-    /// How many push messages, each to one queue after the other.
+    /// The number of producers. Each pushes to the queues in turn.
     #[arg(long, default_value_t = 6)]
     producers: u32,
-    /// How many work at each queue.
+    /// The number of workers per queue.
     #[arg(long, default_value_t = 2)]
     workers: u32,
-    /// The pause of a producer after each message.
+    /// How long a producer pauses after each message, in milliseconds.
     #[arg(long, default_value_t = 60)]
     think_ms: u64,
-    /// The size of each message.
+    /// The size of each message in bytes.
     #[arg(long, default_value_t = 1_024)]
     value_bytes: usize,
-    /// The end when there is no SIGTERM.
+    /// Stop after this many seconds if no SIGTERM arrives.
     #[arg(long, default_value_t = 900)]
     seconds_max: u64,
 }
 
-/// Works until SIGTERM, drains the queues and checks the history.
+/// Runs producers and workers until SIGTERM, drains the queues and checks the history.
 ///
 /// # Errors
-/// When something is refused or never answered, or the history is not correct.
+/// Fails if a request is rejected or never answered, or if the history is incorrect.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let state = WorkState::new(options);
     let mut admin = RecordingClient::new(&state, 0);
-    // Every other queue is spread.
+
+    // Every second queue is spread across several shards.
     for (queue, shards) in state.queues.iter().zip([b"1", b"4"].into_iter().cycle()) {
-        let most = DELIVERIES_MAX.to_string();
-        let settings = [b"max-deliveries", most.as_bytes(), b"shards", shards];
+        let max_deliveries = DELIVERIES_MAX.to_string();
+        let settings = [b"max-deliveries", max_deliveries.as_bytes(), b"shards", shards];
         admin.call_until_answered(queue, &[&[&b"Q.CONFIG"[..]], &settings[..]].concat()).await?;
     }
+
     let stop = async {
         tokio::select! {
             _ = terminated.recv() => {}
@@ -91,8 +93,10 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let working = try_join_all(
         workers.map(|(n, queue)| worker::work(RecordingClient::new(&state, n), queue)),
     );
+
     let all = async { futures::try_join!(stop, pushing, working) };
     let ((), pushed, worked) = with_progress(&state.done, all).await?;
+
     let mut history = History { deliveries_max: DELIVERIES_MAX, ..History::default() };
     for log in pushed.into_iter().chain(worked) {
         history.records.extend(log.records);
@@ -105,7 +109,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all queues are empty, dead messages aside.
+/// Waits until all queues are empty, apart from dead letters.
 async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
     let state = admin.state;
     let deadline = tokio::time::Instant::now() + DRAIN_MAX;
@@ -125,7 +129,8 @@ async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The dead messages of all queues. Their number must be the one that `Q.LEN` counts.
+/// Returns the dead letters of all queues, and checks that their number matches the count from
+/// `Q.LEN`.
 async fn dead(admin: &mut RecordingClient<'_>) -> Result<Vec<DeadLetter>> {
     let state = admin.state;
     let mut letters = Vec::new();
@@ -134,12 +139,14 @@ async fn dead(admin: &mut RecordingClient<'_>) -> Result<Vec<DeadLetter>> {
         let lengths = Lengths::parse(&lengths).map_err(anyhow::Error::msg)?;
         let dead = admin.call_until_answered(queue, &[b"Q.DEAD", b"COUNT", LETTERS_MAX]).await?;
         let dead = Message::all(&dead).map_err(anyhow::Error::msg)?;
+
         let shown = dead.len();
         let counted = lengths.dead;
         ensure!(
             shown as u64 == counted,
             "{queue} counts {counted} dead messages and shows {shown}"
         );
+
         letters.extend(dead.iter().map(|message| DeadLetter {
             queue: queue.clone(),
             message: state.name_of(message),

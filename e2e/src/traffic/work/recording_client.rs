@@ -1,4 +1,4 @@
-//! A client of queues that records every request and its answer.
+//! A queue client that records every request and its reply.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -14,25 +14,25 @@ use crate::client::{Answer, Client, Message, Mode, Target, Topology, Value, keys
 use crate::traffic::Tagged;
 use crate::traffic::recorder::Clock;
 
-/// How long to wait after a request that was not answered as it should be.
+/// How long to wait after a failed request.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
-/// How long one request is retried. Queues recognize a retry for five minutes.
+/// How long to keep retrying a request. Queues recognize retries for five minutes.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// The stages of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Pushing,
-    /// Nothing new is pushed; the rest is processed.
+    /// No new messages are pushed, and the remaining ones are processed.
     Draining,
     Over,
 }
 
-/// What all producers and workers share.
+/// The state shared by all producers and workers.
 pub(super) struct WorkState {
     pub(super) queues: Vec<String>,
     pub(super) stage: Cell<Stage>,
-    /// Messages that were acknowledged.
+    /// The number of acknowledged messages.
     pub(super) done: AtomicU64,
     pub(super) think: Duration,
     clock: Clock,
@@ -42,12 +42,12 @@ pub(super) struct WorkState {
     value_bytes: usize,
 }
 
-/// The requests of one client, for the history.
+/// One client's requests, which become part of the history.
 #[derive(Default)]
 pub(super) struct RequestLog {
     pub(super) records: Vec<Record>,
-    /// Requests for messages without an answer: the queue, and the most messages that they may have
-    /// leased.
+    /// The take requests that got no reply, each with its queue and the maximum number of messages
+    /// that it may have leased.
     pub(super) unanswered_takes: Vec<(String, u64)>,
 }
 
@@ -74,28 +74,28 @@ impl WorkState {
         }
     }
 
-    /// The payload of the message with this name.
+    /// Returns the payload of the message with this name.
     pub(super) fn payload(&self, name: &str) -> Vec<u8> {
         Tagged::expand(name, self.value_bytes)
     }
 
-    /// The name of a message, or a description of an altered payload.
+    /// Returns a message's name, or a description of its payload if the payload was altered.
     pub(super) fn name_of(&self, message: &Message) -> String {
         Tagged::recognize(&message.payload, self.value_bytes)
     }
 }
 
 impl<'a> RecordingClient<'a> {
-    /// A client. Every other one sends requests to the node of the queue, the others to the
-    /// Service.
+    /// Creates a client. Even-numbered clients send requests directly to the queue's node, and
+    /// odd-numbered clients use the Service.
     pub(super) fn new(state: &'a WorkState, number: u32) -> Self {
         let target = if number.is_multiple_of(2) { &state.routed } else { &state.proxied };
         let client = Client::new(Arc::clone(target), Arc::clone(&state.topology));
         Self { state, log: RequestLog::default(), target, client }
     }
 
-    /// Sends a request once; returns the time at which it began, too. The queue is inserted after
-    /// the command.
+    /// Sends a request once, and returns its start time and the reply. The queue name is inserted
+    /// after the command.
     pub(super) async fn call(&mut self, queue: &str, parts: &[&[u8]]) -> (u64, Answer) {
         let (command, rest) = parts.split_first().expect("a request has a command");
         let parts = [&[*command, queue.as_bytes()], rest].concat();
@@ -103,10 +103,10 @@ impl<'a> RecordingClient<'a> {
         (from, self.client.attempt(queue.as_bytes(), &parts).await)
     }
 
-    /// Sends a request until there is an answer, and records nothing.
+    /// Retries a request until it gets a reply, without recording it.
     ///
     /// # Errors
-    /// When it is refused, or not answered in a minute.
+    /// Fails if the request is rejected or gets no reply within a minute.
     pub(super) async fn call_until_answered(
         &mut self,
         queue: &str,
@@ -115,11 +115,11 @@ impl<'a> RecordingClient<'a> {
         self.retry(queue, parts, |_, _, _| {}).await
     }
 
-    /// Sends a request until there is an answer. Every attempt that may have had an effect is
-    /// recorded.
+    /// Retries a request until it gets a reply, and records every attempt that may have taken
+    /// effect.
     ///
     /// # Errors
-    /// As [`RecordingClient::call_until_answered`].
+    /// See [`RecordingClient::call_until_answered`].
     pub(super) async fn record(
         &mut self,
         queue: &str,
@@ -143,8 +143,8 @@ impl<'a> RecordingClient<'a> {
         }
     }
 
-    /// Sends a request until there is an answer, and calls `attempted` for each attempt that may
-    /// have had an effect.
+    /// Retries a request until it gets a reply, and calls `attempted` for each attempt that may
+    /// have taken effect.
     async fn retry(
         &mut self,
         queue: &str,
@@ -167,6 +167,7 @@ impl<'a> RecordingClient<'a> {
                 Answer::NotDone(why) => why,
                 Answer::Refused(why) => bail!("{queue}: refused: {why}"),
             };
+
             if Instant::now() > deadline {
                 bail!("{queue}: not answered in {} s: {why}", RETRY_MAX.as_secs());
             }
@@ -174,18 +175,18 @@ impl<'a> RecordingClient<'a> {
         }
     }
 
-    /// The current time of the history.
+    /// Returns the current time on the history's clock.
     pub(super) fn now_us(&self) -> u64 {
         self.state.clock.now_us()
     }
 
-    /// Closes all connections, as when the process is killed.
+    /// Drops all connections, as if the process had been killed.
     pub(super) fn reconnect(&mut self) {
         self.client = Client::new(Arc::clone(self.target), Arc::clone(&self.state.topology));
     }
 }
 
-/// The number of an answer that is one, or a list of one.
+/// Extracts the number from a reply that is an integer or an array of one integer.
 fn number(answer: &Value) -> Option<u64> {
     match answer {
         Value::Int(number) => u64::try_from(*number).ok(),

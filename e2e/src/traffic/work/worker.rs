@@ -1,4 +1,4 @@
-//! Workers lease messages and acknowledge most of them.
+//! The workers, which lease messages and acknowledge most of them.
 
 use std::sync::atomic::Ordering;
 
@@ -9,29 +9,30 @@ use tokio::time::sleep;
 use super::recording_client::{PAUSE, RecordingClient, RequestLog, Stage};
 use crate::client::{Answer, Message};
 
-/// How many messages a worker takes at a time.
+/// The number of messages that a worker takes at a time.
 const COUNT: u64 = 3;
-/// The lease of each.
+/// The lease duration of each message.
 const LEASE_MS: u64 = 5_000;
-/// Leases may be measured so much shorter than asked for: queues count in milliseconds, and clocks
-/// are adjusted.
+/// The amount by which a measured lease may be shorter than requested, because queues count in
+/// milliseconds and clocks get adjusted.
 const CLOCK_ERROR_US: u64 = 20_000;
-/// How long it waits for one.
+/// How long a worker waits for a message.
 const WAIT_MS: u64 = 1_000;
-/// The delay of a message that is returned.
+/// The redelivery delay of a returned message.
 const DELAY_MS: u64 = 200;
 
-/// What a worker does with a delivery.
+/// The action that a worker takes on a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Disposition {
     Done,
     Returned,
-    /// The worker disconnects without an answer.
+    /// The worker disconnects without acknowledging or returning the message.
     Abandoned,
 }
 
 impl Disposition {
-    /// Of every fifty messages one always fails; others fail once.
+    /// Decides what to do with a delivery. Out of every 50 messages, one always fails and three
+    /// fail once.
     fn of(name: &str, delivery: u32) -> Self {
         let number: u32 = name.split('.').next_back().and_then(|n| n.parse().ok()).unwrap_or(0);
         match (number % 50, delivery) {
@@ -42,10 +43,10 @@ impl Disposition {
     }
 }
 
-/// Takes messages from a queue until nothing is left in any.
+/// Takes messages from a queue until all queues are empty.
 ///
 /// # Errors
-/// When something is refused, never answered, or no message.
+/// Fails if a request is rejected or never answered, or if a reply does not contain valid messages.
 pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result<RequestLog> {
     let [count, lease, wait] = [COUNT, LEASE_MS, WAIT_MS].map(|number| number.to_string());
     let take: [&[u8]; 7] = [
@@ -57,6 +58,7 @@ pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result
         b"WAIT",
         wait.as_bytes(),
     ];
+
     while client.state.stage.get() != Stage::Over {
         let (from, answer) = client.call(queue, &take).await;
         let taken = match answer {
@@ -74,6 +76,7 @@ pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result
             }
             Answer::Refused(why) => bail!("{queue}: refused: {why}"),
         };
+
         let to = client.now_us();
         client.log.records.extend(taken.iter().map(|message| Record {
             queue: queue.to_owned(),
@@ -85,9 +88,10 @@ pub(super) async fn work(mut client: RecordingClient<'_>, queue: &str) -> Result
                 lease: LEASE_MS * 1_000 - CLOCK_ERROR_US,
             },
         }));
+
         for message in &taken {
             if finish(&mut client, queue, message).await? == Disposition::Abandoned {
-                // Its other leases expire too.
+                // The worker's other leases are left to expire too.
                 client.reconnect();
                 break;
             }
@@ -105,6 +109,7 @@ async fn finish(
     let delivery = delivery(message);
     let disposition = Disposition::of(&name, delivery.number);
     let is_good = |answer: Option<u64>| answer.map(|accepted| accepted > 0);
+
     match disposition {
         Disposition::Done => {
             let acknowledge = |answer| Action::Acknowledge { delivery, accepted: is_good(answer) };

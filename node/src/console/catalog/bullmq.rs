@@ -1,6 +1,6 @@
-//! Counts the jobs of BullMQ's queues, which consist of ordinary keys with a common prefix.
+//! Counts the jobs in BullMQ queues, which consist of ordinary keys with a common prefix.
 //!
-//! A scan finds such a queue by its stream of events.
+//! A scan recognizes a BullMQ queue by its event stream.
 
 use bytes::Bytes;
 use flin_data::operation::{Kind, ListRead, Read, Reply, SortedRange, SortedSetRead};
@@ -9,13 +9,13 @@ use flin_dispatch::keyspace::reply::number;
 use crate::auth::Login;
 use crate::console::reader::{ReadResult, Reader};
 
-/// The most queues that are counted for one snapshot.
+/// The maximum number of queues that are counted for one snapshot.
 pub(super) const QUEUES_MAX: usize = 64;
 
-/// The keys that tell a queue from other keys with similar names.
+/// The keys that distinguish a BullMQ queue from unrelated keys with similar names.
 const MARKS: [(&str, Kind); 2] = [("meta", Kind::Hash), ("id", Kind::String)];
 
-/// The keys with jobs, each with its place among the ready, leased, delayed and dead ones.
+/// The keys that hold jobs, each with its index into the ready, leased, delayed and dead counts.
 const STATES: [(&str, Holder, usize); 7] = [
     ("wait", Holder::List, 0),
     ("paused", Holder::List, 0),
@@ -26,7 +26,7 @@ const STATES: [(&str, Holder, usize); 7] = [
     ("failed", Holder::SortedSet, 3),
 ];
 
-/// The type of a key with jobs.
+/// The type of a key that holds jobs.
 #[derive(Clone, Copy)]
 enum Holder {
     List,
@@ -51,7 +51,8 @@ impl Holder {
     }
 }
 
-/// The prefix of the queue, such as `bull:mails`, if the stream has the name of a queue's events.
+/// Returns the queue's prefix, such as `bull:mails`, if `stream` is named like a queue's event
+/// stream.
 pub(super) fn prefix_of(stream: &Bytes) -> Option<Bytes> {
     Some(stream.slice(..stream.strip_suffix(b":events")?.len()))
 }
@@ -60,7 +61,8 @@ fn key_of(prefix: &[u8], part: &str) -> Bytes {
     [prefix, b":", part.as_bytes()].concat().into()
 }
 
-/// The ready, leased, delayed and dead jobs; `None` if the prefix is not that of a queue.
+/// Returns the number of ready, leased, delayed and dead jobs, or `None` if `prefix` does not
+/// belong to a queue.
 pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[u64; 4]>> {
     for (part, kind) in MARKS {
         let key = key_of(prefix, part);
@@ -70,14 +72,14 @@ pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[
     }
 
     let mut counts = [0; 4];
-    for (part, holder, place) in STATES {
+    for (part, holder, index) in STATES {
         let key = key_of(prefix, part);
-        counts[place] += number(&reader.read(holder.count(key.clone())).await?)?;
+        counts[index] += number(&reader.read(holder.count(key.clone())).await?)?;
     }
     Ok(Some(counts))
 }
 
-/// Whether `login` may count every key that [`count`] does.
+/// Returns whether `login` may count every key that [`count`] reads.
 pub(super) fn may_count(login: &Login, prefix: &[u8]) -> bool {
     let request = |part, holder: Holder| [holder.command().into(), key_of(prefix, part)];
     STATES.into_iter().all(|(part, holder, _)| login.allows(&request(part, holder)))

@@ -1,8 +1,9 @@
-//! The queues, topics and streams of the cluster, for all viewers of a node.
+//! A catalog of the cluster's queues, topics and streams, shared by all viewers of a node.
 //!
-//! Keys have no index by type, so a [`scan`] walks over all of them. It runs only while there are
-//! viewers, and rests in proportion to what it has examined. Between two scans the counts of the
-//! busiest queues and the lags of groups are read again.
+//! Keys are not indexed by type, so a [`scan`] has to walk all keys. Scans run only while there are
+//! viewers, and each scan is followed by a pause proportional to the amount of data it examined.
+//! Between scans, the catalog refreshes the counts of the busiest queues and the lag of consumer
+//! groups.
 
 mod bullmq;
 mod scan;
@@ -27,13 +28,13 @@ use scan::Inventory;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a viewer waits for the first snapshot.
 const WAIT_TIME: Duration = Duration::from_secs(2);
-/// A snapshot is dropped after this long without demand, so that the next viewer does not take it
-/// for current.
+/// How long a snapshot is kept without demand. It is then dropped, so that the next viewer does not
+/// mistake it for current data.
 const AGE_MAX: Duration = Duration::from_secs(10);
-/// The most rows of a list over gRPC.
+/// The maximum number of rows in a list returned over gRPC.
 const BACKLOG_ROWS_MAX: u32 = 1_000;
 
-/// The last snapshot, and the demand for the next.
+/// The latest snapshot, and a signal that a new one is wanted.
 #[derive(Default)]
 pub(crate) struct Catalog {
     latest: watch::Sender<Arc<Snapshot>>,
@@ -41,14 +42,16 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// The last snapshot, or an empty one that says so. It causes a new one.
+    /// Requests a new snapshot and returns the latest one. If none is ready in time, returns an
+    /// empty snapshot that is marked as not ready.
     pub(super) async fn snapshot(&self) -> Arc<Snapshot> {
         self.demand.notify_one();
-        let _ = timeout(WAIT_TIME, self.latest.subscribe().wait_for(|it| it.is_ready)).await;
+        let _ =
+            timeout(WAIT_TIME, self.latest.subscribe().wait_for(|latest| latest.is_ready)).await;
         self.latest.borrow().clone()
     }
 
-    /// Takes snapshots while there is demand, for ever.
+    /// Takes snapshots whenever there is demand. Never returns.
     pub(super) async fn refresh(self: Arc<Self>, reader: Reader) {
         let mut inventory = Inventory::default();
         let mut scanned_at = Instant::now();
@@ -57,6 +60,7 @@ impl Catalog {
                 self.latest.send_replace(Arc::default());
                 self.demand.notified().await;
             }
+
             if scanned_at.elapsed() >= inventory.rest() {
                 inventory = Inventory::scan(&reader).await;
                 scanned_at = Instant::now();
@@ -64,13 +68,14 @@ impl Catalog {
                 inventory.resume(&reader).await;
                 inventory.recount(&reader).await;
             }
+
             self.latest.send_replace(Arc::new(Snapshot::take(&reader, &inventory).await));
             sleep(REFRESH_INTERVAL).await;
         }
     }
 }
 
-/// `flin.admin.v1.Catalog`.
+/// Implements the `flin.admin.v1.Catalog` service.
 #[tonic::async_trait]
 impl CatalogRpc for Catalog {
     async fn get_backlog(

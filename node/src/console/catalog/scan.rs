@@ -1,4 +1,4 @@
-//! Finds the keys of queues, streams and topics in all partitions.
+//! Scans all partitions for the keys of queues, streams and topics.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,43 +13,43 @@ use tokio::time::sleep;
 
 use crate::console::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 
-/// About the most keys that are kept, and the most bytes of them. Each partition has an equal
-/// share.
+/// The approximate limits on the number of keys that are kept and on their total size. Each
+/// partition gets an equal share.
 const KEYS_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
-/// The pause between two pages of a partition, in which its node applies writes.
+/// The pause between two pages of a partition, which lets the partition's node apply writes.
 const PAGE_PAUSE: Duration = Duration::from_millis(2);
-/// The rest after a scan: for each key that was examined, for each that was found, and for each
-/// page. It is about a hundred times what they cost.
+/// The pause after a scan, per key examined, per key found and per page. Each value is roughly 100
+/// times the cost of that work.
 const REST_PER_KEY: Duration = Duration::from_micros(100);
 const REST_PER_FIND: Duration = Duration::from_millis(1);
 const REST_PER_PAGE: Duration = Duration::from_millis(10);
-/// How many queues are counted again between two scans.
+/// The maximum number of queues that are recounted between scans.
 const RECOUNTED_MAX: usize = 100;
 
-/// What a scan has found.
+/// The results of a scan.
 #[derive(Default)]
 pub(super) struct Inventory {
-    /// By stored key. Shards are keys of their own.
+    /// The keys that were found, in stored form. Each shard is a separate key.
     pub(super) keys: BTreeMap<Bytes, Found>,
-    /// Whether there are more than it keeps.
+    /// Whether more keys exist than the inventory keeps.
     pub(super) is_truncated: bool,
     pub(super) gaps: Gaps,
     examined: u64,
     pages: u32,
-    /// The partitions that were not read to their end.
+    /// The partitions that have not been scanned to the end.
     unfinished: Vec<PartitionScan>,
 }
 
-/// How far the scan of a partition has come.
+/// The progress of one partition's scan.
 struct PartitionScan {
     partition: PartitionId,
-    /// Where the next page begins.
+    /// The key at which the next page starts.
     from: Bytes,
-    /// What is left of the partition's share of keys, and of their bytes.
+    /// The remainder of the partition's budget, in keys and in bytes.
     keys_left: usize,
     bytes_left: usize,
-    /// What is not in the inventory of all partitions yet.
+    /// The results that have not been merged into the overall inventory yet.
     found: Inventory,
 }
 
@@ -63,7 +63,9 @@ pub(super) struct Found {
 impl Inventory {
     pub(super) async fn scan(reader: &Reader) -> Inventory {
         let mut all = Inventory::default();
-        if let Some(partitions) = all.gaps.note(reader.keyspace()).map(|it| it.partitions) {
+        if let Some(partitions) =
+            all.gaps.note(reader.keyspace()).map(|keyspace| keyspace.partitions)
+        {
             let begin = |partition| PartitionScan::new(PartitionId(partition), partitions);
             all.unfinished = (0..partitions).map(begin).collect();
             all.resume(reader).await;
@@ -71,8 +73,8 @@ impl Inventory {
         all
     }
 
-    /// Continues where partitions have failed. A scan of many keys outlasts their leaders, and the
-    /// next one may be hours away.
+    /// Resumes the partitions whose scan failed. A long scan is likely to see leadership changes,
+    /// and the next full scan may be hours away.
     pub(super) async fn resume(&mut self, reader: &Reader) {
         self.read_unfinished(|partition, from| {
             reader.scan(partition, Read::Database(DatabaseRead::Catalog { from }))
@@ -89,6 +91,7 @@ impl Inventory {
             let result = scan.run(read_page).await;
             (scan, result)
         });
+
         for (mut scan, result) in few_at_a_time(scans.collect()).await {
             let part = mem::take(&mut scan.found);
             self.keys.extend(part.keys);
@@ -100,20 +103,21 @@ impl Inventory {
         }
     }
 
-    /// How long to wait until the next scan.
+    /// Returns how long to wait before the next scan.
     pub(super) fn rest(&self) -> Duration {
         REST_PER_KEY.mul_f64(self.examined as f64)
             + REST_PER_FIND.mul_f64(self.keys.len() as f64)
             + REST_PER_PAGE * self.pages
     }
 
-    /// Reads the lengths of the queues with the most messages again. What cannot be read keeps its
-    /// counts.
+    /// Refreshes the lengths of the queues with the most messages. A queue that cannot be read
+    /// keeps its previous counts.
     pub(super) async fn recount(&mut self, reader: &Reader) {
         let mut queues: Vec<_> =
-            self.keys.iter_mut().filter(|(_, it)| it.kind == Kind::Queue).collect();
+            self.keys.iter_mut().filter(|(_, found)| found.kind == Kind::Queue).collect();
         queues.sort_by_key(|(_, found)| Reverse(found.counts.iter().sum::<u64>()));
         queues.truncate(RECOUNTED_MAX);
+
         let reads = queues.iter().map(|(key, _)| {
             reader.read(Read::Queue { key: (*key).clone(), read: QueueRead::Lengths })
         });
@@ -134,7 +138,7 @@ impl PartitionScan {
         PartitionScan { partition, from, keys_left, bytes_left, found }
     }
 
-    /// Reads pages until the partition or its share ends.
+    /// Reads pages until it reaches the end of the partition or exhausts the partition's budget.
     async fn run<F: Future<Output = ReadResult>>(
         &mut self,
         read_page: impl Fn(PartitionId, Bytes) -> F,
@@ -151,6 +155,7 @@ impl PartitionScan {
                 self.bytes_left = self.bytes_left.saturating_sub(key.len());
                 part.keys.insert(key, found);
             }
+
             let Reply::Bytes(next) = next else { return Ok(()) };
             if self.keys_left == 0 || self.bytes_left == 0 {
                 part.is_truncated = true;
@@ -171,7 +176,7 @@ impl Found {
         for (count, given) in counts.iter_mut().zip(given.into_array()?) {
             *count = given.parse()?;
         }
-        // A copy, because the key shares the memory of its whole page.
+        // Copy the key, because it would otherwise keep its whole page in memory.
         Ok((Bytes::copy_from_slice(&key), Found { kind, counts }))
     }
 }
@@ -182,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// A page with one queue, whose name is where the page begins.
+    /// Returns a page that contains one queue, named after the page's start key.
     fn page(from: Bytes, next: Option<&'static str>) -> Reply {
         let row =
             vec![Reply::Bytes(from), Reply::Type(Some(Kind::Queue)), Reply::Array(Vec::new())];

@@ -1,4 +1,5 @@
-//! The catalog at one moment: queues and topics with the sums of their shards.
+//! A point-in-time snapshot of the catalog, with each queue's and topic's counts summed over its
+//! shards.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,20 +16,19 @@ use crate::console::groups::{self, Group};
 use crate::console::reader::{Gaps, Reader};
 use crate::console::text::text;
 
-/// The most shards whose lags are read for one snapshot.
+/// The maximum number of shards whose lag is read for one snapshot.
 const LAG_READS_MAX: u32 = 256;
 
-/// What viewers get to see.
+/// The catalog data that is shown to viewers.
 pub(in crate::console) struct Snapshot {
-    /// Those of Flin and of BullMQ. Those with the most dead messages first, then those with the
-    /// most ready ones.
+    /// The Flin and BullMQ queues, in descending order of dead letters and then of ready messages.
     queues: Vec<Row>,
-    /// Topics and streams, by name.
+    /// The topics and streams, ordered by name.
     topics: Vec<Row>,
-    /// Why something may be missing, in sentences.
+    /// Messages that explain why data may be missing.
     pub(in crate::console) gaps: Vec<String>,
     pub(in crate::console) time_ms: u64,
-    /// False for the empty one that stands in during the first scan.
+    /// False for the empty placeholder snapshot that is used during the first scan.
     pub(super) is_ready: bool,
 }
 
@@ -37,12 +37,13 @@ pub(in crate::console) struct Row {
     key: Bytes,
     pub(in crate::console) database: u8,
     pub(in crate::console) name: Bytes,
-    /// A queue of BullMQ has the kind of its events, a stream.
+    /// The key type. A BullMQ queue has the type of its event stream.
     pub(in crate::console) kind: Kind,
     pub(in crate::console) shards: u32,
-    /// Ready, leased, delayed and dead messages; or entries, bytes and the groups of a stream.
+    /// For a queue, the number of ready, leased and delayed messages and of dead letters. For a
+    /// stream, the number of entries, bytes and consumer groups.
     pub(in crate::console) counts: [u64; 4],
-    /// `None` if they were not read.
+    /// The consumer groups, or `None` if they were not read.
     groups: Option<Vec<Group>>,
 }
 
@@ -59,9 +60,11 @@ impl Snapshot {
             fold_shards(&inventory.keys).partition(|row| row.kind == Kind::Queue);
         let mut gaps = inventory.gaps.clone();
         let mut reads = 0;
+
         let (of_bullmq, has_all_of_bullmq) = bullmq_queues(reader, &topics, &mut gaps).await;
         queues.extend(of_bullmq);
         queues.sort_by_key(|row| Reverse((row.counts[3], row.counts[0])));
+
         for row in &mut topics {
             let is_topic = row.kind == Kind::Topic;
             if !is_topic && row.counts[2] == 0 {
@@ -74,6 +77,7 @@ impl Snapshot {
             }
             reads += row.shards + 1;
         }
+
         let mut gaps = gaps.sentences();
         if inventory.is_truncated || !has_all_of_bullmq {
             gaps.push(
@@ -88,7 +92,7 @@ impl Snapshot {
         Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), is_ready: true }
     }
 
-    /// The queues that `login` may count.
+    /// Returns the queues whose counts `login` may see.
     pub(in crate::console) fn queues(&self, login: &Login) -> impl Iterator<Item = &Row> {
         self.queues.iter().filter(|row| match row.kind {
             Kind::Queue => row.allows(login, "q.len"),
@@ -96,12 +100,12 @@ impl Snapshot {
         })
     }
 
-    /// The topics and streams that `login` may count.
+    /// Returns the topics and streams whose counts `login` may see.
     pub(in crate::console) fn topics(&self, login: &Login) -> impl Iterator<Item = &Row> {
         self.topics.iter().filter(|row| row.allows(login, "t.info"))
     }
 
-    /// The `count` queues and groups that need attention most.
+    /// Returns the `count` queues and the `count` consumer groups that most need attention.
     pub(in crate::console) fn backlog(&self, login: &Login, count: usize) -> Backlog {
         let queues = self.queues(login).take(count).map(Row::queue_backlog).collect();
         let rows = self.topics(login);
@@ -120,7 +124,7 @@ impl Row {
         Row { key, database, name, kind, shards: 0, counts: [0; 4], groups: None }
     }
 
-    /// Whether `login` may select its database and run `command` on it.
+    /// Returns whether `login` may select this row's database and run `command` on its key.
     fn allows(&self, login: &Login, command: &'static str) -> bool {
         self.may_select(login) && login.allows(&[command.into(), self.name.clone()])
     }
@@ -137,7 +141,8 @@ impl Row {
         QueueBacklog { database, name, ready, leased, delayed, dead, bullmq }
     }
 
-    /// `None` if the groups were not read, or `login` may not see them.
+    /// Returns the backlog of each consumer group. Returns `None` if the groups were not read or
+    /// `login` may not see them.
     pub(in crate::console) fn group_backlogs(&self, login: &Login) -> Option<Vec<GroupBacklog>> {
         let needed = groups::needed_request(&self.name, self.kind == Kind::Topic);
         let backlog = |group: &Group| GroupBacklog {
@@ -152,7 +157,8 @@ impl Row {
     }
 }
 
-/// The queues of BullMQ whose events are among `streams`, and whether it has looked at all of them.
+/// Returns the BullMQ queues whose event streams are among `streams`, and whether all candidates
+/// were examined.
 async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Vec<Row>, bool) {
     let streams = streams.iter().filter(|row| row.kind == Kind::Stream);
     let prefixes: Vec<_> = streams.filter_map(|row| bullmq::prefix_of(&row.key)).collect();
@@ -165,18 +171,18 @@ async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Ve
     (queues, prefixes.len() <= bullmq::QUEUES_MAX)
 }
 
-/// Adds the counts of shards to those of their queue or topic. The first shard of a queue is the
-/// queue itself.
+/// Adds each shard's counts to the totals of its queue or topic. A queue's first shard is the
+/// queue's own key.
 fn fold_shards(keys: &BTreeMap<Bytes, Found>) -> impl Iterator<Item = Row> {
     let mut rows = BTreeMap::new();
     for (key, found) in keys {
-        let whole = split_shard(key).and_then(|(whole, shard)| {
-            let kind = keys.get(&whole)?.kind;
+        let parent = split_shard(key).and_then(|(parent, shard)| {
+            let kind = keys.get(&parent)?.kind;
             let is_shard = (kind, found.kind) == (Kind::Topic, Kind::Stream)
                 || ((kind, found.kind) == (Kind::Queue, Kind::Queue) && shard > 0);
-            is_shard.then_some((whole, kind))
+            is_shard.then_some((parent, kind))
         });
-        let (key, kind) = whole.unwrap_or_else(|| (key.clone(), found.kind));
+        let (key, kind) = parent.unwrap_or_else(|| (key.clone(), found.kind));
         let row = rows.entry(key.clone()).or_insert_with(|| Row::new(key, kind));
         row.shards += u32::from(found.kind != Kind::Topic);
         row.counts.iter_mut().zip(found.counts).for_each(|(sum, count)| *sum += count);

@@ -1,5 +1,5 @@
-//! Several writes in one call: batches and deletions, which are atomic in each partition, and
-//! transactions.
+//! Calls that contain several writes: batches and deletions, which are atomic within each
+//! partition, and transactions.
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
@@ -15,7 +15,7 @@ use tonic::Status;
 use super::{WRITES_MAX, convert};
 use crate::grpc::caller::Caller;
 
-/// Checks that `caller` may do all of `writes`.
+/// Checks that `caller` may perform all of `writes`.
 pub(super) fn authorize(mut caller: Caller, writes: &[WireWrite]) -> Result<(), Status> {
     writes.iter().filter_map(|write| write.write.as_ref()).try_for_each(|write| match write {
         Body::Set(set) => caller.check("set", &set.key),
@@ -31,7 +31,7 @@ fn limit(what: &str, count: usize) -> Result<(), Status> {
     Err(Status::invalid_argument(format!("{count} {what} in one call, at most {WRITES_MAX}")))
 }
 
-/// How many writes one of the wire is.
+/// Returns the number of operations that a write from the request counts as.
 fn weight(write: &WireWrite) -> usize {
     match &write.write {
         Some(Body::Delete(delete)) => delete.keys.len().max(1),
@@ -39,13 +39,16 @@ fn weight(write: &WireWrite) -> usize {
     }
 }
 
-/// The operations of `writes`, in their order. Nothing is proposed if one exceeds a limit.
+/// Converts `writes` to operations, in order. Fails if any write exceeds a limit, so that nothing
+/// is proposed.
 pub(super) fn operations(writes: &[WireWrite]) -> Result<Vec<Write>, Status> {
     limit("writes", writes.iter().map(weight).sum())?;
 
     let mut operations = Vec::with_capacity(writes.len());
     for (index, write) in writes.iter().enumerate() {
-        let named = |it: Status| Status::new(it.code(), format!("write {index}: {}", it.message()));
+        let named = |status: Status| {
+            Status::new(status.code(), format!("write {index}: {}", status.message()))
+        };
         match write.write.clone() {
             Some(Body::Set(set)) => {
                 operations.push(convert::set(set).and_then(checked).map_err(named)?)
@@ -64,7 +67,7 @@ pub(super) fn operations(writes: &[WireWrite]) -> Result<Vec<Write>, Status> {
     Ok(operations)
 }
 
-/// One operation for each key, because the keys may be of any partitions.
+/// Returns one delete operation per key, because the keys may belong to different partitions.
 pub(super) fn deletions(keys: Vec<Bytes>) -> Result<Vec<Write>, Status> {
     limit("keys", keys.len())?;
     keys.into_iter().map(|key| checked(Write::Delete { keys: vec![key] })).collect()
@@ -74,7 +77,7 @@ fn checked(write: Write) -> Result<Write, Status> {
     write.check().map(|()| write).map_err(convert::refusal)
 }
 
-/// The reads of `conditions`, each with the reply that it must have.
+/// Converts `conditions` to reads, each paired with the reply that it must return.
 pub(super) fn conditions(conditions: Vec<Condition>) -> Result<Vec<(Read, Reply)>, Status> {
     limit("conditions", conditions.len())?;
     let condition = |Condition { key, expected }| {
@@ -84,7 +87,7 @@ pub(super) fn conditions(conditions: Vec<Condition>) -> Result<Vec<(Read, Reply)
     conditions.into_iter().map(condition).collect()
 }
 
-/// The result of each of `writes`, from the `replies` to their [`operations`].
+/// Returns the result of each of `writes`, given the `replies` to their [`operations`].
 pub(super) fn results(
     writes: &[WireWrite],
     replies: Vec<Reply>,
@@ -97,7 +100,7 @@ pub(super) fn results(
                 Outcome::Delete(DeleteResponse { deleted })
             }
             body => match (body, replies.next().ok_or_else(unexpected)?) {
-                (_, Reply::Refused(why)) => Outcome::Refused(why.to_string()),
+                (_, Reply::Refused(refusal)) => Outcome::Refused(refusal.to_string()),
                 (Some(Body::Set(_)), reply) => {
                     Outcome::Set(SetResponse { applied: convert::applied(&reply)? })
                 }
@@ -111,7 +114,7 @@ pub(super) fn results(
     writes.iter().map(result).collect()
 }
 
-/// How many keys some deletions have removed.
+/// Returns the total number of keys that the deletions removed.
 pub(super) fn deleted(replies: impl IntoIterator<Item = Reply>) -> Result<u64, Status> {
     replies.into_iter().map(|reply| Ok(number(&reply)?)).sum()
 }

@@ -1,4 +1,4 @@
-//! Between the messages of `keys.proto` and the operations of a partition.
+//! Converts between the messages in `keys.proto` and partition operations.
 
 use flin_data::UnexpectedReply;
 use flin_data::operation::{Condition, Expiry, Reply, Write};
@@ -8,7 +8,7 @@ use flin_proto::keys::set_request::Condition as WireCondition;
 use flin_proto::keys::{Consistency, GetResponse, SetRequest};
 use tonic::Status;
 
-/// The replicas that may execute reads with the `consistency` that a request asks for.
+/// Returns the route to the replicas that may serve reads with the requested `consistency`.
 pub(super) fn route(consistency: i32) -> Result<Route, Status> {
     match Consistency::try_from(consistency) {
         Ok(Consistency::BoundedStaleness) => Ok(Route::NEAREST),
@@ -17,7 +17,7 @@ pub(super) fn route(consistency: i32) -> Result<Route, Status> {
     }
 }
 
-/// The write that sets a key.
+/// Converts a set request into a write.
 pub(super) fn set(request: SetRequest) -> Result<Write, Status> {
     let SetRequest { key, value, ttl_ms, condition } = request;
     let condition = match WireCondition::try_from(condition) {
@@ -28,20 +28,22 @@ pub(super) fn set(request: SetRequest) -> Result<Write, Status> {
             return Err(Status::invalid_argument(format!("condition {condition} is not known")));
         }
     };
+
     let expiry = match ttl_ms {
         None => Expiry::None,
         Some(ms) => match i64::try_from(ms) {
             Ok(ms) if ms > 0 => Expiry::In(ms),
             _ => {
-                let words = format!("ttl_ms is {ms}, it must be from 1 to {}", i64::MAX);
-                return Err(Status::invalid_argument(words));
+                let message = format!("ttl_ms is {ms}, it must be from 1 to {}", i64::MAX);
+                return Err(Status::invalid_argument(message));
             }
         },
     };
+
     Ok(Write::Set { key, value, expiry, condition, return_old: false })
 }
 
-/// What a read of a value with its life found.
+/// Converts the reply to a read of a value and its TTL.
 pub(super) fn found(reply: Reply) -> Result<GetResponse, Status> {
     if reply == Reply::Nil {
         return Ok(GetResponse::default());
@@ -55,7 +57,7 @@ pub(super) fn found(reply: Reply) -> Result<GetResponse, Status> {
     }
 }
 
-/// Whether a conditional write took effect.
+/// Returns whether a conditional write took effect.
 pub(super) fn applied(reply: &Reply) -> Result<bool, Status> {
     match reply {
         Reply::Ok => Ok(true),
@@ -64,19 +66,19 @@ pub(super) fn applied(reply: &Reply) -> Result<bool, Status> {
     }
 }
 
-/// A number of any sign.
+/// Converts a reply to a signed integer.
 pub(super) fn integer(reply: &Reply) -> Result<i64, Status> {
     reply.to_integer().map_err(status)
 }
 
-/// A reply that the operation cannot have.
+/// Returns the status for a reply that the operation should never produce.
 pub(in crate::grpc) fn unexpected(reply: &Reply) -> Status {
     status(reply.unexpected())
 }
 
 fn status(error: UnexpectedReply) -> Status {
     match error {
-        UnexpectedReply::Refused(why) => refusal(why),
+        UnexpectedReply::Refused(reason) => refusal(reason),
         UnexpectedReply::Form(_) => Status::internal(error.to_string()),
     }
 }

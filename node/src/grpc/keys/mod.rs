@@ -1,4 +1,4 @@
-//! Keys over gRPC: every call becomes typed operations in a part.
+//! The gRPC service for keys. Every call is translated into typed operations in a request batch.
 
 mod batch;
 pub(super) mod convert;
@@ -24,20 +24,21 @@ use super::caller::{Caller, authorized};
 use super::memory_limit::{reservation_of, reserve, respond};
 use crate::answer::Answer;
 
-/// The most writes of a batch, the keys of its deletions counted one by one, and the most keys of a
-/// deletion.
+/// The maximum number of writes in a batch, where each deleted key counts as one write. It also
+/// limits the number of keys in a delete call.
 const WRITES_MAX: usize = 10_000;
 
-/// Scans that a node answers at a time; each holds a page of several partitions in memory.
+/// The maximum number of concurrent scans on a node. Each scan holds a page from several partitions
+/// in memory.
 const SCANS_MAX: usize = 8;
 
-/// `flin.v1.Keys`.
+/// The `flin.v1.Keys` service.
 pub(super) struct KeysService {
     services: Arc<Services>,
     scans: Semaphore,
 }
 
-/// The keyspace, once clients are served.
+/// Returns the keyspace, or fails if the node is not serving clients yet.
 pub(super) fn keyspace(services: &Arc<Services>) -> Result<Keyspace<'_>, Status> {
     services.router().topology().serving.clone().map_err(Status::unavailable)?;
     Ok(Keyspace { database: Some(Database::DEFAULT), ..Keyspace::new(services) })
@@ -57,7 +58,7 @@ impl KeysService {
 impl Keys for KeysService {
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let reservation = reservation_of(&request);
-        let GetRequest { key, consistency } = authorized(request, "get", |it| &it.key)?;
+        let GetRequest { key, consistency } = authorized(request, "get", |body| &body.key)?;
         let route = convert::route(consistency)?;
         let keyspace = Keyspace { route, ..keyspace(&self.services)? };
         let reply = keyspace.read(Read::GetWithTtl { key }).await?;
@@ -65,7 +66,7 @@ impl Keys for KeysService {
     }
 
     async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
-        let request = authorized(request, "set", |it| &it.key)?;
+        let request = authorized(request, "set", |body| &body.key)?;
         let reply = self.write(convert::set(request)?).await?;
         Ok(Response::new(SetResponse { applied: convert::applied(&reply)? }))
     }
@@ -79,7 +80,7 @@ impl Keys for KeysService {
     }
 
     async fn increment(&self, request: Request<IncrementRequest>) -> Answer<IncrementResponse> {
-        let IncrementRequest { key, by } = authorized(request, "incrby", |it| &it.key)?;
+        let IncrementRequest { key, by } = authorized(request, "incrby", |body| &body.key)?;
         let reply = self.write(Write::Increment { key, by }).await?;
         Ok(Response::new(IncrementResponse { value: convert::integer(&reply)? }))
     }
@@ -93,6 +94,7 @@ impl Keys for KeysService {
         let CompareAndSetRequest { key, expected, value } = request.into_inner();
         caller.check("get", &key)?;
         caller.check(if value.is_some() { "set" } else { "del" }, &key)?;
+
         let write = Write::CompareAndSet { key, expected, value };
         let (applied, current) = match self.write(write).await? {
             Reply::Ok => (true, None),
@@ -118,7 +120,11 @@ impl Keys for KeysService {
         request: Request<TransactionRequest>,
     ) -> Answer<TransactionResponse> {
         let mut caller = Caller::of(&request)?;
-        request.get_ref().conditions.iter().try_for_each(|it| caller.check("get", &it.key))?;
+        request
+            .get_ref()
+            .conditions
+            .iter()
+            .try_for_each(|condition| caller.check("get", &condition.key))?;
         batch::authorize(caller, &request.get_ref().writes)?;
 
         let TransactionRequest { conditions, writes } = request.into_inner();
@@ -137,7 +143,7 @@ impl Keys for KeysService {
         caller.check_request(&["scan".into()])?;
         let range = scan::Range::of(request.into_inner())?;
         let keyspace = keyspace(&self.services)?;
-        let _place = self.scans.try_acquire().map_err(|_| {
+        let _permit = self.scans.try_acquire().map_err(|_| {
             Status::resource_exhausted(format!("{SCANS_MAX} scans are under way here, try later"))
         })?;
         let page = scan::readable_page(&keyspace, range, &caller.0).await?;

@@ -1,10 +1,10 @@
-//! Pages of pairs in the order of keys, over all partitions.
+//! Scans key-value pairs in key order across all partitions, one page at a time.
 //!
-//! Keys lie in partitions by hash, so a page needs the first pairs of every one of them. They are
-//! asked a few at a time, and only the smallest pairs so far are kept: whatever lies beyond the
-//! last of them (the *horizon*) need not be asked for any more. Memory is bounded by what is kept
-//! and what the few partitions under way can answer, and the later partitions are hardly read
-//! beyond what is returned.
+//! Keys are hashed to partitions, so a page needs the first pairs from every partition. The
+//! partitions are queried a few at a time, and only the smallest pairs seen so far are kept.
+//! Anything past the last kept pair (the *horizon*) no longer needs to be requested. Memory use is
+//! therefore bounded by the kept pairs plus the replies from the few in-flight partitions, and
+//! later partitions read little more than is returned.
 
 use std::collections::BTreeMap;
 
@@ -21,17 +21,17 @@ use tonic::Status;
 use super::convert;
 use crate::auth::Login;
 
-/// Pairs of a page when nobody says.
+/// The default number of pairs per page.
 const LIMIT_DEFAULT: u32 = 1_000;
-/// The most pairs of a page.
+/// The maximum number of pairs per page.
 const LIMIT_MAX: u32 = 10_000;
-/// A page ends once its keys and values exceed this; it holds at least one pair. A client's default
-/// limit for a message is 4 MiB.
+/// The size limit for a page's keys and values. A page always holds at least one pair. Clients
+/// limit messages to 4 MiB by default.
 const PAGE_BYTES_MAX: usize = 3 << 20;
-/// Partitions asked at a time.
+/// The number of partitions that are queried concurrently.
 const PARTITIONS_AT_ONCE: usize = 4;
 
-/// What to scan.
+/// The parameters of a scan.
 #[derive(Debug)]
 pub(super) struct Range {
     from: Bytes,
@@ -58,9 +58,9 @@ impl Range {
     }
 }
 
-/// The first page of the pairs in `range` that `login` may `GET`. Neither its length nor the
-/// position of the next page depends on other keys: a caller who varies the range could work out
-/// their names from that.
+/// Returns the first page of the pairs in `range` that `login` may `GET`. Neither the page's length
+/// nor the next page's position depends on other keys, because a caller could otherwise infer their
+/// names by varying the range.
 pub(super) async fn readable_page(
     keyspace: &Keyspace<'_>,
     mut range: Range,
@@ -69,8 +69,9 @@ pub(super) async fn readable_page(
     if login.user().reads_all_under(b"") {
         return page(keyspace, &range).await;
     }
+
     let mut readable = Page::new(range.limit as usize);
-    // The pair after the last one is the position of the next page.
+    // Read one extra pair, whose key becomes the position of the next page.
     range.limit = LIMIT_MAX.min(range.limit + 1);
     loop {
         let ScanResponse { pairs, next } = page(keyspace, &range).await?;
@@ -78,6 +79,7 @@ pub(super) async fn readable_page(
             pairs.into_iter().filter(|pair| login.allows(&["get".into(), pair.key.clone()]));
         let pairs = pairs.map(|Pair { key, value }| (key, value)).collect();
         readable.merge(PairPage { pairs, next: None });
+
         let ahead = next.as_deref().and_then(|next| login.user().next_visible(next));
         let Some(ahead) = ahead.filter(|_| readable.horizon.is_none()) else {
             return Ok(readable.into_response());
@@ -86,12 +88,13 @@ pub(super) async fn readable_page(
     }
 }
 
-/// The first page of `range`.
+/// Returns the first page of `range`.
 async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, Status> {
     let mut page = Page::new(range.limit as usize);
     if range.to.as_ref().is_some_and(|to| *to <= range.from) {
         return Ok(page.into_response());
     }
+
     let keyspace = &Keyspace { route: range.route, ..*keyspace };
     let all: Vec<PartitionId> = (0..keyspace.partitions).map(PartitionId).collect();
     for few in all.chunks(PARTITIONS_AT_ONCE) {
@@ -107,16 +110,17 @@ async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, St
             }
         }
     }
+
     Ok(page.into_response())
 }
 
-/// The smallest pairs found so far: every pair of the range below the horizon is in it, as far as
-/// the partitions merged go.
+/// The smallest pairs found so far. For the partitions merged so far, the page contains every pair
+/// in the range that is below the horizon.
 struct Page {
     limit: usize,
     pairs: BTreeMap<Bytes, Bytes>,
     bytes: usize,
-    /// The first key that may be missing.
+    /// The first key that may be missing from the page.
     horizon: Option<Bytes>,
 }
 
@@ -129,6 +133,7 @@ impl Page {
         if let Some(next) = found.next {
             self.lower(next);
         }
+
         for (key, value) in found.pairs {
             if self.horizon.as_ref().is_some_and(|horizon| key >= *horizon) {
                 break;
@@ -144,7 +149,7 @@ impl Page {
         }
     }
 
-    /// Brings the horizon down to `key` unless it is lower, and drops what is beyond it.
+    /// Lowers the horizon to `key`, unless it is already lower, and drops the pairs beyond it.
     fn lower(&mut self, key: Bytes) {
         if self.horizon.as_ref().is_some_and(|horizon| *horizon <= key) {
             return;

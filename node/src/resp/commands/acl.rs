@@ -1,4 +1,4 @@
-//! ACL: users and their rights.
+//! The ACL command, which manages users and their permissions.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use crate::auth::{
 
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4_096;
-/// How many entries `ACL LOG` returns by default.
+/// The default number of entries that `ACL LOG` returns.
 const LOG_ENTRIES: usize = 10;
 
-/// Answers a subcommand that changes no user; `arguments` follow its name.
+/// Executes a subcommand that does not modify users. `arguments` excludes the subcommand name.
 pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<Value, Value> {
     let auth = &*login.auth;
     Ok(match (name, arguments) {
@@ -29,9 +29,13 @@ pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<V
         ("dryrun", [user, request @ ..]) => dry_run(auth, user, request)?,
         ("genpass", []) => generate_password(PASSWORD_BITS)?,
         ("genpass", [bits]) => generate_password(integer(bits)?)?,
-        ("getuser", [name]) => auth.account(name).map_or(Value::Null, |it| describe(&it.user)),
+        ("getuser", [name]) => {
+            auth.account(name).map_or(Value::Null, |account| describe(&account.user))
+        }
         ("list", _) => strings(
-            auth.list().iter().map(|it| format!("user {} {}", it.name, it.user.rules().join(" "))),
+            auth.list()
+                .iter()
+                .map(|account| format!("user {} {}", account.name, account.user.rules().join(" "))),
         ),
         ("load", _) => {
             constant("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
@@ -49,7 +53,7 @@ pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<V
     })
 }
 
-/// `ACL SETUSER` or `ACL DELUSER`; `arguments` begin with the name of the subcommand.
+/// Executes `ACL SETUSER` or `ACL DELUSER`. `arguments` starts with the subcommand name.
 pub(super) fn edit(
     login: Login,
     mode: Mode,
@@ -68,6 +72,7 @@ pub(super) fn edit(
         }
         _ => return Err(SYNTAX),
     };
+
     Ok(Box::pin(async move {
         let mut changed = 0;
         for name in &names {
@@ -100,11 +105,12 @@ fn dry_run(auth: &Auth, user: &[u8], request: &[Bytes]) -> Result<Value, Value> 
     let not_found = |what, name| Value::error(format!("ERR {what} '{}' not found", shown(name)));
     let account = auth.account(user).ok_or_else(|| not_found("User", user))?;
     let info = CommandInfo::of(request)
-        .filter(|it| it.command.subcommands.is_empty() || request.len() == 1);
+        .filter(|info| info.command.subcommands.is_empty() || request.len() == 1);
     let info = info.ok_or_else(|| not_found("Command", &request[0]))?;
     if !info.command.accepts(request.len()) {
         return Err(errors::wrong_arity(info.command, info.container));
     }
+
     Ok(match account.user.check(request) {
         Ok(()) => Value::OK,
         Err(denial) => Value::bulk(Denied { user: account.name.clone(), denial }.to_string()),
@@ -133,8 +139,9 @@ fn describe(user: &User) -> Value {
         ]
         .map(|(name, rules)| (name, Value::bulk(rules.join(" "))))
     };
+
     let (root, selectors) = user.selectors();
-    let selectors = selectors.iter().map(|it| Value::map(rights(it))).collect();
+    let selectors = selectors.iter().map(|selector| Value::map(rights(selector))).collect();
     let mut fields = vec![
         ("flags", Value::Set(user.flags().into_iter().map(Value::text).collect())),
         ("passwords", strings(user.passwords().iter().map(ToString::to_string))),
@@ -147,7 +154,7 @@ fn describe(user: &User) -> Value {
 fn log(login: &Login, count: usize) -> Value {
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let entries = login.auth.refusals.latest(login.user(), count);
-    Value::Array(entries.into_iter().map(|it| log_entry(it, now_ms)).collect())
+    Value::Array(entries.into_iter().map(|entry| log_entry(entry, now_ms)).collect())
 }
 
 fn log_entry(entry: LoggedRefusal, now_ms: i64) -> Value {

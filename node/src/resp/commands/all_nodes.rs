@@ -1,4 +1,4 @@
-//! Commands that every node executes for its own clients, and how their replies become one.
+//! Commands that every node executes for its own clients, and the merging of the nodes' replies.
 
 use std::sync::Arc;
 
@@ -12,23 +12,23 @@ use flin_storage::ids::NodeId;
 use super::{LaterReply, client};
 use crate::resp::Port;
 
-/// The subcommands of CLIENT among them.
+/// The CLIENT subcommands that run on all nodes.
 pub(super) const OF_CLIENT: [&str; 5] = ["kill", "list", "pause", "unblock", "unpause"];
 
-/// A line of CLIENT LIST that parsers accept and that matches no client. The name of a node
-/// follows.
+/// The CLIENT LIST placeholder line for a node that did not reply. Parsers accept it, and it
+/// matches no client. The node's name is appended.
 const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 \
     sub=0 psub=0 ssub=0 multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
 
-/// Lets `port` execute the requests of other nodes while it is open.
+/// Lets `port` execute requests from other nodes for as long as it is open.
 pub(in crate::resp) fn serve_peers(port: &Arc<Port>) {
     let weak = Arc::downgrade(port);
     let handler = move |request: &PortRequest| execute(&*weak.upgrade()?, request).ok();
     port.options.broker.port_handler.get_or_init(|| Box::new(handler));
 }
 
-/// The reply to the connection `client_id`. `rest` is the subcommand with the right number of
-/// arguments.
+/// Returns the merged reply for the connection `client_id`. `rest` contains the subcommand and its
+/// arguments, whose count has already been checked.
 pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterReply {
     let subcommand = String::from_utf8_lossy(&rest[0]).to_ascii_lowercase();
     let request = PortRequest { subcommand, arguments: rest[1..].to_vec(), client_id };
@@ -37,6 +37,7 @@ pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterRep
             Ok(own) => (vec![own], Vec::new()),
             Err(error) => return error,
         };
+
         // Cluster clients send CLIENT to every node themselves.
         let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
         if !is_local && !has_found_its_client(&request, &replies) {
@@ -47,6 +48,7 @@ pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterRep
                 }
             }
         }
+
         merge(&request, replies, &missing)
     })
 }
@@ -80,12 +82,12 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
     Ok(reply)
 }
 
-/// Whether the request is about a single connection, and a node has acted on it; or all connections
-/// to list are found.
+/// Returns whether no further nodes need to be asked: either the request targets a single
+/// connection and a node has acted on it, or all connections to be listed have been found.
 fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
     let is_unique =
         |name: &Bytes| name.eq_ignore_ascii_case(b"id") || name.eq_ignore_ascii_case(b"addr");
-    let is_about_one = match (request.subcommand.as_str(), &request.arguments[..]) {
+    let targets_one_client = match (request.subcommand.as_str(), &request.arguments[..]) {
         ("list", [by, ids @ ..]) if is_unique(by) => {
             return replies.iter().flat_map(|reply| reply.text.lines()).count() == ids.len();
         }
@@ -93,7 +95,7 @@ fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
         ("kill", filter) => filter.iter().step_by(2).any(is_unique),
         _ => false,
     };
-    is_about_one && replies.iter().any(|reply| reply.number > 0)
+    targets_one_client && replies.iter().any(|reply| reply.number > 0)
 }
 
 fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> Value {

@@ -1,4 +1,4 @@
-//! CLIENT: this connection and the others of its port.
+//! The CLIENT command, which acts on this connection and the other connections on its port.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::resp::clients::{Blocking, ConnectionInfo};
 use crate::resp::pause::Pause;
 use crate::resp::session::{ReplyMode, Session, label};
 
-/// Answers `CLIENT name arguments`; the number of arguments is right.
+/// Executes `CLIENT name arguments`. The argument count has already been checked.
 pub(super) fn answer(
     port: &Port,
     session: &mut Session,
@@ -56,7 +56,7 @@ fn set_info(info: &ConnectionInfo, name: &Bytes, value: String) -> Result<(), Va
     Ok(())
 }
 
-/// `[TYPE type | ID client-id ...]`
+/// Executes `CLIENT LIST [TYPE type | ID client-id ...]`.
 pub(super) fn list(port: &Port, filter: &[Bytes]) -> Result<String, Value> {
     let mut chosen = port.connections.cards();
     match filter {
@@ -72,9 +72,11 @@ pub(super) fn list(port: &Port, filter: &[Bytes]) -> Result<String, Value> {
     Ok(chosen.iter().map(|info| info.line() + "\n").collect())
 }
 
-/// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | SKIPME yes|no ...`
+/// Executes `CLIENT KILL` with the filters `ID client-id | ADDR ip:port | LADDR ip:port | TYPE
+/// type | USER username | SKIPME yes|no ...`.
 pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Value> {
     let (pairs, []) = filter.as_chunks::<2>() else { return Err(SYNTAX) };
+
     let mut skip_me = true;
     let mut chosen: Vec<Arc<ConnectionInfo>> = port.connections.cards();
     for [name, value] in pairs {
@@ -99,6 +101,7 @@ pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Va
             _ => return Err(SYNTAX),
         }
     }
+
     chosen.retain(|info| !skip_me || info.id != own_id);
     for info in &chosen {
         info.close.cancel();
@@ -106,7 +109,7 @@ pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Va
     Ok(chosen.len() as u64)
 }
 
-/// `timeout-ms [WRITE|ALL]`
+/// Executes `CLIENT PAUSE timeout-ms [WRITE|ALL]`.
 pub(super) fn pause(pause: &Pause, ms: &Bytes, mode: &[Bytes]) -> Result<(), Value> {
     let only_writes = match mode {
         [] => false,
@@ -151,6 +154,7 @@ pub(super) fn unblock(port: &Port, id: &Bytes, reason: &[Bytes]) -> Result<bool,
         _ => return Err(errors::constant("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = integer(id)?.cast_unsigned();
+
     let end_wait = |blocking: &mut Blocking| {
         let is_waiting = *blocking == Blocking::Waiting;
         if is_waiting {

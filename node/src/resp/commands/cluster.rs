@@ -1,13 +1,13 @@
-//! CLUSTER: the topology in the words of Redis Cluster.
+//! The CLUSTER command, which describes the topology in Redis Cluster's terms.
 //!
-//! Every address is a member's port 6384, whichever port was asked. A partition without a known
-//! leader is shown with its preferred one, because clients treat a missing slot as a broken
-//! cluster.
+//! All reported addresses use port 6384, regardless of which port received the request. A partition
+//! without a known leader is reported with its preferred leader, because clients treat a missing
+//! slot as a broken cluster.
 //!
-//! On port 6380 SLOTS and SHARDS show replicas only after READONLY: `flin-client` asks there, and
-//! expects leaders alone. On port 6384 they always do, because clients of Redis Cluster ask before
-//! they send READONLY. NODES shows none, since a line calls a node either a master or a replica,
-//! and here every node is both.
+//! On port 6380, SLOTS and SHARDS only include replicas after READONLY, because `flin-client`
+//! queries that port and expects only leaders. On port 6384 they always include replicas, because
+//! Redis Cluster clients query the topology before they send READONLY. NODES never lists replicas,
+//! because each line marks a node as either a master or a replica, and every Flin node is both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,8 @@ use flin_storage::ids::{NodeId, PartitionId};
 use super::server;
 use crate::resp::session::Session;
 
-/// Answers `CLUSTER name`; `arguments` begin with the subcommand's name, their number is right.
+/// Executes `CLUSTER name`. `arguments` starts with the subcommand name, and the argument count has
+/// already been checked.
 pub(super) fn answer(
     topology: &Topology,
     mode: Mode,
@@ -40,6 +41,7 @@ pub(super) fn answer(
         "getkeysinslot" => return errors::constant("ERR keys are not listed by slot; use SCAN"),
         _ => {}
     }
+
     let Some(cluster) = &topology.cluster else { return errors::LOADING };
     let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed {
         true => leaders_first(ranges(topology, cluster, true)),
@@ -54,17 +56,18 @@ pub(super) fn answer(
     }
 }
 
-/// Consecutive slots and the node that leads them.
+/// A range of consecutive slots and the node that leads them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Range {
     first: u16,
     last: u16,
     node: NodeId,
-    /// The other nodes that have them, in ascending order, if they are to be shown.
+    /// The other nodes that hold these slots, in ascending order. Empty if replicas are not
+    /// reported.
     replicas: Vec<NodeId>,
 }
 
-/// All slots in ascending order, as few ranges as possible.
+/// Returns all slots in ascending order, merged into as few ranges as possible.
 fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> Vec<Range> {
     let mut ranges: Vec<Range> = Vec::new();
     for partition in (0..cluster.partitions).map(PartitionId) {
@@ -74,6 +77,7 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
         let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
         let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
         let replicas: Vec<NodeId> = others.collect::<BTreeSet<_>>().into_iter().collect();
+
         let slots = slots_of(partition, cluster.partitions);
         match ranges.last_mut() {
             Some(range)
@@ -88,9 +92,10 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
     ranges
 }
 
-/// The same slots, but every leader is named for one of them by itself before anybody is named as a
-/// replica. Clients take a node for what it is called first (redis-py), and one that took a leader
-/// for a mere replica would leave it out when it counts or scans all keys.
+/// Rearranges the ranges so that every leader first appears alone, for a single slot, before any
+/// node appears as a replica. Some clients (redis-py) assign a node the role in which it first
+/// appears. A client that mistook a leader for a replica would skip it when counting or scanning
+/// all keys.
 fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
     let mut alone = Vec::new();
     let mut rest = Vec::new();
@@ -105,6 +110,7 @@ fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
             rest.push(range);
         }
     }
+
     alone.extend(rest);
     alone
 }
@@ -127,6 +133,7 @@ fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
             Value::Map(Vec::new()),
         ]))
     };
+
     let entry = |range: Range| {
         let mut entry = vec![Value::Integer(range.first.into()), Value::Integer(range.last.into())];
         entry.push(node(&range.node)?);
@@ -136,14 +143,16 @@ fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
     Value::Array(ranges.into_iter().filter_map(entry).collect())
 }
 
-/// A shard is what the same node leads and the same others have.
+/// Builds the CLUSTER SHARDS reply. A shard consists of the slots that have the same leader and the
+/// same replicas.
 fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
-    // Leaders that are named by themselves come first here too.
+    // The key sorts by replicas first, so leaders that appear alone come first here too.
     let mut shards: BTreeMap<(Vec<NodeId>, NodeId), Vec<Value>> = BTreeMap::new();
     for range in ranges {
         let ends = [range.first, range.last].map(|slot| Value::Integer(slot.into()));
         shards.entry((range.replicas, range.node)).or_default().extend(ends);
     }
+
     let shard = |((replicas, leader), slots): ((Vec<NodeId>, NodeId), Vec<Value>)| {
         let mut nodes = vec![shard_node(leader, cluster.members.get(&leader)?, "master")];
         let known = replicas.iter().filter_map(|node| Some((*node, cluster.members.get(node)?)));
@@ -167,7 +176,8 @@ fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
     Value::map(fields)
 }
 
-/// One line for each node: `id host:port@peer-port flags master ping pong epoch link slots...`
+/// Builds the CLUSTER NODES reply, with one line per node: `id host:port@peer-port flags master
+/// ping pong epoch link slots...`
 fn nodes(topology: &Topology, cluster: &ClusterState) -> Value {
     let by_node = ranges_by_node(topology, cluster);
     let mut lines = String::new();
@@ -193,6 +203,7 @@ fn info(topology: &Topology, cluster: &ClusterState) -> Value {
         .sum();
     let all = u32::from(SLOTS);
     let state = if topology.serving.is_ok() && covered == all { "ok" } else { "fail" };
+
     let fields = [
         ("cluster_enabled", "1".to_owned()),
         ("cluster_state", state.to_owned()),
@@ -208,12 +219,12 @@ fn info(topology: &Topology, cluster: &ClusterState) -> Value {
     Value::Verbatim(server::lines(fields).into())
 }
 
-/// A node's id as Redis Cluster writes one: 40 hexadecimal digits.
+/// Formats a node id like Redis Cluster does, as 40 hexadecimal digits.
 fn id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 
-/// Host and port of `host:port`; the brackets around an IPv6 address are not part of it.
+/// Splits `host:port` into the host and port, removing the brackets around an IPv6 address.
 fn split_address(address: &str) -> (String, i64) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);

@@ -1,4 +1,4 @@
-//! CONFIG: the settings of the node, also under the names that they have in Redis.
+//! The CONFIG command, which exposes the node's settings under both their Flin and Redis names.
 
 use bytes::Bytes;
 use flin_commands::{Mode, errors};
@@ -10,9 +10,9 @@ use crate::pubsub::event_filter;
 use crate::resp::diagnostics::slow_log;
 use crate::resp::{KEEPALIVE_IDLE, RespOptions};
 
-/// Checks `CONFIG name arguments`, for any subcommand but GET. Only `notify-keyspace-events` can
-/// change: its new value is returned, if there is one. Any other setting must have the given value
-/// already.
+/// Validates `CONFIG name arguments` for any subcommand except GET. Only `notify-keyspace-events`
+/// can be changed, and its new value is returned if the request sets it. Any other setting must
+/// already have the given value.
 pub(super) fn check_change<'a>(
     options: &RespOptions,
     name: &str,
@@ -34,7 +34,7 @@ pub(super) fn check_change<'a>(
     let mut event_letters = None;
     for pair in pairs {
         let [name, value] =
-            pair.each_ref().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
+            pair.each_ref().map(|argument| String::from_utf8_lossy(argument).to_ascii_lowercase());
         let reason = match settings.iter().find(|(known, _)| *known == name) {
             _ if name == event_filter::NAME => {
                 event_letters = Some(&pair[1]);
@@ -50,10 +50,11 @@ pub(super) fn check_change<'a>(
 }
 
 fn settings(options: &RespOptions) -> Vec<(String, String)> {
-    // With more than one, StackExchange.Redis stays a plain client although CLUSTER NODES replies.
+    // If there is more than one database, StackExchange.Redis does not switch to cluster mode, even
+    // though CLUSTER NODES succeeds.
     let databases = if options.mode == Mode::Proxy { Database::COUNT } else { 1 };
     let slow_ms = options.stats.slow_log.threshold_ms();
-    let of_port = [
+    let port_settings = [
         ("databases", databases.to_string()),
         (event_filter::NAME, options.broker.event_setting.get().to_string()),
         ("latency-monitor-threshold", slow_ms.to_string()),
@@ -62,10 +63,10 @@ fn settings(options: &RespOptions) -> Vec<(String, String)> {
         ("tcp-keepalive", KEEPALIVE_IDLE.as_secs().to_string()),
         ("timeout", "0".to_owned()),
     ];
-    [&options.settings[..], &of_port.map(|(name, value)| (name.into(), value))].concat()
+    [&options.settings[..], &port_settings.map(|(name, value)| (name.into(), value))].concat()
 }
 
-/// `CONFIG GET pattern ...`
+/// Executes `CONFIG GET pattern ...`.
 pub(super) fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
     let wanted =
         |name: &str| patterns.iter().any(|p| matches(&p.to_ascii_lowercase(), name.as_bytes()));
@@ -73,7 +74,7 @@ pub(super) fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
     Value::Map(pairs.map(|(name, value)| (Value::bulk(name), Value::bulk(value))).collect())
 }
 
-/// Whether `value`, which may have a unit of Redis, is the `current` one.
+/// Returns whether `value`, which may have a Redis unit suffix, equals `current`.
 fn is_same(current: &str, value: &str) -> bool {
     const UNITS: [(&str, u64); 7] = [
         ("b", 1),

@@ -1,4 +1,4 @@
-//! SLOWLOG, LATENCY and FLIN.HOTKEYS.
+//! The SLOWLOG, LATENCY and FLIN.HOTKEYS commands.
 
 use bytes::Bytes;
 use flin_acl::User;
@@ -11,10 +11,10 @@ use crate::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
 use crate::resp::diagnostics::slow_log::{Entry, History, SlowLog};
 use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
-/// How many entries are returned unless the request says otherwise.
+/// The default number of entries to return.
 const COUNT_DEFAULT: usize = 10;
 
-/// `SLOWLOG name arguments`
+/// Executes `SLOWLOG name arguments`.
 pub(super) fn slow_log(log: &SlowLog, user: &User, name: &str, arguments: &[Bytes]) -> Value {
     let mut entries = log.entries();
     let count = match (name, arguments) {
@@ -44,12 +44,13 @@ fn slow_entry(user: &User, (id, entry): (u64, Entry)) -> Value {
     ])
 }
 
-/// `LATENCY name arguments`
+/// Executes `LATENCY name arguments`.
 pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
     const EVENT: &str = "command";
     if name == "histogram" {
         return histograms(options, arguments);
     }
+
     let log = &options.stats.slow_log;
     let mut history = log.history();
     let is_named = arguments.is_empty() || arguments.iter().any(|event| event == EVENT);
@@ -62,7 +63,11 @@ pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) ->
             Value::Verbatim(format!("The last slow request {times}. See SLOWLOG GET.\n").into())
         }
         ("history", Some(_)) => Value::Array(
-            history.samples.iter().map(|it| Value::Array(it.map(unsigned).into())).collect(),
+            history
+                .samples
+                .iter()
+                .map(|sample| Value::Array(sample.map(unsigned).into()))
+                .collect(),
         ),
         ("latest", Some([second, ms])) => {
             let numbers = [second, ms, history.longest_ms].map(unsigned);
@@ -77,7 +82,7 @@ pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) ->
     }
 }
 
-/// `LATENCY HISTOGRAM [command ...]`
+/// Executes `LATENCY HISTOGRAM [command ...]`.
 fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
     let is_wanted = |counts: &CommandCounts| {
         let is_named = |name: &Bytes| name.eq_ignore_ascii_case(counts.name.as_bytes());
@@ -87,8 +92,7 @@ fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
     Value::Map(commands.map(|counts| (Value::text(counts.name), histogram(&counts))).collect())
 }
 
-/// The calls that took at most each bound; as in Redis, buckets without calls of their own are left
-/// out.
+/// Returns the cumulative number of calls up to each bound. As in Redis, empty buckets are omitted.
 fn histogram(counts: &CommandCounts) -> Value {
     let mut buckets = Vec::new();
     let mut calls = 0;
@@ -100,7 +104,7 @@ fn histogram(counts: &CommandCounts) -> Value {
     Value::map([("calls", unsigned(counts.calls)), ("histogram_usec", Value::Map(buckets))])
 }
 
-/// `FLIN.HOTKEYS [count]`
+/// Executes `FLIN.HOTKEYS [count]`.
 pub(super) fn hot_keys(
     options: &RespOptions,
     user: &User,
@@ -111,6 +115,7 @@ pub(super) fn hot_keys(
         [count] => named_natural("count", "keys", count)? as usize,
         _ => return Err(SYNTAX),
     };
+
     let keys = options.stats.hot_keys.hottest(options.clock.monotonic_ms());
     let visible = keys.into_iter().filter(|((_, key), _)| sees_recorded_key(user, key));
     let rows = visible.take(count).map(|((database, key), requests)| {

@@ -1,4 +1,5 @@
-//! Commands that need no partition: on the connection, the node and the topology.
+//! Dispatches the commands that need no partition, because they act on the connection, the node or
+//! the topology.
 
 use std::sync::Arc;
 
@@ -15,21 +16,21 @@ use crate::auth::Login;
 use crate::resp::Port;
 use crate::resp::session::Session;
 
-/// Who replies to a command, and when.
+/// Where and when a command's reply is produced.
 pub(in crate::resp) enum Reply {
-    /// This node, at once.
+    /// This node replies immediately.
     Now(Value),
-    /// This node, once it has asked others.
+    /// This node replies after querying other nodes.
     Later(LaterReply),
-    /// The leaders of the partitions that the command is about.
+    /// The leaders of the command's partitions produce the reply.
     FromLeaders,
 }
 
-/// Executes a command if it needs no partition. The number of arguments has been checked for the
-/// command, not for its subcommands.
+/// Executes a command if it needs no partition. The argument count has been checked for the
+/// command, but not for its subcommands.
 ///
 /// # Errors
-/// The reply to an invalid request, or to `HELP`.
+/// Returns the reply to an invalid request or to `HELP`.
 pub(in crate::resp) fn reply(
     port: &Arc<Port>,
     session: &mut Session,
@@ -118,8 +119,8 @@ pub(in crate::resp) fn reply(
     }))
 }
 
-/// The reply to a command that a running transaction leaves to the node. It has no effects, so it
-/// can be repeated.
+/// Returns the reply to a command that a running transaction delegates to the node. These commands
+/// have no side effects, so they are safe to retry.
 pub(in crate::resp) fn reply_in_transaction(
     port: &Arc<Port>,
     login: &Login,
@@ -141,8 +142,8 @@ fn login(session: &Session) -> Result<&Login, Value> {
     session.login.as_ref().ok_or(errors::NOAUTH)
 }
 
-/// The name of the subcommand that begins `rest`, if it has the right number of arguments; else,
-/// and for `HELP`, the answer.
+/// Returns the name of the subcommand at the start of `rest`. If the subcommand is unknown, has the
+/// wrong number of arguments or is `HELP`, returns the reply as an error instead.
 fn subcommand(container: &'static Command, rest: &[Bytes]) -> Result<&'static str, Value> {
     let Some(command) = container.subcommand(&rest[0]) else {
         return Err(errors::unknown_subcommand(container, &rest[0]));

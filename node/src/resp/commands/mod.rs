@@ -1,5 +1,5 @@
-//! Commands on the connection, the node, the topology and the users. Those on keys are in
-//! [`flin_commands::redis`].
+//! Commands that act on the connection, the node, the topology or the users. Commands on keys are
+//! in [`flin_commands::redis`].
 
 mod acl;
 pub(super) mod all_nodes;
@@ -16,5 +16,5 @@ mod tracking;
 use flin_resp::Value;
 use futures::future::BoxFuture;
 
-/// A reply that needs other nodes. Nothing happens until it is polled.
+/// A reply that requires other nodes. No work is done until the future is polled.
 pub(super) type LaterReply = BoxFuture<'static, Value>;

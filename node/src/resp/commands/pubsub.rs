@@ -1,4 +1,4 @@
-//! PUBSUB, and the setting for keyspace events. Both concern the brokers of all nodes.
+//! The PUBSUB command and the keyspace events setting. Both involve the brokers of all nodes.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const INVALID_FILTER: Value = errors::constant(
      class character. Use 'Ag$lshzxeKEtmdn'.",
 );
 
-/// `PUBSUB`
+/// Executes `PUBSUB`.
 pub(super) fn query(
     options: &RespOptions,
     login: Login,
@@ -59,20 +59,23 @@ async fn run_query(query: SubscriptionQuery, broker: &Broker, mode: Mode, login:
     let request = BrokerRequest { query: Some(query.clone()), ..BrokerRequest::default() };
     let response = match mode {
         Mode::Proxy => broker.broadcast(request).await,
-        // Cluster clients ask every node and add up the replies.
+        // Cluster clients query every node and add up the replies themselves.
         Mode::Redirect => broker.execute(&request),
     };
+
     if query.kind() == SubscriptionKind::Pattern {
         return Value::Integer(response.names.len() as i64);
     }
+
     let is_visible = |channel: &Bytes| {
         let user = login.user();
-        user.sees_channel(channel) && key_in_channel(channel).is_none_or(|it| user.sees_key(it))
+        user.sees_channel(channel) && key_in_channel(channel).is_none_or(|key| user.sees_key(key))
     };
     if query.pattern.is_some() {
         let names = response.names.into_iter().filter(is_visible);
         return Value::Array(names.map(Value::Bulk).collect());
     }
+
     let pair = |(name, count): (Bytes, u64)| {
         let count = if is_visible(&name) { count } else { 0 };
         [Value::Bulk(name), Value::Integer(count.cast_signed())]
@@ -80,7 +83,7 @@ async fn run_query(query: SubscriptionQuery, broker: &Broker, mode: Mode, login:
     Value::Array(query.names.into_iter().zip(response.counts).flat_map(pair).collect())
 }
 
-/// `CONFIG SET notify-keyspace-events letters`
+/// Executes `CONFIG SET notify-keyspace-events letters`.
 pub(super) fn set_event_filter(
     port: &Port,
     topology: Arc<Topology>,
@@ -89,6 +92,7 @@ pub(super) fn set_event_filter(
 ) -> Result<LaterReply, Value> {
     let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
     topology.cluster.as_ref().ok_or(errors::LOADING)?;
+
     let services = port.services.clone();
     let broker = port.options.broker.clone();
     Ok(Box::pin(async move {

@@ -1,4 +1,4 @@
-//! INFO and its kin: what the node tells about itself.
+//! INFO and the related commands that report on the node itself.
 
 use std::fmt::Display;
 
@@ -15,8 +15,8 @@ use crate::resp::session::REDIS_VERSION;
 use crate::resp::stats::{CommandCounts, percentile_us};
 use crate::resp::{Port, RespOptions};
 
-/// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write
-/// that was acknowledged.
+/// Executes `WAIT replicas timeout` or `WAITAOF local replicas timeout`. There is nothing to wait
+/// for, because a majority has already synced every acknowledged write.
 pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     let followers = topology.cluster.as_ref().and_then(|cluster| {
         cluster.data_groups().map(|group| cluster.replicas_of(group).len() / 2).min()
@@ -30,19 +30,21 @@ pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     }
 }
 
-/// `ROLE`
+/// Executes `ROLE`.
 pub(super) fn role() -> Value {
     Value::Array(vec![Value::text("master"), Value::Integer(0), Value::Array(Vec::new())])
 }
 
-/// `LASTSAVE`
+/// Executes `LASTSAVE`.
 pub(super) fn last_save(options: &RespOptions) -> Value {
     Value::Integer((options.clock.now().0 / 1_000).cast_signed())
 }
 
-/// `BGSAVE [SCHEDULE]`. Libraries look for the first three words.
+/// Executes `BGSAVE [SCHEDULE]`. Client libraries check the first three words of the reply.
 pub(super) fn background_save(arguments: &[Bytes]) -> Value {
-    if arguments.len() > 1 || arguments.iter().any(|it| !it.eq_ignore_ascii_case(b"schedule")) {
+    if arguments.len() > 1
+        || arguments.iter().any(|argument| !argument.eq_ignore_ascii_case(b"schedule"))
+    {
         return errors::SYNTAX;
     }
     Value::Simple(
@@ -51,19 +53,21 @@ pub(super) fn background_save(arguments: &[Bytes]) -> Value {
     )
 }
 
-/// Whether INFO with the arguments `sections` has the section `name`.
+/// Returns whether INFO with the arguments `sections` includes the section `name`.
 pub(in crate::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
-    let is_named = |name: &str| sections.iter().any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let is_named =
+        |name: &str| sections.iter().any(|section| section.eq_ignore_ascii_case(name.as_bytes()));
     (sections.is_empty() && !matches!(name, "Commandstats" | "Latencystats"))
         || [name, "all", "default", "everything"].into_iter().any(is_named)
 }
 
-/// `INFO [section ...]`, without `Keyspace`.
+/// Executes `INFO [section ...]`, except for the `Keyspace` section.
 pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Value {
     let options = &port.options;
     let called = || options.stats.commands().filter(|counts| counts.calls > 0);
     let cluster_enabled = u8::from(options.mode == Mode::Redirect);
     let error_stat = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
+
     let all: [(&str, &dyn Fn() -> String); 12] = [
         ("Server", &|| lines(server(port, topology))),
         ("Clients", &|| lines(clients(port))),
@@ -78,6 +82,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Commandstats", &|| lines(called().map(command_stat))),
         ("Latencystats", &|| lines(called().map(latency_stat))),
     ];
+
     let wanted = all.into_iter().filter(|(name, _)| is_wanted(name, sections));
     let texts: Vec<_> = wanted.map(|(name, lines)| format!("# {name}\r\n{}", lines())).collect();
     Value::Verbatim(texts.join("\r\n").into())
@@ -130,8 +135,8 @@ fn clients(port: &Port) -> Fields {
     ]
 }
 
-/// In a cache, `used_memory` is the live data of the cluster, of which `maxmemory` is the limit.
-/// Otherwise it is the resident memory of the process.
+/// Returns the `Memory` section. In a cache, `used_memory` is the size of the cluster's live data,
+/// which `maxmemory` limits. Otherwise it is the resident memory of the process.
 fn memory(port: &Port) -> Fields {
     let options = &port.options;
     let [resident, peak] = ["VmRSS:", "VmHWM:"].map(|name| process_bytes(name).unwrap_or(0));
@@ -141,9 +146,11 @@ fn memory(port: &Port) -> Fields {
         found.map_or(default, |(_, value)| value).to_owned()
     };
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
+
     let limit = setting("maxmemory", "0");
     let used = if limit == "0" { resident } else { port.services.router().data_bytes() };
     let peak = peak.max(used);
+
     vec![
         ("used_memory", used.to_string()),
         ("used_memory_human", human(used)),
@@ -153,7 +160,8 @@ fn memory(port: &Port) -> Fields {
         ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
         ("total_system_memory", total.to_string()),
         ("total_system_memory_human", human(total)),
-        // The allocator wastes next to nothing, and data on disk say nothing about it.
+        // The allocator wastes almost no memory, and the size of the data on disk says nothing
+        // about fragmentation.
         ("mem_fragmentation_ratio", "1.00".into()),
         ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
         ("maxmemory", limit),
@@ -161,7 +169,8 @@ fn memory(port: &Port) -> Fields {
     ]
 }
 
-/// Every acknowledged write is on disk, and a node that cannot write its log stops.
+/// Returns the `Persistence` section. The statuses are constant because every acknowledged write is
+/// on disk, and a node that cannot write its log stops.
 fn persistence(options: &RespOptions, topology: &Topology) -> Fields {
     vec![
         ("loading", if topology.serving.is_ok() { "0" } else { "1" }.into()),
@@ -183,12 +192,12 @@ fn replication(options: &RespOptions) -> Fields {
     ]
 }
 
-/// The processor time of the process; `None` without `/proc`.
+/// Returns the CPU time of the process, or `None` if `/proc` is unavailable.
 fn cpu() -> Option<Fields> {
-    /// `USER_HZ` of Linux.
+    /// Linux's `USER_HZ`.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program, in brackets, may have spaces.
+    // Skip past the parenthesized process name, which may contain spaces.
     let mut ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut seconds =
         || Some(format!("{:.6}", ticks.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND));
@@ -203,6 +212,7 @@ fn stats(port: &Port) -> Fields {
     let lookups = port.services.lookups();
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
     let [channels, patterns, shard_channels] = port.options.broker.subscriptions().name_counts();
+
     vec![
         ("total_connections_received", stats.connections_accepted.get().to_string()),
         ("rejected_connections", stats.connections_refused.get().to_string()),
@@ -230,6 +240,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
         options.broker.unresponsive_nodes().into_iter().map(|node| name_of(topology, node));
     let led = topology.leaders.iter().filter(|leader| **leader == Some(topology.node)).count();
     let leaderless = topology.leaders.iter().filter(|leader| leader.is_none()).count();
+
     let mut fields = vec![
         ("node_id", topology.node.to_string()),
         ("serving", if topology.serving.is_ok() { "yes" } else { "no" }.into()),
@@ -248,7 +259,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
     fields
 }
 
-/// The lines `name:value` of INFO and CLUSTER INFO.
+/// Formats the `name:value` lines of INFO and CLUSTER INFO.
 pub(super) fn lines(fields: impl IntoIterator<Item = (impl Display, String)>) -> String {
     fields
         .into_iter()

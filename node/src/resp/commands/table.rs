@@ -1,4 +1,4 @@
-//! COMMAND: the table of commands, as clients that route by it expect to read it.
+//! The COMMAND command, which returns the command table in the format that clients use for routing.
 
 use bytes::Bytes;
 use flin_acl::{CommandInfo, KeyUse, categories_of};
@@ -7,15 +7,17 @@ use flin_commands::{Argument, ArgumentKind, Command, Flag, Keys};
 use flin_data::read::matches;
 use flin_resp::Value;
 
-/// Answers `COMMAND` by itself.
+/// Executes `COMMAND` without a subcommand.
 pub(super) fn all() -> Value {
     Value::Array(Command::all().iter().map(|command| entry(command, None)).collect())
 }
 
-/// Answers `COMMAND name`; `arguments` begin with the subcommand's name, their number is right.
+/// Executes `COMMAND name`. `arguments` starts with the subcommand name, and the argument count has
+/// already been checked.
 pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
     let named = &arguments[1..];
-    let entry_of = |name: &Bytes| Command::find(name).map_or(Value::Null, |it| entry(it, None));
+    let entry_of =
+        |name: &Bytes| Command::find(name).map_or(Value::Null, |command| entry(command, None));
     match name {
         "count" => Value::Integer(i64::try_from(Command::all().len()).unwrap_or(i64::MAX)),
         "info" if named.is_empty() => all(),
@@ -55,6 +57,7 @@ fn keys_of(request: &[Bytes], describe: fn(Value, KeyUse) -> Value) -> Value {
     if !info.command.accepts(request.len()) {
         return errors::constant("ERR Invalid number of arguments specified for command");
     }
+
     let keys: Vec<Value> = flin_acl::keys_of(info, request)
         .map(|(position, usage)| describe(Value::Bulk(request[position].clone()), usage))
         .collect();
@@ -85,9 +88,11 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
         fields.push(("arguments", argument_docs(&arguments, command)));
     }
     if !command.subcommands.is_empty() {
-        let named = |below| (full_name(below, Some(command)), doc(below, Some(command)));
+        let named =
+            |subcommand| (full_name(subcommand, Some(command)), doc(subcommand, Some(command)));
         fields.push(("subcommands", Value::Map(command.subcommands.iter().map(named).collect())));
     }
+
     debug_assert!(container.is_none() || command.subcommands.is_empty());
     Value::map(fields)
 }
@@ -96,9 +101,9 @@ fn argument_docs(arguments: &[Argument], command: &Command) -> Value {
     Value::Array(arguments.iter().map(|argument| argument_doc(argument, command)).collect())
 }
 
-/// An argument as Redis 7 describes it; redis-cli builds its help and hints from that.
+/// Describes an argument in the Redis 7 format, from which redis-cli builds its help and hints.
 fn argument_doc(argument: &Argument, command: &Command) -> Value {
-    /// The names of keys in the table of commands.
+    /// The argument names that denote keys in the command table.
     const KEY_NAMES: [&str; 5] = ["key", "source", "destination", "topic", "stream"];
     let is_key = command.keys != Keys::None && KEY_NAMES.contains(&argument.name);
     let (kind, content) = match &argument.kind {
@@ -108,11 +113,13 @@ fn argument_doc(argument: &Argument, command: &Command) -> Value {
         ArgumentKind::OneOf(parts) => ("oneof", Some(("arguments", argument_docs(parts, command)))),
         ArgumentKind::Block(parts) => ("block", Some(("arguments", argument_docs(parts, command)))),
     };
+
     let mut fields = vec![
         ("name", Value::bulk(argument.name.to_ascii_lowercase())),
         ("type", Value::text(kind)),
     ];
     fields.extend(argument.token.map(|token| ("token", Value::text(token))));
+
     let flags = [argument.optional.then_some("optional"), argument.multiple.then_some("multiple")];
     let flags: Vec<Value> =
         flags.into_iter().flatten().map(|flag| Value::Simple(flag.into())).collect();
@@ -123,7 +130,7 @@ fn argument_doc(argument: &Argument, command: &Command) -> Value {
     Value::map(fields)
 }
 
-/// The ten fields that Redis 7 answers for a command.
+/// Returns the ten fields that Redis 7 reports for a command.
 fn entry(command: &'static Command, container: Option<&'static Command>) -> Value {
     let (first, last, step) = match command.keys {
         Keys::Counted { destination: true, .. } => (1, 1, 1),
@@ -132,6 +139,7 @@ fn entry(command: &'static Command, container: Option<&'static Command>) -> Valu
     };
     let category = |name| Value::Simple(format!("@{name}").into());
     let simple = |text: &'static str| Value::Simple(text.into());
+
     Value::Array(vec![
         full_name(command, container),
         Value::Integer(i64::from(command.arity)),
@@ -142,7 +150,9 @@ fn entry(command: &'static Command, container: Option<&'static Command>) -> Valu
         Value::Set(categories_of(command, container).into_iter().map(category).collect()),
         Value::Array(Vec::new()),
         Value::Array(key_specifications(command)),
-        Value::Array(command.subcommands.iter().map(|below| entry(below, Some(command))).collect()),
+        Value::Array(
+            command.subcommands.iter().map(|subcommand| entry(subcommand, Some(command))).collect(),
+        ),
     ])
 }
 
@@ -164,21 +174,23 @@ fn key_specifications(command: &Command) -> Vec<Value> {
         numbers("range", &[("lastkey", last), ("keystep", step), ("limit", limit)])
     };
     let counted = |step| numbers("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", step)]);
+
     let access = if command.has(Flag::ReadOnly) { "RO" } else { "RW" };
     let specification = |begin, find| {
         let flags = Value::Set(vec![Value::Simple(access.into())]);
         Value::map([("flags", flags), ("begin_search", begin), ("find_keys", find)])
     };
+
     match command.keys {
         Keys::None => Vec::new(),
         Keys::Range { first, last, step } => {
-            // In a specification the last key is counted from the first one.
+            // In a key specification, the last key's index is relative to the first key.
             let last = if last < 0 { last as i64 } else { last as i64 - signed(first) };
             vec![specification(index(first), range(last, signed(step), 0))]
         }
         Keys::BehindStreams => {
             let word = vec![("keyword", Value::text("STREAMS")), ("startfrom", Value::Integer(1))];
-            // The keys are one half of what follows.
+            // The keys are the first half of the remaining arguments.
             vec![specification(step("keyword", word), range(-1, 1, 2))]
         }
         Keys::CountedPairs => vec![specification(index(1), counted(2))],

@@ -1,4 +1,4 @@
-//! CLIENT TRACKING, TRACKINGINFO, CACHING and GETREDIR.
+//! The CLIENT subcommands TRACKING, TRACKINGINFO, CACHING and GETREDIR.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,12 @@ use crate::resp::session::Session;
 use crate::resp::tracking::options::{TrackingMode, TrackingOptions};
 use crate::resp::tracking::registration::Registration;
 
-/// The most prefixes of a connection, and the longest.
+/// The maximum number of prefixes per connection, and the maximum length of a prefix.
 const PREFIXES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// `ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
+/// Executes `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT]
+/// [NOLOOP]`.
 pub(super) fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
     let mut options = parse(&arguments[1..])?;
     let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
@@ -36,7 +37,8 @@ pub(super) fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) ->
     Ok(())
 }
 
-/// A user must not learn the names of other users' keys, or send anything to their connections.
+/// Authorizes the tracking options. A user must not learn the names of other users' keys, or send
+/// messages to other users' connections.
 fn authorize(
     session: &Session,
     options: &TrackingOptions,
@@ -97,18 +99,20 @@ fn add_prefix(prefixes: &mut BTreeSet<Bytes>, new: &[u8]) -> Result<(), Value> {
     Ok(())
 }
 
-/// Adds the prefixes that `options` imply, and those that the client has already.
+/// Adds the prefixes that `options` implies, and the prefixes that the client already tracks.
 fn complete(options: &mut TrackingOptions, old: Option<&TrackingOptions>) -> Result<(), Value> {
     if old.is_some_and(|old| old.mode != options.mode) {
         return Err(errors::constant(
             "ERR You can't switch the mode before disabling tracking for this client",
         ));
     }
+
     match (options.mode, options.prefixes.is_empty()) {
         (TrackingMode::Broadcast, true) => add_prefix(&mut options.prefixes, b"")?,
         (TrackingMode::Broadcast, false) | (_, true) => {}
         _ => return Err(errors::constant("ERR PREFIX option requires BCAST mode to be enabled")),
     }
+
     old.iter()
         .flat_map(|old| &old.prefixes)
         .try_for_each(|prefix| add_prefix(&mut options.prefixes, prefix))
@@ -120,6 +124,7 @@ pub(super) fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Val
         b"no" => (TrackingMode::OptOut, "NO", "OPTOUT"),
         _ => return SYNTAX,
     };
+
     if tracking.is_none() {
         return errors::constant(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
@@ -131,12 +136,16 @@ pub(super) fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Val
             "ERR CLIENT CACHING {choice} is only valid when tracking is enabled in {option} mode."
         ));
     };
+
     tracking.has_exception = true;
     Value::OK
 }
 
 pub(super) fn redirect(tracking: Option<&Registration>) -> Value {
-    Value::Integer(tracking.map_or(-1, |it| it.options.redirect.unwrap_or(0).cast_signed()))
+    Value::Integer(
+        tracking
+            .map_or(-1, |registration| registration.options.redirect.unwrap_or(0).cast_signed()),
+    )
 }
 
 pub(super) fn describe(port: &Port, tracking: Option<&Registration>) -> Value {

@@ -1,5 +1,5 @@
-//! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to
-//! the pipeline.
+//! Decides how each request is handled: it is rejected, queued for EXEC, answered immediately or
+//! added to the pipeline.
 
 use std::mem;
 
@@ -17,11 +17,12 @@ use crate::resp::commands::{LaterReply, server};
 use crate::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
-    /// Takes one request into the pipeline, or answers it on the spot. Its `arguments` are left as
-    /// they are if it has to be taken [alone](Flow::Alone).
+    /// Adds one request to the pipeline, or answers it immediately. `arguments` is left unchanged
+    /// if the request has to be processed [alone](Flow::Alone).
     pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &mut Vec<Bytes>) -> Flow {
         let name = &arguments[0];
-        // A browser made to post to this port would be executing commands from the body.
+        // Drop HTTP requests. Otherwise a browser that is tricked into posting to this port would
+        // execute the commands in the request body.
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
             tracing::warn!(
                 peer = %self.session.info.peer,
@@ -29,17 +30,22 @@ impl Connection<'_> {
             );
             return Flow::Drop;
         }
+
         let position = Command::position(name);
-        let command = position.map(|at| &Command::all()[at]);
+        let command = position.map(|index| &Command::all()[index]);
         if self.port.options.stats.pause.is_set()
-            && command.is_some_and(|it| self.is_held_back(it, arguments))
+            && command.is_some_and(|known| self.is_held_back(known, arguments))
         {
             self.is_paused = true;
             return Flow::Alone;
         }
+
         let flags = command.map_or(&[][..], |command| command.flags);
         let is_queued = self.session.transaction.is_open()
             && command.is_none_or(|command| !command.has(Flag::NoMulti));
+
+        // A blocking command starts a new pipeline so that it does not delay the replies to earlier
+        // requests.
         if flags.contains(&Flag::Blocking) && !is_queued {
             if !pipeline.is_empty() {
                 return Flow::Alone;
@@ -47,18 +53,21 @@ impl Connection<'_> {
             self.may_block = true;
             self.session.info.blocking.send_replace(Blocking::Waiting);
         }
-        if !is_queued && command.is_some_and(|it| pipeline.would_overtake(it)) {
+
+        if !is_queued && command.is_some_and(|known| pipeline.would_overtake(known)) {
             return Flow::Alone;
         }
-        // What came before runs with the rights of the user that sent it.
+
+        // Earlier requests must run with the permissions of the user who sent them.
         if !pipeline.is_empty()
-            && command.is_some_and(|it| matches!(it.name, "auth" | "hello" | "reset"))
+            && command.is_some_and(|known| matches!(known.name, "auth" | "hello" | "reset"))
         {
             return Flow::Alone;
         }
+
         self.session.info.requested(position);
         let protocol = self.session.protocol;
-        let refusal = match command {
+        let rejection = match command {
             _ if !self.session.admits(flags) => Some(NOAUTH),
             None => {
                 self.port.options.stats.unknown_commands.inc();
@@ -78,18 +87,21 @@ impl Connection<'_> {
             }
             Some(_) => None,
         };
-        if let Some(refusal) = refusal.or_else(|| self.session.authorize(command?, arguments).err())
+        if let Some(rejection) =
+            rejection.or_else(|| self.session.authorize(command?, arguments).err())
         {
             self.session.transaction.abort();
-            pipeline.push_reply(position, protocol, refusal);
+            pipeline.push_reply(position, protocol, rejection);
             return Flow::Go;
         }
+
         let command = command.expect("an unknown command was refused above");
         self.sampler.request(&self.port.options, self.session.database, command, arguments);
+
         if is_queued {
-            let answer = self.session.transaction.queue(arguments);
+            let reply = self.session.transaction.queue(arguments);
             self.session.update_labels();
-            pipeline.push_reply(position, protocol, answer);
+            pipeline.push_reply(position, protocol, reply);
             return Flow::Go;
         }
 
@@ -107,8 +119,8 @@ impl Connection<'_> {
         Flow::Go
     }
 
-    /// Takes an allowed request that this node handles itself, such as `PING` or `EXEC`. Returns
-    /// `None` for a command on keys, which its leader answers.
+    /// Processes an authorized request if this node handles it locally, such as `PING` or `EXEC`.
+    /// Returns `None` for a command on keys, which the partition's leader executes.
     fn take_if_local(
         &mut self,
         pipeline: &mut Pipeline,
@@ -121,10 +133,12 @@ impl Connection<'_> {
         if let Some(flow) = self.take_pubsub(pipeline, position, command, rest) {
             return Some(flow);
         }
+
         if command.name == "monitor" {
             self.start_monitor(pipeline, position);
             return Some(Flow::Go);
         }
+
         if command.name == "exec" {
             match self.session.take_transaction() {
                 Err(error) => pipeline.push_reply(position, protocol, error),
@@ -152,7 +166,7 @@ impl Connection<'_> {
         Some(if command.name == "quit" { Flow::Close } else { Flow::Go })
     }
 
-    /// Appends the requests since MULTI to the pipeline.
+    /// Appends the requests queued since MULTI to the pipeline.
     fn execute(
         &mut self,
         pipeline: &mut Pipeline,
@@ -163,9 +177,11 @@ impl Connection<'_> {
         let mut steps = Vec::with_capacity(requests.len());
         for arguments in requests {
             let Some(command) = Command::find(&arguments[0]) else { continue };
-            // A transaction is executed by the leader, but it may write.
+            // A transaction always runs on the leader, so the result is unused, but its writes must
+            // still be recorded.
             self.note_request(command, &arguments, pipeline.topology());
             self.feed_monitors(command, &arguments);
+
             let session = &mut self.session;
             let topology = pipeline.topology();
             let step = match local::reply(self.port, session, topology, command, &arguments) {
@@ -180,14 +196,15 @@ impl Connection<'_> {
             };
             steps.push(step);
         }
+
         pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
     }
 }
 
-/// Whether a request can take effect together with others. Any other one aborts its transaction
-/// before anything has run.
+/// Returns whether a request can take effect atomically with other requests. A request that cannot
+/// aborts its transaction before anything has run.
 fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
-    let innermost = command.innermost(arguments).map(|it| it.name);
+    let innermost = command.innermost(arguments).map(|subcommand| subcommand.name);
     match command.name {
         "acl" => !matches!(innermost, Some("setuser" | "deluser")),
         "export" | "monitor" => false,
@@ -195,18 +212,18 @@ fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
     }
 }
 
-/// Runs the `commands` on all nodes if their transaction has committed, and puts their replies into
-/// that of EXEC.
+/// Runs `commands` on all nodes if their transaction has committed, and inserts their replies into
+/// the EXEC reply.
 pub(super) async fn finish_exec(
     commands: Vec<(usize, LaterReply)>,
     reply: &mut Value,
     reservation: &MemoryReservation,
 ) {
     let Value::Array(replies) = reply else { return };
-    for (place, command) in commands {
+    for (index, command) in commands {
         let reply = command.await;
         let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
-        replies[place] =
+        replies[index] =
             match reservation.try_resize(reservation.bytes() + reply.approximate_bytes() as u64) {
                 Err(error) if is_listing => flin_dispatch::errors::exhausted(error),
                 _ => reply,

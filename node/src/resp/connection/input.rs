@@ -1,4 +1,4 @@
-//! Reads from a client, into a buffer that is small unless the client has much to send.
+//! Reads from a client into a buffer that stays small unless the client sends a lot of data.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use super::Connection;
 use crate::listener::Socket;
 use crate::resp::INPUT_BYTES_MIN;
 
-/// The most input that is taken from the socket for the same pipelines.
+/// The maximum amount of input that is read from the socket for one round of pipelines.
 const BACKLOG_BYTES_MAX: u64 = 1 << 20;
 
 /// Waits for input.
@@ -30,54 +30,60 @@ pub(super) async fn receive(
 }
 
 impl Connection<'_> {
-    /// If the last read has filled the buffer, adds what else has arrived. A long pipeline of
-    /// writes would otherwise wait for a sync after each small buffer.
+    /// Reads any further input that has already arrived, if the last read filled the buffer.
+    /// Otherwise a long pipeline of writes would wait for a disk sync after each small buffer.
     pub(super) fn receive_backlog(&mut self) {
         if self.input.len() < self.input.capacity() || !self.session.admits(&[]) {
             return;
         }
+
         let room = BACKLOG_BYTES_MAX.saturating_sub(self.input.len() as u64);
         let bytes = ioctl_fionread(self.stream.tcp()).unwrap_or(0).min(room);
         if bytes == 0 {
             return;
         }
+
         if self.backlog.as_ref().is_none_or(|backlog| backlog.bytes() < bytes) {
             let Some(backlog) = self.port.options.memory.reserve_spare(bytes) else { return };
             self.backlog = Some(backlog);
         }
+
         self.input.reserve(bytes as usize);
-        // After an error the next read finds the connection closed.
+        // Errors can be ignored, because the next read will find the connection closed.
         if let Some(Ok(received)) = self.stream.read_buf(&mut self.input).now_or_never() {
             self.port.options.stats.input_bytes.inc_by(received as u64);
         }
     }
 
-    /// Frees a large input buffer, unless an incomplete request still has a part of it.
+    /// Frees a large input buffer, unless it still holds part of an incomplete request.
     pub(super) fn release_input(&mut self) {
         if !self.input.is_empty() || self.decoder.request_bytes() > 0 {
             return;
         }
         self.backlog = None;
-        // The capacity is only what is left behind the last request.
+        // `capacity` only covers the space after the last request, so use `try_reclaim` to detect a
+        // large allocation.
         if self.input.try_reclaim(INPUT_BYTES_MIN + 1) {
             self.input = BytesMut::new();
         }
     }
 
-    /// Borrows memory for the request that is being received. If there is none, says that it was
-    /// not done, and skips the rest of it.
+    /// Reserves memory for the request that is being received. If no memory is available, replies
+    /// that the request was not executed and skips the rest of it.
     pub(super) async fn make_room(&mut self) -> io::Result<()> {
         let bytes = self.decoder.request_bytes().max(self.input.len());
         if !self.reservation.is_open() {
             self.progress_timeout = progress_timeout(self.port.options.stall);
         }
+
         if let Err(exhausted) = self.reservation.try_resize(bytes as u64)
             && self.decoder.skip()
         {
             self.reservation.resize(0);
             // EXEC must not commit the other requests of a transaction without this one.
             self.session.transaction.abort();
-            // What came of it goes now; an error in what follows is met again with the next input.
+            // Discard the part that has already arrived. Any error in the data after it will recur
+            // with the next input.
             let _ = self.decoder.decode(&mut self.input);
             flin_dispatch::errors::exhausted(exhausted)
                 .encode(self.session.protocol, &mut self.output);

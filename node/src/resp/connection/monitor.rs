@@ -1,4 +1,4 @@
-//! A connection as a monitor, and as a source of what monitors see.
+//! A connection's side of MONITOR, both as a monitor and as a source of monitored requests.
 
 use bytes::Bytes;
 use flin_commands::{Command, errors};
@@ -9,16 +9,19 @@ use super::Connection;
 use crate::resp::monitor::{Monitor, renewal, report};
 
 impl Connection<'_> {
-    /// Takes MONITOR. Its reply waits until the nodes report their requests.
+    /// Executes MONITOR. The reply is delayed until the nodes have started reporting their
+    /// requests.
     pub(super) fn start_monitor(&mut self, pipeline: &mut Pipeline, position: Option<usize>) {
         let session = &mut self.session;
         if !session.login.as_ref().is_some_and(Monitor::is_allowed) {
-            let refusal = errors::constant("NOPERM MONITOR needs the right to read all keys");
-            return pipeline.push_reply(position, session.protocol, refusal);
+            let denial = errors::constant("NOPERM MONITOR needs the right to read all keys");
+            return pipeline.push_reply(position, session.protocol, denial);
         }
+
         session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
         session.guard_inboxes();
         session.info.labels().is_monitor = true;
+
         let broker = self.port.options.broker.clone();
         let reply = async move {
             broker.broadcast(renewal()).await;
@@ -27,7 +30,7 @@ impl Connection<'_> {
         pipeline.push_future(position, session.protocol, Box::pin(reply));
     }
 
-    /// Shows a request of this connection to the monitors.
+    /// Reports one of this connection's requests to the monitors.
     pub(super) fn feed_monitors(&self, command: &Command, arguments: &[Bytes]) {
         let broker = &self.port.options.broker;
         let session = &self.session;

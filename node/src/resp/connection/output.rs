@@ -10,26 +10,29 @@ use tokio::time::{Instant, sleep};
 use super::{Connection, OUTPUT_BYTES};
 
 impl Connection<'_> {
-    /// Sends what is encoded. Nearly always the system takes all of it at once.
+    /// Sends the encoded output. The kernel almost always accepts all of it immediately.
     pub(super) async fn send(&mut self) -> io::Result<usize> {
         let half = self.port.options.memory.bytes_max() / 2;
         self.send_reading_ahead(if self.session.admits(&[]) { half } else { 0 }).await
     }
 
-    /// Sends what is encoded. Some clients read only after they have written a whole pipeline, so
-    /// the input may meanwhile grow to `input_bytes_max`.
+    /// Sends the encoded output while reading up to `input_bytes_max` of input. This is needed
+    /// because some clients only start reading after they have written a whole pipeline.
     pub(super) async fn send_reading_ahead(&mut self, input_bytes_max: u64) -> io::Result<usize> {
         let sent = self.output.len();
         if sent == 0 {
             return Ok(0);
         }
-        // If it does not, or cannot, that is met again in a moment.
+
+        // Try a non-blocking write first. If it is incomplete or fails, the slow path below handles
+        // that.
         if let Ok(taken) = self.stream.try_write(&self.output) {
             self.output.advance(taken);
         }
         if self.has_unsent() {
             self.send_with_timeout(input_bytes_max).await?;
         }
+
         if sent.max(self.output.capacity()) > OUTPUT_BYTES * 2 {
             self.output = BytesMut::new();
         }
@@ -41,17 +44,19 @@ impl Connection<'_> {
         self.output.has_remaining() || self.stream.has_unsent()
     }
 
-    /// Sends the rest of what is encoded; gives up on a client that takes nothing for too long.
+    /// Sends the rest of the encoded output. Gives up if the client accepts no data for too long.
     async fn send_with_timeout(&mut self, input_bytes_max: u64) -> io::Result<()> {
         let mut progress_timeout = progress_timeout(self.port.options.stall);
         progress_timeout.sent(self.output.len() as u64);
         let mut reads_ahead = true;
+
         while self.has_unsent() {
             let began = Instant::now();
             let input_bytes = self.reservation.bytes().max(self.input.len() as u64);
             reads_ahead = reads_ahead
                 && input_bytes < input_bytes_max
                 && self.reservation.try_resize(input_bytes).is_ok();
+
             let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
             tokio::select! {
                 biased;
@@ -72,8 +77,8 @@ impl Connection<'_> {
     }
 }
 
-/// Writes a part of `output` and returns its size, or flushes what TLS has kept once `output` is
-/// empty.
+/// Writes part of `output` and returns the number of bytes written. Once `output` is empty, flushes
+/// the data that TLS has buffered.
 async fn write_some(
     writer: &mut (impl AsyncWrite + Unpin),
     output: &mut BytesMut,

@@ -1,4 +1,4 @@
-//! A connection during CLIENT PAUSE.
+//! A connection's side of CLIENT PAUSE.
 
 use std::io;
 
@@ -10,17 +10,18 @@ use crate::resp::client::closed;
 use crate::resp::pause::is_write;
 
 impl Connection<'_> {
-    /// Whether `request` has to wait. A client can always log in and end the pause.
+    /// Returns whether `request` has to wait. A client can always log in and end the pause.
     #[cold]
     pub(super) fn is_held_back(&self, command: &Command, request: &[Bytes]) -> bool {
-        let ends_pause = command.innermost(request).is_some_and(|it| it.name == "unpause");
+        let ends_pause =
+            command.innermost(request).is_some_and(|subcommand| subcommand.name == "unpause");
         self.session.login.is_some()
             && !command.has(Flag::NoAuth)
             && !ends_pause
             && self.port.options.stats.pause.deadline(self.writes(request)).is_some()
     }
 
-    /// Waits until the postponed request may run. Returns false if the connection ends first.
+    /// Waits until the postponed request may run. Returns false if the connection closes first.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<bool> {
         let writes = self.postponed.as_ref().is_some_and(|request| self.writes(request));
         loop {
@@ -37,6 +38,7 @@ impl Connection<'_> {
     fn writes(&self, request: &[Bytes]) -> bool {
         let queued = self.session.transaction.requests();
         is_write(request)
-            || (request[0].eq_ignore_ascii_case(b"exec") && queued.iter().any(|it| is_write(it)))
+            || (request[0].eq_ignore_ascii_case(b"exec")
+                && queued.iter().any(|queued_request| is_write(queued_request)))
     }
 }

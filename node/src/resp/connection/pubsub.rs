@@ -1,4 +1,4 @@
-//! A connection as publisher and subscriber.
+//! A connection's side of pub/sub, both as a publisher and as a subscriber.
 
 use std::{io, mem};
 
@@ -18,7 +18,8 @@ use crate::resp::session::Session;
 use crate::resp::subscriber::{Subscriber, restricted_reply};
 
 impl Connection<'_> {
-    /// Takes a request that publishes, subscribes, or is affected by either; `None` for all others.
+    /// Processes a request that publishes, subscribes, or is affected by publishing or subscribing.
+    /// Returns `None` for any other request.
     pub(super) fn take_pubsub(
         &mut self,
         pipeline: &mut Pipeline,
@@ -34,8 +35,10 @@ impl Connection<'_> {
             pipeline.push_reply(position, protocol, reply);
             return Some(Flow::Go);
         }
+
         match (command.group, command.name) {
-            // Their messages would overtake those that wait for the end of the pipeline.
+            // Messages from scripts and transactions would overtake the messages that are only
+            // published at the end of the pipeline.
             (Group::Scripting | Group::Transactions, _) if !self.publications.is_empty() => {
                 Some(Flow::Alone)
             }
@@ -67,62 +70,72 @@ impl Connection<'_> {
             session.guard_inboxes();
         }
         let subscriber = session.subscriber.as_mut().expect("it was set above");
+
         subscriber.inbox.set_protocol(session.protocol);
         let before = subscriber.counts();
         for reply in subscriber.execute(command, names) {
             pipeline.push_reply(position.take(), session.protocol, reply);
         }
         self.has_changed_subscriptions |= subscriber.counts() != before;
-        // No message of a channel may follow the confirmation that it was left.
+
+        // Flush pending messages first, because no message from a channel may follow the
+        // unsubscribe confirmation.
         if command.name.ends_with("unsubscribe") {
             let Some(messages) = subscriber.inbox.take() else { return Flow::Drop };
             self.output.unsplit(messages);
         }
+
         session.info.labels().subscriptions = subscriber.counts();
         session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
         Flow::Go
     }
 
-    /// Publishes the messages of a pipeline that has run. Returns the place of each one's reply,
-    /// and the number of its receivers.
+    /// Publishes the messages of a pipeline that has run. Returns each message's reply index and
+    /// number of receivers.
     pub(super) async fn publish(&mut self) -> Vec<(usize, u64)> {
-        // The other nodes count a subscription before it is confirmed: any batch carries it to
-        // them.
+        // The other nodes must count a subscription before it is confirmed. Any batch carries it to
+        // them, so broadcast even if there are no messages.
         if !mem::take(&mut self.has_changed_subscriptions) && self.publications.is_empty() {
             return Vec::new();
         }
-        let (places, publications): (Vec<_>, _) =
+
+        let (indexes, publications): (Vec<_>, _) =
             mem::take(&mut self.publications).into_iter().unzip();
         let request = BrokerRequest { publications, ..BrokerRequest::default() };
         let response = self.port.options.broker.broadcast(request).await;
-        // A publisher that always has more to say must not keep the thread from its subscribers.
+
+        // Yield so that a publisher that never pauses cannot starve the subscribers on this thread.
         tokio::task::yield_now().await;
-        places.into_iter().zip(response.counts).collect()
+        indexes.into_iter().zip(response.counts).collect()
     }
 
-    /// Sends the messages that wait for this connection.
+    /// Sends this connection's pending messages.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
         if self.session.is_listening()
             && !self.session.renew(&self.port.options.auth, &self.port.services.router().topology())
         {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
+
         self.encode_invalidations();
         if self.session.inboxes().iter().all(Option::is_none) {
             return self.send().await.map(drop);
         }
+
         for inbox in self.session.inboxes().into_iter().flatten() {
             let lost = || self.record_slow_client("it does not keep up with its messages");
             let messages = inbox.take().ok_or_else(lost)?;
             self.output.unsplit(messages);
         }
+
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
         reservation.resize(self.output.len() as u64);
         self.send().await.map(drop)
     }
 }
 
-/// Waits until there may be messages or invalidations, or their receiver has other rights.
+/// Waits until messages or invalidations may be available, or until the receiver's permissions
+/// change.
 pub(super) async fn messages(session: &Session) {
     let invalidations = session.info.invalidations.filled();
     if !session.is_listening() {

@@ -1,4 +1,4 @@
-//! A connection whose client caches values.
+//! A connection's side of client-side caching.
 
 use bytes::Bytes;
 use flin_commands::{Command, Mode};
@@ -9,15 +9,16 @@ use flin_resp::Protocol;
 use super::Connection;
 
 impl Connection<'_> {
-    /// Notes a request before it is executed, and returns whether a follower may do that. Not for a
-    /// client that caches: it would keep a value whose invalidation has passed already.
+    /// Records a request before it is executed, and returns whether a follower may execute it. That
+    /// is never allowed for a caching client, which could otherwise cache a stale value after its
+    /// invalidation has already been sent.
     pub(super) fn note_request(
         &mut self,
         command: &Command,
         arguments: &[Bytes],
         topology: &Topology,
     ) -> bool {
-        // Port 6384 also forwards the keys of families.
+        // Port 6384 also forwards requests for keys that belong to a key family.
         let has_family = |key: &Bytes| topology.partitioner.has_family(key);
         let mode = match self.port.options.mode {
             Mode::Redirect if command.keys(arguments).any(has_family) => Mode::Proxy,
@@ -30,7 +31,8 @@ impl Connection<'_> {
         false
     }
 
-    /// Follows a request that was taken. Returns whether its reply is left out.
+    /// Updates the session after a request was processed. Returns whether the request's reply is
+    /// suppressed.
     pub(super) fn end_request(&mut self, is_client_command: bool) -> bool {
         if let Some(tracking) = &mut self.session.tracking {
             tracking.has_exception &= self.session.transaction.is_open() || is_client_command;
@@ -38,7 +40,7 @@ impl Connection<'_> {
         self.session.reply_mode.advance()
     }
 
-    /// Does what has to precede a pipeline.
+    /// Performs the steps that must precede running a pipeline.
     pub(super) async fn begin_pipeline(&mut self, pipeline: &mut Pipeline) {
         if let Some(tracking) = &mut self.session.tracking {
             let (writes, transactions) = pipeline.written_keys();
@@ -47,7 +49,7 @@ impl Connection<'_> {
         pipeline.yield_to_waiters(&mut self.transaction_keys).await;
     }
 
-    /// Follows the replies of a pipeline.
+    /// Performs the steps that must follow a pipeline's replies.
     pub(super) async fn end_pipeline(&mut self, has_failed: bool) {
         if let Some(tracking) = &mut self.session.tracking {
             Box::pin(tracking.end_pipeline(self.port.services.router(), has_failed)).await;
@@ -55,7 +57,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Only between pipelines: an invalidation must not overtake the value that it is about.
+    /// Encodes the pending invalidations. Only call this between pipelines, because an invalidation
+    /// must not overtake the value that it invalidates.
     pub(super) fn encode_invalidations(&mut self) {
         let protocol = self.session.protocol;
         let login = self.session.login.as_ref();

@@ -1,4 +1,4 @@
-//! The most frequent keys among sampled requests, in bounded memory (Misra and Gries, "Finding
+//! Finds the most frequent keys among sampled requests in bounded memory (Misra and Gries, "Finding
 //! repeated elements", 1982).
 
 use std::cmp::Reverse;
@@ -8,16 +8,16 @@ use std::sync::{Mutex, MutexGuard};
 
 use flin_storage::mutex::lock;
 
-/// One of so many requests is sampled.
+/// One in this many requests is sampled.
 pub(super) const SAMPLE_RATE: u32 = 256;
-/// A count is too low by at most one for this many samples.
+/// The maximum number of counters. A count is underestimated by at most 1 per this many samples.
 const COUNTERS_MAX: usize = 256;
 const WINDOW_MS: u64 = 30_000;
 
-/// The number of a database, and a key in it.
+/// A database number and a key in that database.
 type Key = (u8, Vec<u8>);
 
-/// The counts of the last 30 to 60 seconds.
+/// The sample counts for the last 30 to 60 seconds.
 #[derive(Debug, Default)]
 pub(crate) struct HotKeys(Mutex<Windows>);
 
@@ -40,14 +40,14 @@ impl HotKeys {
         }
     }
 
-    /// Keys with the estimated number of their requests, the hottest first.
+    /// Returns the keys with their estimated request counts, hottest first.
     pub(crate) fn hottest(&self, now_ms: u64) -> Vec<(Key, u64)> {
         let windows = self.windows(now_ms);
         let mut counts = windows.previous.clone();
         for (key, count) in &windows.current {
             *counts.entry(key.clone()).or_default() += count;
         }
-        // A single sample says nothing about a key.
+        // A single sample is no evidence that a key is hot.
         let repeated = counts.into_iter().filter(|(_, count)| *count > 1);
         let mut keys: Vec<_> =
             repeated.map(|(key, count)| (key, count * u64::from(SAMPLE_RATE))).collect();

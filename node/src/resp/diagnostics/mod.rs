@@ -1,5 +1,5 @@
-//! Which requests are slow and which keys are hot. Of a request only the command's name and keys
-//! are kept: other arguments may be passwords or values.
+//! Detects slow requests and hot keys. Only a request's command name and keys are recorded, because
+//! other arguments may be passwords or values.
 
 pub(super) mod hot_keys;
 pub(super) mod redaction;

@@ -1,18 +1,18 @@
-//! Which of the recorded names of keys a user may see.
+//! Decides which recorded key names a user may see.
 
 use bytes::Bytes;
 use flin_acl::User;
 use flin_commands::{Command, Keys};
 
-/// Longer keys and names of clients are cut.
+/// The length at which key names and client names are truncated.
 pub(super) const NAME_BYTES_MAX: usize = 128;
 
-/// Whether `user` sees the key that was recorded as `name`, which may be only its beginning.
+/// Returns whether `user` may see the key that was recorded as `name`, which may be truncated.
 pub(crate) fn sees_recorded_key(user: &User, name: &[u8]) -> bool {
     if name.len() < NAME_BYTES_MAX { user.sees_key(name) } else { user.sees_all_under(name) }
 }
 
-/// The words of an entry of the slow log, without its key unless `user` sees it.
+/// Returns the words of a slow log entry, with the key redacted unless `user` may see it.
 pub(crate) fn redacted_words(user: &User, words: &[Bytes]) -> Vec<Bytes> {
     let mut words = words.to_vec();
     if let [command, key, ..] = words.as_mut_slice()

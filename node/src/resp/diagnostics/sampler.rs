@@ -1,5 +1,5 @@
-//! What a connection reports to the slow log and the hot keys. A request that is neither slow nor
-//! sampled takes no lock, allocates nothing and reads no clock.
+//! Feeds a connection's requests to the slow log and the hot key counters. A request that is
+//! neither slow nor sampled takes no lock, allocates nothing and does not read the clock.
 
 use std::time::Duration;
 
@@ -15,15 +15,16 @@ use super::slow_log::Entry;
 use crate::resp::RespOptions;
 use crate::resp::clients::ConnectionInfo;
 
-/// How many keys of a sampled request are counted.
+/// The maximum number of keys that are counted for a sampled request.
 const KEYS_MAX: usize = 16;
 
-/// Watches the requests of one connection.
+/// A sampler for the requests of one connection.
 pub(in crate::resp) struct Sampler {
     random: SmallRng,
     /// The number of requests in the pipeline.
     requests: usize,
-    /// The request that stands for the pipeline: the first one with a key, or else the last.
+    /// The request that represents the pipeline: the first request with a key, or the last request
+    /// if none has a key.
     command: &'static str,
     key: Vec<u8>,
     other_arguments: usize,
@@ -35,7 +36,7 @@ impl Sampler {
         Sampler { random, requests: 0, command: "", key: Vec::new(), other_arguments: 0 }
     }
 
-    /// Notes a request of the current pipeline.
+    /// Records a request in the current pipeline.
     pub(in crate::resp) fn request(
         &mut self,
         options: &RespOptions,
@@ -43,7 +44,7 @@ impl Sampler {
         command: &'static Command,
         arguments: &[Bytes],
     ) {
-        // The table lists shard channels as keys, for routing.
+        // The command table lists shard channels as keys so that they can be routed. Ignore them.
         let keys = || command.keys(arguments).filter(|_| command.group != Group::PubSub);
         self.requests += 1;
         if self.key.is_empty() {
@@ -51,6 +52,7 @@ impl Sampler {
             self.key.extend_from_slice(keys().next().map_or(&[], |key| cut(key)));
             self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
         }
+
         if self.random.next_u32().is_multiple_of(SAMPLE_RATE) {
             let now_ms = options.clock.monotonic_ms();
             for key in keys().take(KEYS_MAX) {
@@ -59,8 +61,8 @@ impl Sampler {
         }
     }
 
-    /// Ends the pipeline, and logs it if it was slow. One that may have waited for data has no
-    /// `duration`.
+    /// Ends the pipeline, and logs it if it was slow. `duration` is `None` if the pipeline may have
+    /// blocked waiting for data.
     pub(in crate::resp) fn finish(
         &mut self,
         options: &RespOptions,

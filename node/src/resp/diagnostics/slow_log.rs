@@ -1,4 +1,4 @@
-//! The last slow pipelines of a node, for SLOWLOG and LATENCY.
+//! A node's most recent slow pipelines, for SLOWLOG and LATENCY.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_storage::mutex::lock;
 
-/// As Redis has by default.
+/// The maximum number of entries, which matches the Redis default.
 pub(crate) const ENTRIES_MAX: usize = 128;
 const SAMPLES_MAX: usize = 160;
 
-/// The log, the newest entry first.
+/// The slow log, newest entry first.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog {
     threshold_ms: AtomicU64,
@@ -22,10 +22,11 @@ pub(crate) struct SlowLog {
     history: Mutex<History>,
 }
 
-/// When pipelines were slow.
+/// A time series of slow pipelines.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// Unix seconds, ascending, each with the longest time in milliseconds.
+    /// Pairs of a Unix time in seconds and the longest duration in that second in milliseconds,
+    /// oldest first.
     pub(crate) samples: VecDeque<[u64; 2]>,
     pub(crate) longest_ms: u64,
 }
@@ -49,7 +50,7 @@ impl History {
 pub(crate) struct Entry {
     pub(crate) unix_seconds: u64,
     pub(crate) duration: Duration,
-    /// The command, its first key, and how much is left out.
+    /// The command, its first key, and notes on how much was omitted.
     pub(crate) words: Vec<Bytes>,
     pub(crate) peer: SocketAddr,
     pub(crate) client_name: String,
@@ -79,7 +80,7 @@ impl SlowLog {
         entries.push_front((self.next_id.fetch_add(1, Relaxed), entry));
     }
 
-    /// The entries with their ids.
+    /// Returns the entries with their ids.
     pub(crate) fn entries(&self) -> MutexGuard<'_, VecDeque<(u64, Entry)>> {
         lock(&self.entries)
     }

@@ -1,4 +1,4 @@
-//! The invalidations that wait for one connection.
+//! The pending invalidations for one connection.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -8,10 +8,10 @@ use flin_resp::{Protocol, Value};
 use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
-/// A client that is so far behind is told to flush its cache instead.
+/// A client that falls this many bytes behind is told to flush its cache instead.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Keys that a client has to drop from its cache.
+/// The keys that a client must drop from its cache.
 #[derive(Default)]
 pub(crate) struct Invalidations {
     pending: Mutex<Pending>,
@@ -21,9 +21,9 @@ pub(crate) struct Invalidations {
 #[derive(Default)]
 struct Pending {
     keys: BTreeSet<Bytes>,
-    /// More than [`BYTES_MAX`] stands for all keys.
+    /// The size of `keys`. A value above [`BYTES_MAX`] means that all keys are invalidated.
     bytes: usize,
-    /// The id of a connection that got this one's invalidations, and has closed.
+    /// The id of the connection that invalidations were redirected to, if it has closed.
     broken_redirect: Option<u64>,
 }
 
@@ -46,13 +46,14 @@ impl Invalidations {
         self.filled.notify_one();
     }
 
-    /// Waits until there may be something to take.
+    /// Waits until invalidations may be available.
     pub(crate) async fn filled(&self) {
         self.filled.notified().await;
     }
 
-    /// Takes all as messages; in RESP2 they look like those of a channel. A client that may not see
-    /// one of the keys any more is told to flush its cache instead.
+    /// Takes all pending invalidations as messages. In RESP2, they are formatted as channel
+    /// messages. If the client may no longer see one of the keys, it is told to flush its cache
+    /// instead.
     pub(crate) fn take<F: Fn(&Bytes) -> bool>(
         &self,
         protocol: Protocol,
@@ -66,12 +67,14 @@ impl Invalidations {
             }
             _ => Some(Value::Null),
         };
+
         let invalidation = keys.map(|keys| match protocol {
             Protocol::Resp3 => vec![Value::text("invalidate"), keys],
             Protocol::Resp2 => {
                 vec![Value::text("message"), Value::text("__redis__:invalidate"), keys]
             }
         });
+
         let broken = broken_redirect.filter(|_| protocol == Protocol::Resp3);
         let broken = broken
             .map(|id| vec![Value::text("tracking-redir-broken"), Value::Integer(id.cast_signed())]);

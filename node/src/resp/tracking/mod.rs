@@ -1,8 +1,9 @@
-//! CLIENT TRACKING: tells clients that cache values when their keys change (ADR 47).
+//! Implements CLIENT TRACKING, which notifies caching clients when their keys change
+//! (docs/internals/execution.md).
 //!
-//! A port knows only what its own clients have read. While it has such clients, it follows the
-//! changes of every partition by log index. Wherever it may have missed one, its clients are told
-//! to flush their caches.
+//! A port only knows which keys its own clients have read. While it has tracking clients, it
+//! follows the changes in every partition by log index. Whenever it may have missed a change, it
+//! tells its clients to flush their caches.
 
 pub(super) mod invalidations;
 pub(super) mod options;

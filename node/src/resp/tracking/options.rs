@@ -1,4 +1,4 @@
-//! What a client has asked for with CLIENT TRACKING.
+//! The options that a client sets with CLIENT TRACKING.
 
 use std::collections::BTreeSet;
 
@@ -6,17 +6,17 @@ use bytes::Bytes;
 
 use crate::auth::Login;
 
-/// Which keys a client is told of.
+/// The keys for which a client receives invalidations.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum TrackingMode {
-    /// Those that it has read, once after each read.
+    /// Keys that the client has read. Each read results in one invalidation.
     #[default]
     Reads,
-    /// Those that it has read after CLIENT CACHING YES.
+    /// Keys that the client has read after CLIENT CACHING YES.
     OptIn,
-    /// Those that it has read, except after CLIENT CACHING NO.
+    /// Keys that the client has read, except after CLIENT CACHING NO.
     OptOut,
-    /// All that begin with one of its prefixes.
+    /// All keys that start with one of the client's prefixes.
     Broadcast,
 }
 
@@ -24,16 +24,17 @@ pub(crate) enum TrackingMode {
 #[derive(Default)]
 pub(crate) struct TrackingOptions {
     pub(crate) mode: TrackingMode,
-    /// None begins with another. There are some if and only if the mode is `Broadcast`.
+    /// The tracked prefixes, which never overlap. The set is non-empty if and only if the mode is
+    /// `Broadcast`.
     pub(crate) prefixes: BTreeSet<Bytes>,
-    /// The id of the connection that gets the invalidations instead.
+    /// The id of the connection that invalidations are redirected to.
     pub(crate) redirect: Option<u64>,
-    /// NOLOOP
+    /// Whether NOLOOP is set.
     pub(crate) ignores_own_writes: bool,
 }
 
 impl TrackingOptions {
-    /// Whether the user may read all keys of the prefixes.
+    /// Returns whether the user may read all keys under the prefixes.
     pub(crate) fn are_allowed(&self, login: &Login) -> bool {
         self.prefixes.iter().all(|prefix| login.user().reads_all_under(prefix))
     }

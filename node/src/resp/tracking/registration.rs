@@ -1,4 +1,4 @@
-//! A connection that tracks keys.
+//! The registration of a connection that tracks keys.
 
 use std::mem;
 use std::sync::Arc;
@@ -12,21 +12,22 @@ use super::options::{TrackingMode, TrackingOptions};
 use super::tracker::Tracker;
 use crate::resp::clients::ConnectionInfo;
 
-/// A connection's entry in the table of its port, until this is dropped.
+/// A guard that keeps a connection in its port's tracking table until it is dropped.
 pub(crate) struct Registration {
     tracker: Arc<Tracker>,
     connection: Arc<ConnectionInfo>,
     pub(crate) options: TrackingOptions,
     /// Whether CLIENT CACHING has made an exception for the next command or transaction.
     pub(crate) has_exception: bool,
-    /// Until the next pipeline begins, changes may go unnoticed: nothing must be read.
+    /// Whether tracking is still starting. Changes may go unnoticed until the next pipeline begins,
+    /// so the connection must not read anything yet.
     pub(crate) is_starting: bool,
     /// The keys that the running pipeline may change.
     written: Vec<Bytes>,
 }
 
 impl Registration {
-    /// It has no effect before [`Registration::configure`].
+    /// Creates a registration. It has no effect until [`Registration::configure`] is called.
     pub(crate) fn new(tracker: Arc<Tracker>, connection: Arc<ConnectionInfo>) -> Self {
         let (options, has_exception, written) = Default::default();
         Registration { tracker, connection, options, has_exception, is_starting: true, written }
@@ -37,7 +38,7 @@ impl Registration {
         self.options = options;
     }
 
-    /// Notes the keys of a request before it reads them.
+    /// Records a request's keys before the request reads them.
     pub(crate) fn track(&self, command: &Command, arguments: &[Bytes]) {
         let is_cached = match self.options.mode {
             TrackingMode::Reads | TrackingMode::OptOut => !self.has_exception,
@@ -50,8 +51,9 @@ impl Registration {
         }
     }
 
-    /// Precedes a pipeline with these keys of `writes` and of `transactions`. NOLOOP cannot hide
-    /// the latter: a group commit merges the changes of several clients.
+    /// Prepares for a pipeline, given the keys that it changes through plain `writes` and through
+    /// `transactions`. NOLOOP cannot hide changes made by transactions, because a group commit
+    /// merges the changes of several clients.
     pub(crate) async fn begin_pipeline(&mut self, writes: Vec<Bytes>, transactions: Vec<Bytes>) {
         if mem::take(&mut self.is_starting) {
             self.tracker.start().await;
@@ -63,16 +65,18 @@ impl Registration {
         self.written = [writes, transactions].concat();
     }
 
-    /// Waits for the invalidations of the pipeline's writes, so that its client does not find older
-    /// values in its cache.
+    /// Waits for the invalidations caused by the pipeline's writes, so that the client does not
+    /// find older values in its cache.
     pub(crate) async fn end_pipeline(&mut self, requests: &impl Requests, has_failed: bool) {
         if self.written.is_empty() {
             return;
         }
+
         self.tracker.catch_up(requests, &mem::take(&mut self.written)).await;
         let mut table = self.tracker.table();
         table.ignore_writes(self.connection.id, []);
-        // The write of another client may have been ignored in place of one that failed.
+        // If one of this client's writes failed, another client's write may have been ignored in
+        // its place.
         if has_failed && self.options.ignores_own_writes {
             table.flush(self.connection.id);
         }

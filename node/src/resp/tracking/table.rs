@@ -1,5 +1,5 @@
-//! Which clients of a port may have cached which keys. As in Redis, a name stands for its keys in
-//! all databases.
+//! Tracks which of a port's clients may have cached which keys. As in Redis, a key name covers that
+//! key in all databases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,16 +8,17 @@ use bytes::Bytes;
 
 use crate::resp::clients::ConnectionInfo;
 
-/// With more, the client that has read the most is told to flush its cache.
+/// The maximum size of the table. Above this size, the client with the most tracked data is told to
+/// flush its cache.
 const BYTES_MAX: usize = 64 << 20;
-/// About the memory of a tracked key beside its name.
+/// The approximate memory usage of a tracked key, excluding its name.
 const KEY_OVERHEAD_BYTES: usize = 160;
 
-/// Clients by the ids of their connections.
+/// The tracking clients, by connection id.
 #[derive(Default)]
 pub(super) struct TrackingTable {
     clients: BTreeMap<u64, Client>,
-    /// Keys, each with a client that has read it.
+    /// Pairs of a key and the id of a client that has read it.
     readers: BTreeSet<(Bytes, u64)>,
     prefixes: BTreeMap<u64, BTreeSet<Bytes>>,
     bytes: usize,
@@ -25,12 +26,13 @@ pub(super) struct TrackingTable {
 
 struct Client {
     connection: Arc<ConnectionInfo>,
-    /// The connection that gets its invalidations.
+    /// The connection that receives this client's invalidations.
     receiver: Arc<ConnectionInfo>,
     keys: BTreeSet<Bytes>,
     bytes: usize,
-    /// How many of the next writes of each key it is not told of. It does not matter whose these
-    /// are: if there are more than its own, it is told of the last.
+    /// For each key, the number of upcoming writes that the client is not notified of. It does not
+    /// matter who made those writes. If there are more writes than the client's own, it is notified
+    /// of the last one.
     ignored_writes: BTreeMap<Bytes, usize>,
 }
 
@@ -65,19 +67,21 @@ impl TrackingTable {
         self.prefixes.remove(&id);
     }
 
-    /// Notes that a client is about to read a key.
+    /// Records that a client is about to read a key.
     pub(super) fn track(&mut self, id: u64, key: &[u8]) {
         let Some(client) = self.clients.get_mut(&id).filter(|client| !client.keys.contains(key))
         else {
             return;
         };
-        // A slice would keep the whole input buffer.
+
+        // Copy the key, because a slice would keep the whole input buffer alive.
         let bytes = KEY_OVERHEAD_BYTES + key.len();
         let key = Bytes::copy_from_slice(key);
         client.keys.insert(key.clone());
         client.bytes += bytes;
         self.readers.insert((key, id));
         self.bytes += bytes;
+
         if self.bytes > BYTES_MAX
             && let Some((largest, _)) = self.clients.iter().max_by_key(|(_, client)| client.bytes)
         {
@@ -85,14 +89,14 @@ impl TrackingTable {
         }
     }
 
-    /// Replaces the writes that a client is not told of.
+    /// Replaces the set of writes that a client is not notified of.
     pub(super) fn ignore_writes(&mut self, id: u64, keys: impl IntoIterator<Item = Bytes>) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         client.ignored_writes.clear();
         keys.into_iter().for_each(|key| *client.ignored_writes.entry(key).or_default() += 1);
     }
 
-    /// Tells clients of one write.
+    /// Notifies clients of one write to `key`.
     pub(super) fn invalidate(&mut self, key: &[u8]) {
         let key = Bytes::copy_from_slice(key);
         for id in self.interested_in(&key) {
@@ -101,6 +105,7 @@ impl TrackingTable {
                 *count -= 1;
                 continue;
             }
+
             client.receiver.invalidations.push(&key);
             client.check_receiver();
             if client.keys.remove(&key) {
@@ -111,7 +116,7 @@ impl TrackingTable {
         }
     }
 
-    /// Tells a client to flush its cache, unless it has nothing there.
+    /// Tells a client to flush its cache, unless it has nothing cached.
     pub(super) fn flush(&mut self, id: u64) {
         if let Some(client) = self.clients.get(&id)
             && (client.bytes > 0 || self.prefixes.contains_key(&id))
@@ -128,7 +133,8 @@ impl TrackingTable {
 
     fn interested_in(&self, key: &Bytes) -> Vec<u64> {
         let readers = self.readers.range((key.clone(), 0)..=(key.clone(), u64::MAX));
-        // The prefixes of a client do not overlap, so only the last one before the key can match.
+        // A client's prefixes do not overlap, so only the last prefix that sorts at or before the
+        // key can match.
         let by_prefix = self.prefixes.iter().filter(|(_, prefixes)| {
             prefixes
                 .range::<Bytes, _>(..=key)
@@ -162,7 +168,8 @@ mod tests {
 
     use super::*;
 
-    /// Adds a client that has read `k`; the result says whether it was told anything.
+    /// Adds a client that has read `k`. The returned closure checks whether the client has received
+    /// an invalidation.
     fn reader(table: &mut TrackingTable, id: u64) -> impl Fn() -> bool + use<> {
         let address = ([127, 0, 0, 1], 0).into();
         let info = Arc::new(ConnectionInfo::new(id, address, address, CancellationToken::new()));

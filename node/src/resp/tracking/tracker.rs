@@ -1,4 +1,4 @@
-//! Follows the changes of all partitions, while a port has clients that track keys.
+//! Follows the changes in all partitions while a port has tracking clients.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
@@ -17,19 +17,20 @@ use tokio::time::{sleep, timeout};
 
 use super::table::TrackingTable;
 
-/// How long a leader may wait for a change.
+/// How long a leader may hold a poll open while waiting for a change.
 const WAIT_MS: u32 = 1_000;
-/// Caches are flushed if a leader takes longer to reply.
+/// The reply timeout. If a leader takes longer, client caches are flushed.
 const REPLY_TIME: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How often it is checked whether there are still clients.
+/// How often to check whether any tracking clients remain.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Client tracking of one port.
+/// The client tracking state of one port.
 #[derive(Default)]
 pub(crate) struct Tracker {
     table: Mutex<TrackingTable>,
-    /// For each partition, the last entry that clients were told of. Locked before the table.
+    /// For each partition, the index of the last log entry that clients were notified of. Must be
+    /// locked before `table`.
     cursors: Mutex<Vec<LogIndex>>,
     is_following: watch::Sender<bool>,
     wanted: Notify,
@@ -40,13 +41,13 @@ impl Tracker {
         lock(&self.table)
     }
 
-    /// The number of tracked keys, counted once for each client.
+    /// Returns the number of tracked keys, counting a key once for each client that tracks it.
     pub(crate) fn key_count(&self) -> usize {
         self.table().key_count()
     }
 
-    /// Waits until every further change will be noticed. The caller is in the table, and has not
-    /// read anything yet.
+    /// Waits until all future changes are guaranteed to be noticed. The caller must already be in
+    /// the table and must not have read anything yet.
     pub(super) async fn start(&self) {
         if !*self.is_following.borrow() {
             self.wanted.notify_one();
@@ -54,19 +55,23 @@ impl Tracker {
         }
     }
 
-    /// Follows the partitions whenever that is wanted; never returns.
+    /// Follows the partitions whenever there are tracking clients. Never returns.
     pub(crate) async fn run(&self, requests: impl Requests) {
         loop {
             self.wanted.notified().await;
             let count =
                 requests.topology().cluster.as_ref().map_or(0, |cluster| cluster.partitions);
             let partitions = || (0..count).map(PartitionId);
-            // A cursor that stays at 0 leads to a flush.
+
+            // If a leader does not reply, its cursor stays at 0, which later causes a flush.
             let first = ChangesRequest { after: LogIndex(0), wait_ms: 0 };
             let replies =
                 join_all(partitions().map(|partition| ask(&requests, partition, first))).await;
-            *lock(&self.cursors) =
-                replies.into_iter().map(|it| it.map_or(first.after, |it| it.applied)).collect();
+            *lock(&self.cursors) = replies
+                .into_iter()
+                .map(|reply| reply.map_or(first.after, |changes| changes.applied))
+                .collect();
+
             self.is_following.send_replace(true);
             tokio::select! {
                 _ = join_all(partitions().map(|partition| self.follow(&requests, partition))) => {}
@@ -75,7 +80,7 @@ impl Tracker {
         }
     }
 
-    /// Tells clients of all writes of `keys` that have been acknowledged.
+    /// Notifies clients of all acknowledged writes to `keys`.
     pub(super) async fn catch_up(&self, requests: &impl Requests, keys: &[Bytes]) {
         let topology = requests.topology();
         let followed = lock(&self.cursors).len();
@@ -88,7 +93,8 @@ impl Tracker {
     async fn idle(&self) {
         loop {
             sleep(IDLE_INTERVAL).await;
-            // Under the lock, so that the next client finds that it has to start again.
+            // Hold the table lock while stopping, so that the next client sees that it has to
+            // restart the tracker.
             let table = self.table();
             if table.is_empty() {
                 self.is_following.send_replace(false);
@@ -107,7 +113,8 @@ impl Tracker {
         }
     }
 
-    /// Returns whether the leader has replied.
+    /// Polls a partition's leader for changes and delivers them. Returns whether the leader
+    /// replied.
     async fn poll(&self, requests: &impl Requests, partition: PartitionId, wait_ms: u32) -> bool {
         let after = lock(&self.cursors)[usize::from(partition.0)];
         let Some(changes) = ask(requests, partition, ChangesRequest { after, wait_ms }).await
@@ -115,8 +122,9 @@ impl Tracker {
             self.table().flush_all();
             return false;
         };
+
         let cursor = &mut lock(&self.cursors)[usize::from(partition.0)];
-        // Another poll may have been faster.
+        // A concurrent poll may have advanced the cursor already.
         if *cursor == after || *cursor < changes.applied {
             self.deliver(changes.keys, *cursor);
             *cursor = changes.applied;

@@ -1,10 +1,10 @@
-//! Transfers one snapshot, over as many connections as necessary.
+//! Transfers one snapshot over as many connections as necessary.
 //!
-//! A broken connection costs the frames in flight, not those that the receiver has. A transfer ends
-//! with the receiver's decision, or at a limit: the receiver is too slow, does not decide, or no
-//! connection makes progress for too long. Before the receiver has acknowledged the transfer it
-//! cannot be resumed, and a break ends it at once: raft sends another snapshot when it hears of the
-//! follower again.
+//! A broken connection only loses the frames in flight, not the frames that the receiver already
+//! has. A transfer ends with the receiver's decision, or when it hits a limit: the receiver is too
+//! slow, the receiver does not decide in time, or no connection makes progress for too long. A
+//! transfer cannot be resumed until the receiver has acknowledged it, so an earlier break ends it
+//! immediately. Raft then sends another snapshot when it hears from the follower again.
 
 use std::time::Duration;
 
@@ -27,25 +27,25 @@ use super::Limits;
 use crate::transport::connecting::ConnectError;
 use crate::transport::rate_limiter::RateLimiter;
 
-/// The answers of a receiver on one connection.
+/// The receiver's responses on one connection.
 pub(super) type Responses = BoxStream<'static, Result<SnapshotResult, Status>>;
 
 /// Connects to a receiver.
 pub(super) trait Connector {
-    /// Opens a connection that sends `frames`, the first of which is there already.
+    /// Opens a connection that sends `frames`. The first frame is already queued.
     fn open(
         &self,
         frames: ReceiverStream<SnapshotFrame>,
     ) -> impl Future<Output = Result<Responses, OpenError>> + Send;
 }
 
-/// Why there is no connection.
+/// The reason why a connection could not be opened or has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
-    /// It is not a member any more.
+    /// The peer is no longer a member.
     #[error("the peer is not known")]
     UnknownPeer,
-    /// It cannot be reached.
+    /// The peer cannot be reached.
     #[error("connect")]
     Connect(#[from] ConnectError),
     /// The call failed.
@@ -53,7 +53,7 @@ pub(super) enum OpenError {
     Call(#[from] Status),
 }
 
-/// Why a snapshot was not delivered.
+/// The reason why a snapshot was not delivered.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SendError {
     #[error(transparent)]
@@ -78,8 +78,8 @@ pub(super) enum SendError {
     Stopping(#[from] AcquireError),
 }
 
-/// Whether the receiver itself refused. Any other error may come from the connection; if it did
-/// not, the receiver repeats it on the next one.
+/// Returns whether the receiver itself rejected the snapshot. Any other error may have been caused
+/// by the connection. If it was not, the receiver returns it again on the next connection.
 fn is_refusal(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -94,7 +94,7 @@ fn is_refusal(status: &Status) -> bool {
     )
 }
 
-/// A transfer and what it needs.
+/// A transfer and its dependencies.
 pub(super) struct Delivery<'a, W> {
     pub(super) connector: W,
     pub(super) rate_limiter: &'a RateLimiter,
@@ -110,9 +110,9 @@ struct TransferState {
     outgoing: Outgoing,
     progress_timeout: ProgressTimeout,
     frames: mpsc::Receiver<SnapshotFrame>,
-    /// Until when the receiver has to decide; `None` until everything is sent.
+    /// The deadline for the receiver's decision, or `None` until all frames have been sent.
     decide_by: Option<Instant>,
-    /// Since when no connection has made progress.
+    /// When the connection broke, if no connection has made progress since.
     broken_since: Option<Instant>,
     delay: Duration,
 }
@@ -126,7 +126,8 @@ enum Deadline {
 }
 
 impl<W: Connector + Sync> Delivery<'_, W> {
-    /// Delivers `frames`, a head first; returns once the receiver has decided.
+    /// Delivers `frames`, which must start with a head frame. Returns once the receiver has
+    /// decided.
     pub(super) async fn run(
         self,
         id: TransferId,
@@ -144,11 +145,14 @@ impl<W: Connector + Sync> Delivery<'_, W> {
             broken_since: None,
             delay: limits.reconnect_delay,
         };
+
         loop {
             let last = match self.connection(&mut transfer).await {
                 Err(SendError::Open(error)) => error,
-                ended => return ended,
+                result => return result,
             };
+
+            // Only reconnect if the transfer can be resumed.
             match last {
                 OpenError::Call(status) if is_refusal(&status) => {
                     return Err(SendError::Refused(status));
@@ -160,7 +164,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         }
     }
 
-    /// Waits before the next connection, unless a limit is reached before.
+    /// Waits before the next connection attempt. Fails if a limit would be reached first.
     async fn wait_to_reconnect(
         &self,
         transfer: &mut TransferState,
@@ -172,9 +176,11 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         if next >= limit {
             return Err(self.timed_out(transfer, deadline, last));
         }
+
         sleep_until(next).await;
         transfer.progress_timeout.waited(transfer.delay);
         transfer.delay = (2 * transfer.delay).min(self.limits.reconnect_delay_max);
+
         let group = self.group;
         let node = self.node;
         let taken = transfer.outgoing.taken();
@@ -183,26 +189,30 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         Ok(())
     }
 
-    /// Sends frames over one connection until the receiver has decided. [`SendError::Open`] says
-    /// how the connection ended.
+    /// Sends frames over one connection until the receiver has decided. If the connection ends
+    /// first, returns [`SendError::Open`] with the reason.
     async fn connection(&self, transfer: &mut TransferState) -> Result<(), SendError> {
         let (out, frames) = mpsc::channel(1);
         out.try_send(transfer.outgoing.open()).expect("a new channel has room for one");
+
         let began = Instant::now();
         let (limit, deadline) = transfer.limit(self.limits);
         let opened = timeout_at(limit, self.connector.open(ReceiverStream::new(frames))).await;
         transfer.progress_timeout.waited(began.elapsed());
         let mut answers = opened.map_err(|_| self.timed_out(transfer, deadline, silence()))??;
-        // Whether the rate limit lets the next frame pass, and whether the call still accepts
-        // frames.
+
+        // `is_due` is set once the rate limiter lets the next frame pass. `is_taken` is cleared
+        // when the call stops accepting frames.
         let mut is_due = false;
         let mut is_taken = true;
         loop {
-            // A receiver that has acknowledged everything still has to take the frame that is due.
+            // Time only counts against the receiver while it owes progress. That includes accepting
+            // the frame that is due, even if it has acknowledged all earlier frames.
             let began = Instant::now();
             let owed = is_due || transfer.outgoing.awaits_answer();
             let (limit, deadline) = transfer.limit(self.limits);
             let next_bytes = transfer.outgoing.next().map(pair_bytes);
+
             tokio::select! {
                 biased;
                 answer = answers.next() => {
@@ -219,7 +229,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                         is_due = false;
                         self.send(transfer, permit);
                     }
-                    // The call has ended, and the answers say why.
+                    // The call has ended, and the response stream will give the reason.
                     Err(_) => is_taken = false,
                 },
                 () = self.rate_limiter.pass(next_bytes.unwrap_or(0)), if !is_due && next_bytes.is_some() => {
@@ -233,6 +243,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                     return Err(self.timed_out(transfer, deadline, silence()));
                 }
             }
+
             if owed {
                 transfer.progress_timeout.waited(began.elapsed());
                 self.meter.add_waited(began.elapsed());
@@ -274,14 +285,16 @@ fn silence() -> OpenError {
 }
 
 impl TransferState {
-    /// The next limit, and when it is reached unless the receiver makes progress.
+    /// Returns the next limit and the time at which it is reached, unless the receiver makes
+    /// progress.
     fn limit(&self, limits: &Limits) -> (Instant, Deadline) {
         let limit = match self.decide_by {
             Some(decide_by) => (decide_by, Deadline::Decision),
             None => (Instant::now() + self.progress_timeout.left(), Deadline::Slow),
         };
         match self.broken_since {
-            // Everything is there: no connection can make progress before the decision.
+            // The reconnect limit does not apply once the receiver has all frames, because no
+            // connection can make progress until the decision.
             Some(since) if !self.outgoing.is_all_taken() => {
                 limit.min((since + limits.reconnect_time, Deadline::Reconnect))
             }
@@ -289,7 +302,8 @@ impl TransferState {
         }
     }
 
-    /// The receiver has `taken` frames. Returns the bytes that are new among them.
+    /// Records that the receiver has `taken` frames. Returns the number of newly acknowledged
+    /// bytes.
     fn acknowledge(&mut self, taken: u64, limits: &Limits) -> Result<u64, InvalidAcknowledgement> {
         let before = self.outgoing.taken();
         let bytes = self.outgoing.acknowledge(taken)?;

@@ -1,15 +1,18 @@
-//! Snapshots: the state of one group for a follower that needs entries which the log has dropped.
+//! Transfers snapshots. A snapshot contains one Raft group's state, for a follower that needs
+//! entries that the log has already dropped.
 //!
-//! [`flin_groups::snapshot`] defines the frames, and how they are numbered, acknowledged and
-//! resumed. Here are connections, disks and clocks:
+//! [`flin_groups::snapshot`] defines the frames and how they are numbered, acknowledged and
+//! resumed. This module adds the connections, disk access and timeouts:
 //!
-//! - [`send`] reads a state and reports to raft how its transfer ended. Raft sends the follower
-//!   nothing else before that report, so there is one unless the worker has cancelled the transfer.
-//! - [`slots`] limits how many snapshots are sent at a time, and how many of them to the same node.
-//! - [`delivery`] transfers one snapshot over as many connections as necessary. Its limits keep a
-//!   receiver that is slow or gone from holding a slot and a view of the engine.
-//! - [`receive`] stages snapshots, and keeps what has arrived for a while after a connection broke.
-//! - [`room`] keeps staged data out of the reserve of the disk.
+//! - [`send`] reads the state and reports the transfer's outcome to Raft. Raft sends the follower
+//!   nothing else until it receives that report, so a report is always made unless the worker has
+//!   cancelled the transfer.
+//! - [`slots`] limits the number of concurrent transfers, both in total and per node.
+//! - [`delivery`] transfers one snapshot over as many connections as necessary. Its limits prevent
+//!   a slow or dead receiver from holding on to a slot and an engine view.
+//! - [`receive`] stages snapshots, and keeps the received data for a while after a connection
+//!   breaks.
+//! - [`room`] keeps staged data out of the disk reserve.
 
 mod delivery;
 mod receive;
@@ -27,35 +30,39 @@ use flin_engine::priority::with_low_priority;
 pub(crate) use receive::{ResponseStream, SnapshotReceiver};
 pub(crate) use send::SnapshotSender;
 
-/// Limits of memory and time for snapshots. A transfer takes at most `stall_time`, the time that
-/// all bytes take at the least rate, and `decision_time`.
+/// The memory and time limits for snapshots. A transfer takes at most the sum of `stall_time`, the
+/// time to send all bytes at the minimum rate, and `decision_time`.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
-    /// Snapshots that a node sends at a time; others wait.
+    /// The maximum number of snapshots that a node sends concurrently. Further snapshots wait.
     pub(crate) sending_max: usize,
-    /// Snapshots to the same node at a time: a slow node leaves slots for the others.
+    /// The maximum number of concurrent snapshots to the same node, so that a slow node cannot
+    /// occupy all slots.
     pub(crate) sending_per_node_max: usize,
-    /// Memory for the unacknowledged frames of one transfer; it may be exceeded by one frame.
+    /// The memory limit for one transfer's unacknowledged frames. It may be exceeded by one frame.
     pub(crate) kept_bytes_max: usize,
-    /// The transfer fails when the receiver accepts nothing for this long, beside the time for the
-    /// frames in flight.
+    /// The transfer fails if the receiver accepts nothing for this long, in addition to the time
+    /// allowed for the frames in flight.
     pub(crate) stall_time: Duration,
-    /// The rate below which the time of `stall_time` is used up.
+    /// The minimum rate. A slower transfer gradually uses up its `stall_time`.
     pub(crate) least_bytes_per_second: u64,
-    /// How long a receiver may take to make a complete snapshot durable and to decide about it.
+    /// How long a receiver may take to make a complete snapshot durable and decide whether to
+    /// accept it.
     pub(crate) decision_time: Duration,
-    /// How long a transfer may go on without progress after its connection broke.
+    /// How long a transfer may continue without progress after its connection breaks.
     pub(crate) reconnect_time: Duration,
-    /// The pause before the first attempt to reconnect; it doubles with each further one.
+    /// The delay before the first reconnection attempt. It doubles with each further attempt.
     pub(crate) reconnect_delay: Duration,
-    /// The longest of these pauses.
+    /// The maximum delay between reconnection attempts.
     pub(crate) reconnect_delay_max: Duration,
-    /// How long a receiver waits for the space of the data that it has discarded.
+    /// How long a receiver waits for the space of discarded data to be freed.
     pub(crate) freeing_time: Duration,
-    /// How long a receiver keeps the staged data of a transfer without a connection. Longer than
-    /// `reconnect_time`: the sender may notice the break one keep-alive later.
+    /// How long a receiver keeps the staged data of a disconnected transfer. This is longer than
+    /// `reconnect_time` because the sender may notice the broken connection one keep-alive period
+    /// later.
     pub(crate) hold_time: Duration,
-    /// How many unfinished transfers without a connection a receiver keeps, of all groups together.
+    /// The maximum number of unfinished, disconnected transfers that a receiver keeps across all
+    /// groups.
     pub(crate) held_max: usize,
 }
 
@@ -78,8 +85,8 @@ impl Default for Limits {
     }
 }
 
-/// Starts `work` on a thread with a low priority. Reading and staging rows would take the processor
-/// from clients.
+/// Runs `work` on a low-priority thread, so that reading and staging rows does not take CPU time
+/// away from clients.
 fn spawn_yielding<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {

@@ -1,10 +1,12 @@
-//! Receives snapshots: one per group at a time, each staged beside the engine.
+//! Receives snapshots, one at a time for each Raft group, and stages them alongside the engine's
+//! data.
 //!
-//! Every group that receives has a [`GroupReceiver`]: a task that owns the staged data, serves one
-//! connection after the other, and ends when nothing is staged. After a broken connection it keeps
-//! the staged data for a while, and tells the sender's next connection how much of it there is.
-//! Another transfer of the same group replaces the data, unless it is of an earlier term, or raft
-//! decides about a complete snapshot: until then they belong to that snapshot's message.
+//! Each group that is receiving a snapshot has a [`GroupReceiver`]. This task owns the staged data,
+//! serves one connection at a time, and exits when nothing is staged. After a connection breaks, it
+//! keeps the staged data for a while and tells the sender's next connection how much it has. A new
+//! transfer for the same group replaces the staged data, unless the new transfer is from an earlier
+//! term or Raft is still deciding on a complete snapshot. Until that decision, the data belongs to
+//! that snapshot's message.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -31,16 +33,17 @@ use tracing::{info, warn};
 use super::room::{FreeBytes, Room, Tell};
 use super::{Limits, spawn_yielding};
 
-/// Connections that may wait for a group's receiver; each replaces the one before.
+/// The maximum number of connections queued for a group's receiver. Each one replaces its
+/// predecessor.
 const WAITING_MAX: usize = 4;
-/// Answers that may wait for a connection.
+/// The maximum number of responses queued for a connection.
 const ANSWERS_MAX: usize = 8;
 
 /// The frames on one connection.
 pub(super) type Frames = BoxStream<'static, Result<SnapshotFrame, Status>>;
-/// The answer to one frame.
+/// The response to one frame.
 type FrameResponse = Result<SnapshotResult, Status>;
-/// The answers on one connection.
+/// The responses on one connection.
 pub(crate) type ResponseStream = ReceiverStream<FrameResponse>;
 
 /// Receives the snapshots of all groups.
@@ -49,26 +52,27 @@ pub(crate) struct SnapshotReceiver {
     tell: Arc<Tell>,
     free_bytes: Arc<FreeBytes>,
     limits: Limits,
-    /// A permit for each unfinished stage that is kept without a connection.
+    /// One permit for each unfinished snapshot that is kept staged without a connection.
     held: Semaphore,
-    /// The mailboxes of the groups that receive.
+    /// The mailboxes of the groups that are receiving a snapshot.
     receivers: Mutex<BTreeMap<GroupId, mpsc::Sender<Connection>>>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-/// One connection of a sender.
+/// One connection from a sender.
 struct Connection {
     sender_handle: SenderHandle,
     frames: Frames,
 }
 
-/// Which transfer a connection is for, and the way to answer its sender.
+/// The transfer that a connection belongs to, and the channel for responding to its sender.
 struct SenderHandle {
     identity: TransferIdentity,
-    /// Whether it continues a transfer, and cannot start it again.
+    /// Whether the connection resumes a transfer, in which case it cannot restart the transfer from
+    /// the beginning.
     resumed: bool,
-    /// About what the snapshot takes on the disk.
+    /// The snapshot's approximate size on disk.
     disk_bytes: u64,
     answers: mpsc::Sender<FrameResponse>,
 }
@@ -87,10 +91,10 @@ impl SnapshotReceiver {
         SnapshotReceiver { engine, tell, free_bytes, limits, held, receivers, tasks, stop }
     }
 
-    /// Serves a connection of the node `sender`; the answers end once raft has decided.
+    /// Serves a connection from the node `sender`. The response stream ends once Raft has decided.
     ///
     /// # Errors
-    /// If the first frame is not the head of a snapshot that can be read here.
+    /// Fails if the first frame is not the head of a snapshot that this node can read.
     pub(crate) async fn receive(
         self: &Arc<Self>,
         sender: NodeId,
@@ -103,13 +107,14 @@ impl SnapshotReceiver {
         };
         let Handshake { identity, resumed, disk_bytes } =
             read_handshake(sender, first).map_err(refusal)?;
+
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
         let sender_handle = SenderHandle { identity, resumed, disk_bytes, answers };
         self.dispatch(Connection { sender_handle, frames })?;
         Ok(ReceiverStream::new(stream))
     }
 
-    /// Passes a connection to the receiver of its group, which is started if it does not run.
+    /// Passes a connection to its group's receiver, starting the receiver if it is not running.
     fn dispatch(self: &Arc<Self>, connection: Connection) -> Result<(), Status> {
         let group = connection.sender_handle.identity.message.group;
         let mut receivers = self.receivers.lock().expect(POISON);
@@ -126,16 +131,17 @@ impl SnapshotReceiver {
     }
 }
 
-/// What a group's receiver keeps between connections.
+/// The state that a group's receiver keeps between connections.
 enum Retained {
     Nothing,
-    /// A transfer that may go on.
+    /// A transfer that may be resumed.
     Unfinished(Incoming),
-    /// Raft has decided, and the sender may not have heard of it.
+    /// Raft has decided on this transfer, but the sender may not have received the decision.
     Decided(TransferIdentity),
 }
 
-/// The end of a connection: what is kept, and the connection that replaced it.
+/// The outcome of serving a connection: the state to keep, and the connection that replaced it, if
+/// any.
 type Served = (Retained, Option<Connection>);
 
 /// Receives the snapshots of one group.
@@ -158,10 +164,12 @@ impl GroupReceiver {
             } else {
                 self.hold(matches!(retained, Retained::Unfinished(_))).await
             };
-            // What is staged of an interrupted transfer is removed when the engine is opened again.
+
+            // The staged data of an interrupted transfer is removed when the engine is next opened.
             if self.context.stop.is_cancelled() {
                 return;
             }
+
             (retained, next_connection) = match next {
                 Some(next) => self.serve(next, retained).await,
                 None => (self.forget(retained).await, None),
@@ -169,8 +177,8 @@ impl GroupReceiver {
         }
     }
 
-    /// The next connection. If there is none this receiver ends, and a later connection starts
-    /// another.
+    /// Returns the next connection. If there is none, unregisters this receiver, so that a later
+    /// connection starts a new one.
     fn next_or_close(&mut self) -> Option<Connection> {
         let mut receivers = self.context.receivers.lock().expect(POISON);
         let next = self.connections.try_recv().ok();
@@ -180,8 +188,8 @@ impl GroupReceiver {
         next
     }
 
-    /// Waits for the next connection, for as long as the staged data may be kept.
-    /// Staged data need a permit, and are not kept if other groups keep too much already.
+    /// Waits for the next connection for as long as the staged data may be kept. Keeping staged
+    /// data requires a permit, so it is dropped if other groups already keep too much.
     async fn hold(&mut self, has_staged_data: bool) -> Option<Connection> {
         let _permit = has_staged_data.then(|| self.context.held.try_acquire()).transpose().ok()?;
         tokio::select! {
@@ -190,7 +198,7 @@ impl GroupReceiver {
         }
     }
 
-    /// Removes what is staged of an unfinished transfer.
+    /// Removes the staged data of an unfinished transfer.
     async fn forget(&self, retained: Retained) -> Retained {
         if let Retained::Unfinished(incoming) = retained {
             info!(group = %self.group, taken = incoming.taken(), "removed an unfinished snapshot");
@@ -219,8 +227,9 @@ impl GroupReceiver {
                     (Retained::Nothing, Err(status))
                 }
             },
-            Err(refused) => refused,
+            Err(rejected) => rejected,
         };
+
         if let Err(status) = &answer {
             let peer = sender_handle.identity.sender;
             warn!(group = %self.group, %peer, reason = %status.message(), "snapshot refused");
@@ -229,8 +238,8 @@ impl GroupReceiver {
         (retained, None)
     }
 
-    /// The transfer that a connection continues or starts. If it can do neither, what is kept, and
-    /// the answer.
+    /// Returns the transfer that a connection resumes or starts. If it can do neither, returns the
+    /// state to keep and the response to send.
     async fn admit(
         &self,
         sender_handle: &SenderHandle,
@@ -254,7 +263,7 @@ impl GroupReceiver {
         }
     }
 
-    /// Stages the frames of a connection until the snapshot is complete or the connection ends.
+    /// Stages a connection's frames until the snapshot is complete or the connection ends.
     async fn take_in(
         &mut self,
         sender_handle: &SenderHandle,
@@ -266,6 +275,7 @@ impl GroupReceiver {
         let expected_bytes = if incoming.taken() == 0 { sender_handle.disk_bytes } else { 0 };
         room.admit(message, expected_bytes).await?;
         sender_handle.answer(Ok(taken(incoming.taken()))).await;
+
         loop {
             let frame = tokio::select! {
                 biased;
@@ -280,14 +290,18 @@ impl GroupReceiver {
                 }
                 frame = frames.next() => frame,
             };
-            // The sender disconnected, or the connection broke: it may reconnect.
+
+            // The sender disconnected or the connection broke. Keep the staged data, since the
+            // sender may reconnect.
             let Some(Ok(frame)) = frame else { return Ok((Retained::Unfinished(incoming), None)) };
+
             let sequence = frame.sequence;
             let bytes = pair_bytes(&frame);
             let free_bytes = self.context.free_bytes.clone();
             let (step, free) =
                 run_blocking(move || Ok((incoming.take(frame)?, free_bytes()))).await?;
             sender_handle.answer(Ok(taken(sequence))).await;
+
             match step {
                 TransferProgress::More(more) => {
                     incoming = more;
@@ -309,9 +323,10 @@ impl GroupReceiver {
         Room { engine, tell, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
     }
 
-    /// Waits for raft to decide about a complete snapshot of so many `frames`. Other transfers are
-    /// refused meanwhile: their senders do not know of this one yet. The sender may lose its
-    /// connection, and get the decision on another one.
+    /// Waits for Raft to decide on a complete snapshot that consists of `frames` frames. Other
+    /// transfers are rejected in the meantime, because their senders do not know about this
+    /// snapshot yet. If the sender loses its connection, it can receive the decision on another
+    /// one.
     async fn decide(
         &mut self,
         sender_handle: &SenderHandle,
@@ -323,23 +338,25 @@ impl GroupReceiver {
         let tell = self.context.tell.clone();
         let message = identity.message.clone();
         let offering = spawn_blocking(move || tell(Input::Staged { message, content, done }));
-        let mut back = None;
+
+        let mut reconnected = None;
         loop {
             let next_connection = tokio::select! {
                 biased;
                 decision = &mut decision => {
                     if decision.is_err() {
-                        // The install may be under way, so the staged data stay.
-                        back.as_ref().unwrap_or(sender_handle).answer(Err(stopping())).await;
+                        // The install may already be in progress, so keep the staged data.
+                        reconnected.as_ref().unwrap_or(sender_handle).answer(Err(stopping())).await;
                         return Ok((Retained::Nothing, None));
                     }
                     break;
                 }
                 Some(next_connection) = self.connections.recv() => next_connection,
             };
+
             if next_connection.sender_handle.identity == identity {
                 next_connection.sender_handle.answer(Ok(taken(frames))).await;
-                back = Some(next_connection.sender_handle);
+                reconnected = Some(next_connection.sender_handle);
             } else if next_connection.sender_handle.resumed {
                 next_connection.sender_handle.answer(Err(unknown())).await;
             } else {
@@ -347,16 +364,18 @@ impl GroupReceiver {
                 next_connection.sender_handle.answer(Err(status)).await;
             }
         }
+
         let _ = offering.await;
-        back.as_ref().unwrap_or(sender_handle).answer(Ok(decided())).await;
-        // Raft may have ignored it.
+        reconnected.as_ref().unwrap_or(sender_handle).answer(Ok(decided())).await;
+        // Raft may have ignored the snapshot, so remove anything that is still staged.
         self.discard().await;
         Ok((Retained::Decided(identity), None))
     }
 }
 
 impl SenderHandle {
-    /// Why this connection must leave the `running` one alone, if it must.
+    /// Returns the error to respond with if this connection may not replace the `running`
+    /// connection.
     fn cannot_replace(&self, running: &SenderHandle) -> Option<Status> {
         if self.resumed && self.identity != running.identity {
             return Some(unknown());
@@ -365,7 +384,7 @@ impl SenderHandle {
         is_deposed.then(|| Status::aborted("it gets a snapshot from a later leader"))
     }
 
-    /// Answers the sender, if it is still connected.
+    /// Responds to the sender, if it is still connected.
     async fn answer(&self, answer: FrameResponse) {
         let _ = self.answers.send(answer).await;
     }
@@ -387,7 +406,7 @@ fn stopping() -> Status {
     Status::unavailable("the node is stopping")
 }
 
-/// Runs work that may wait for a disk on a thread that gives way to clients.
+/// Runs work that may block on disk I/O on a thread that has a lower priority than clients.
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StageError> + Send + 'static,
 ) -> Result<T, Status> {

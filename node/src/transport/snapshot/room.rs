@@ -1,8 +1,8 @@
-//! Makes sure that the disk has room for a snapshot, before it is staged and at each frame.
+//! Ensures that the disk has space for a snapshot, both before it is staged and after each frame.
 //!
-//! Staging stays out of the reserve, so the node never becomes a reason to refuse the writes of
-//! clients. A follower keeps its old data until the snapshot is complete, if both fit. If only one
-//! does, it discards the old data first (ADR 55).
+//! Staging stays out of the reserve, so a snapshot never causes client writes to be rejected. If
+//! both fit, a follower keeps its old data until the snapshot is complete. If only one fits, it
+//! discards the old data first (docs/internals/replication.md).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,39 +16,41 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-/// How often a transfer looks whether the space of discarded data is free.
+/// How often a transfer checks whether the space of discarded data has been freed.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A snapshot up to this size needs no room, so that a full node still learns the state of the
-/// cluster.
+/// Snapshots up to this size skip the space check, so that a node with a full disk can still learn
+/// the cluster state.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// Passes an input to the raft worker, blocking; returns false once that has stopped.
+/// A function that passes an input to the Raft worker and may block. It returns false once the
+/// worker has stopped.
 pub(crate) type Tell = dyn Fn(Input) -> bool + Send + Sync;
 
-/// Measures how many more bytes can be staged. It may wait for the disk.
+/// A function that measures how many more bytes can be staged. It may block on disk I/O.
 pub(crate) type FreeBytes = dyn Fn() -> u64 + Send + Sync;
 
-/// The room of one transfer.
+/// The disk space accounting for one transfer.
 pub(super) struct Room {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) tell: Arc<Tell>,
     pub(super) free_bytes: Arc<FreeBytes>,
     pub(super) freeing_time: Duration,
-    /// Whether the replica has discarded its data, for this transfer or an earlier one. Their files
+    /// Whether the replica has discarded its data, for this transfer or an earlier one. The files
     /// are deleted gradually.
     pub(super) has_discarded: bool,
     pub(super) staged_bytes: u64,
 }
 
 impl Room {
-    /// Returns once the snapshot of `message` can begin, which its sender estimates at `bytes`.
+    /// Waits until there is space to start receiving the snapshot of `message`. `bytes` is the
+    /// sender's size estimate.
     pub(super) async fn admit(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
         if bytes <= SMALL_BYTES { Ok(()) } else { self.make(message, bytes).await }
     }
 
-    /// Returns once the snapshot can go on after a frame of `bytes`, which has left so many bytes
-    /// `free`.
+    /// Waits until there is space to continue after a frame of `bytes` bytes, which has left `free`
+    /// bytes available.
     pub(super) async fn go_on(
         &mut self,
         message: &Message,
@@ -63,7 +65,7 @@ impl Room {
         }
     }
 
-    /// Makes room for more than `bytes`.
+    /// Ensures that more than `bytes` bytes are free, discarding the replica's data if necessary.
     async fn make(&mut self, message: &Message, bytes: u64) -> Result<(), Status> {
         let free = self.measure().await;
         if bytes < free {
@@ -86,9 +88,9 @@ impl Room {
         spawn_blocking(move || free_bytes()).await.unwrap_or(0)
     }
 
-    /// Has the replica discard its data if that frees more than `lacking_bytes`, and returns
-    /// whether they are gone. A replica without data then tries every snapshot: an estimate that is
-    /// too high must not leave it empty for good.
+    /// Makes the replica discard its data if that would free more than `lacking_bytes`, and returns
+    /// whether the data is gone. A replica without data then attempts every snapshot, so that an
+    /// overestimated size cannot leave it empty forever.
     async fn discard(&self, message: &Message, lacking_bytes: u64) -> bool {
         let engine = self.engine.clone();
         let tell = self.tell.clone();

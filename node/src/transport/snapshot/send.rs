@@ -1,4 +1,4 @@
-//! Sends snapshots, each read from its own view of the engine.
+//! Sends snapshots, each of which is read from its own view of the engine.
 
 use std::sync::Arc;
 
@@ -23,11 +23,11 @@ use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 use crate::transport::rate_limiter::RateLimiter;
 
-/// Frames read ahead of those that wait for their acknowledgement.
+/// The maximum number of frames that are read ahead of the frames awaiting acknowledgement.
 const READ_AHEAD_MAX: usize = 2;
 
-/// Sends a few snapshots at a time, all together within the rate that is set for the cluster.
-/// Without one they give way to clients.
+/// Sends a few snapshots at a time, keeping their combined rate within the cluster's configured
+/// limit. If no limit is configured, snapshots are throttled in favor of clients.
 pub(crate) struct SnapshotSender {
     engine: Arc<dyn Engine>,
     peers: Arc<Peers>,
@@ -45,21 +45,22 @@ impl SnapshotSender {
             let topology = view.topology();
             match topology.cluster.as_ref().map_or(0, |state| state.rebalance.bytes_per_second) {
                 0 => paced.snapshot_bytes_per_second(),
-                set => set,
+                configured => configured,
             }
         });
         let limits = Limits::default();
         SnapshotSender { engine, peers, rate_limiter, metrics, slots: Slots::new(&limits), limits }
     }
 
-    /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels
-    /// the transfer before.
+    /// Sends a group's state and reports the outcome to the Raft worker, unless the worker cancels
+    /// the transfer first.
     pub(crate) async fn send(self: Arc<Self>, transfer: Transfer) {
         let group = transfer.message.group;
         let node = transfer.node;
         let Some(sent) = transfer.cancel.run_until_cancelled(self.deliver(&transfer)).await else {
             return info!(%group, %node, "cancelled a snapshot");
         };
+
         if let Err(SendError::Read(error)) = &sent {
             note_corruption(&self.peers.cluster_view, error);
         }
@@ -69,7 +70,7 @@ impl SnapshotSender {
             Err(error) => warn!(%group, %node, error, "snapshot not delivered"),
         }
 
-        // Raft waits for this report: it must not be lost to a full mailbox.
+        // Raft waits for this report, so it must not be dropped if the mailbox is full.
         let groups = self.peers.groups.clone();
         let transfer = transfer.id;
         let tell = move || groups.tell_blocking(Input::SnapshotSent { group, transfer, result });
@@ -86,10 +87,11 @@ impl SnapshotSender {
         let engine = self.engine.clone();
         let transfer = transfer.clone();
         let (read, frames) = mpsc::channel(READ_AHEAD_MAX);
-        // Sending a frame fails only once the delivery has ended, which returns the reason. The
-        // view of the engine is kept until then, across connections.
+        // Sending a frame only fails once the delivery has ended, and the delivery returns the
+        // reason. The engine view is kept until then, across connections.
         let mut feed = move |frame| read.blocking_send(frame).is_ok();
         let reading = spawn_yielding(move || read_frames(&*engine, &transfer, &mut feed));
+
         let delivery = Delivery {
             connector: PeerConnector { peers: self.peers.clone(), node },
             rate_limiter: &self.rate_limiter,
@@ -100,13 +102,16 @@ impl SnapshotSender {
             meter,
         };
         let sent = delivery.run(id, frames).await;
-        // An error while reading ends the frames early; it is returned rather than its consequence.
+
+        // A read error ends the frames early and makes the delivery fail. Return the read error,
+        // since it is the root cause.
         reading.await.map_err(|_| SendError::Lost)??;
         sent
     }
 }
 
-/// Opens a connection for each snapshot, so that it delays no other messages.
+/// Opens a dedicated connection for each snapshot, so that the snapshot does not delay other
+/// messages.
 struct PeerConnector {
     peers: Arc<Peers>,
     node: NodeId,

@@ -1,6 +1,6 @@
-//! Limits how many snapshots are sent at a time: in total, and to the same node.
+//! Limits the number of snapshots that are sent concurrently, both in total and to each node.
 //!
-//! Snapshots for a slow node wait in the queue of that node, and hold no slot that another node
+//! Snapshots for a slow node wait in that node's queue, so they do not hold slots that other nodes
 //! could use.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub(super) struct Slots {
     nodes: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
 }
 
-/// A permit to send one snapshot, until it is dropped.
+/// A permit to send one snapshot. Dropping it frees the slot.
 pub(super) type Slot = [OwnedSemaphorePermit; 2];
 
 impl Slots {
@@ -29,13 +29,13 @@ impl Slots {
         }
     }
 
-    /// Waits for a slot to send to `node`, in the order of the calls for the same node.
+    /// Waits for a slot for sending to `node`. Calls for the same node are served in order.
     pub(super) async fn take(&self, node: NodeId) -> Result<Slot, AcquireError> {
-        let of_node = self.queue(node).acquire_owned().await?;
-        Ok([of_node, self.all.clone().acquire_owned().await?])
+        let node_permit = self.queue(node).acquire_owned().await?;
+        Ok([node_permit, self.all.clone().acquire_owned().await?])
     }
 
-    /// The queue of `node`. Queues that are not in use are removed.
+    /// Returns the queue for `node`, and removes queues that are no longer in use.
     fn queue(&self, node: NodeId) -> Arc<Semaphore> {
         let mut nodes = self.nodes.lock().expect(POISON);
         nodes.retain(|_, queue| Arc::strong_count(queue) > 1);
@@ -56,7 +56,7 @@ mod tests {
         Slots::new(&Limits { sending_max, sending_per_node_max, ..Limits::default() })
     }
 
-    /// The slot, if it can be had at once.
+    /// Returns a slot if one is available immediately.
     fn at_once(slots: &Slots, node: u64) -> Option<Slot> {
         slots.take(NodeId(node)).now_or_never().map(|slot| slot.expect("the slots are open"))
     }
@@ -66,12 +66,14 @@ mod tests {
         let slots = slots(3, 2);
         let slow = [at_once(&slots, 1), at_once(&slots, 1)];
         assert!(slow.iter().all(Option::is_some));
-        // What waits for it delays no other node.
+
+        // A snapshot that is waiting for the slow node does not delay other nodes.
         let mut third = Box::pin(slots.take(NodeId(1)));
         assert!((&mut third).now_or_never().is_none());
         for _ in 0..3 {
             assert!(at_once(&slots, 2).is_some());
         }
+
         drop(slow);
         drop(third.await.expect("it is its turn"));
     }

@@ -1,4 +1,4 @@
-//! Transfers between a sender and a receiver over connections that do what a test says.
+//! Tests transfers between a sender and a receiver over connections with scripted faults.
 
 mod room;
 
@@ -30,35 +30,35 @@ use super::*;
 use crate::transport::rate_limiter::RateLimiter;
 
 const SENDER: NodeId = NodeId(1);
-/// What a frame of a test carries, beside a key.
+/// The payload size of a test frame, excluding its key.
 const FRAME_BYTES: u64 = 256 << 10;
-/// The size of a receiver's outdated data.
+/// The size of a receiver's outdated data, in frames.
 const OWN_FRAMES: u64 = 20;
 
-/// What becomes of one connection.
+/// A fault to inject into one connection.
 #[derive(Clone, Copy)]
 enum Fault {
-    /// Nobody is there.
+    /// The receiver cannot be reached.
     Unreachable,
-    /// It breaks after so many frames, the head included.
+    /// The connection breaks after this many frames, including the head.
     Breaks(usize),
-    /// It brings so many frames and then nothing, but it stays.
+    /// The connection delivers this many frames and then stalls without closing.
     StandsStill(usize),
-    /// Each frame takes its time.
+    /// Each frame is delayed by this duration.
     Trickles(Duration),
 }
 
-/// A receiver, and the connections to it.
+/// A receiver and the connections to it.
 struct Network {
     engine: MemoryEngine,
     receiver: Arc<SnapshotReceiver>,
     tasks: TaskTracker,
     stop: CancellationToken,
     limits: Limits,
-    /// Those of the next connections; the ones after work.
+    /// The faults of the next connections. Connections after those work normally.
     faults: Mutex<VecDeque<Fault>>,
     opened: AtomicUsize,
-    /// The frames that the receiver's disk has room for. Each look at the disk takes one.
+    /// The free space on the receiver's disk, in frames. Each measurement uses up one frame.
     room: Arc<AtomicU64>,
     /// Whether the receiver has discarded its own data.
     has_discarded: Arc<AtomicBool>,
@@ -67,7 +67,7 @@ struct Network {
 }
 
 impl Network {
-    /// A network where raft decides at once.
+    /// Creates a network in which Raft decides immediately.
     fn new(limits: Limits, faults: impl IntoIterator<Item = Fault>) -> Self {
         Network::with_raft(limits, faults, |done| {
             let _ = done.send(());
@@ -84,6 +84,7 @@ impl Network {
         let stop = CancellationToken::new();
         let room = Arc::new(AtomicU64::new(1 << 20));
         let has_discarded = Arc::<AtomicBool>::default();
+
         let left = room.clone();
         let freed = room.clone();
         let discarded = has_discarded.clone();
@@ -108,6 +109,7 @@ impl Network {
             let take = |frames: u64| frames.checked_sub(1);
             left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).unwrap_or(0) * FRAME_BYTES
         };
+
         let receiver = Arc::new(SnapshotReceiver::new(
             Arc::new(engine.clone()),
             Arc::new(tell),
@@ -133,7 +135,8 @@ impl Network {
         }
     }
 
-    /// A receiver with room for so many frames, whose replica of the first group has outdated data.
+    /// Creates a receiver with space for `room` frames, whose replica of the first group has
+    /// outdated data.
     fn with_old_data(room: u64, announced: u64) -> Self {
         let network = Network { announced, ..Network::new(Limits::default(), []) };
         network.room.store(room, Ordering::Relaxed);
@@ -150,7 +153,7 @@ impl Network {
         network
     }
 
-    /// Sends a state of `frames` full frames of a group.
+    /// Sends a group's state that consists of `frames` full frames.
     async fn send(&self, group: GroupId, id: u64, frames: usize) -> (Result<(), SendError>, Sent) {
         let metrics = RaftMetrics::unregistered();
         let meter = TransferMeter::default();
@@ -163,6 +166,7 @@ impl Network {
                 }
             }
         });
+
         let delivery = Delivery {
             connector: self,
             rate_limiter: &RateLimiter::new(|| 0),
@@ -172,6 +176,7 @@ impl Network {
             node: NodeId(2),
             meter: &meter,
         };
+
         let began = Instant::now();
         let outcome = delivery.run(TransferId(id), fed).await;
         let sent = Sent {
@@ -182,7 +187,7 @@ impl Network {
         (outcome, sent)
     }
 
-    /// How many pairs of a group are installed, if any.
+    /// Returns the number of key/value pairs installed for a group, or `None` if there are none.
     fn installed(&self, group: GroupId) -> Option<usize> {
         let (from, to) = partition_range(group.first_partition().unwrap());
         let mut pairs = 0;
@@ -195,7 +200,7 @@ impl Network {
     }
 }
 
-/// What a transfer took.
+/// The statistics of a transfer.
 struct Sent {
     bytes: u64,
     resumed: u64,
@@ -230,6 +235,7 @@ impl Connector for &Network {
                 })
                 .boxed(),
         };
+
         let answers = self.receiver.receive(SENDER, frames).await?;
         let broke = stream::once(async { Err(reset()) });
         Ok(answers.take_until(broken.cancelled_owned()).chain(broke).boxed())
@@ -240,7 +246,7 @@ fn reset() -> Status {
     Status::unavailable("connection reset")
 }
 
-/// The frames of a group's state.
+/// Returns the frames of a group's state.
 fn state(
     group: GroupId,
     frames: usize,
@@ -258,7 +264,8 @@ fn state(
     all.into_iter()
 }
 
-/// A message of raft's that announces a snapshot, as far as anybody looks.
+/// Returns a stand-in for the Raft message that announces a snapshot. It contains only the parts
+/// that are inspected.
 fn message(group: GroupId) -> Message {
     let bytes = Bytes::from_static(&[1, 7]);
     Message { group, from: ReplicaId(1), to: ReplicaId(2), bytes }
@@ -272,10 +279,11 @@ async fn transfer_whose_connection_breaks_goes_on_from_what_arrived() {
     outcome.unwrap();
     assert_eq!(network.installed(GroupId(3)), Some(60));
     assert_eq!(sent.resumed, 4);
-    // Three breaks, each of which costs at most what may be kept.
+
+    // Each of the three breaks causes at most the unacknowledged frames to be resent.
     let state = 60 * FRAME_BYTES;
-    let least = state..=state + 3 * (network.limits.kept_bytes_max as u64 + FRAME_BYTES);
-    assert!(least.contains(&sent.bytes), "{} of {state}", sent.bytes);
+    let expected = state..=state + 3 * (network.limits.kept_bytes_max as u64 + FRAME_BYTES);
+    assert!(expected.contains(&sent.bytes), "{} of {state}", sent.bytes);
     assert_eq!(network.opened.load(Ordering::Relaxed), 5);
 }
 
@@ -291,7 +299,8 @@ async fn receiver_that_forgot_the_transfer_says_so_and_keeps_nothing_of_it() {
     let Err(SendError::Refused(status)) = outcome else { panic!("{outcome:?}") };
     assert_eq!(status.code(), tonic::Code::NotFound);
     assert_eq!(network.installed(GroupId(3)), None);
-    // Begun anew, it gets through.
+
+    // A new transfer succeeds.
     network.send(GroupId(3), 8, 60).await.0.unwrap();
     assert_eq!(network.installed(GroupId(3)), Some(60));
 }
@@ -324,7 +333,7 @@ async fn connections_that_never_get_it_on_do_not_keep_a_transfer_alive() {
     assert!(sent.time <= network.limits.reconnect_time, "{:?}", sent.time);
 }
 
-/// How long a receiver is borne with that never gets to the end.
+/// Returns how long the sender tolerates a receiver that never finishes.
 async fn borne_with(fault: Fault) -> Duration {
     let network = Network::new(Limits::default(), [fault]);
     let (outcome, sent) = network.send(GroupId(3), 7, 200).await;
@@ -335,7 +344,7 @@ async fn borne_with(fault: Fault) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn receiver_that_stands_still_is_given_up() {
     let limit = Limits::default().stall_time + Duration::from_secs(18);
-    // After the head alone, no frame waits for its acknowledgement.
+    // If only the head was delivered, no frame is awaiting acknowledgement.
     for frames in [1, 20] {
         let time = borne_with(Fault::StandsStill(frames)).await;
         assert!(time <= limit, "{time:?} after {frames} frames");
@@ -344,7 +353,7 @@ async fn receiver_that_stands_still_is_given_up() {
 
 #[tokio::test(start_paused = true)]
 async fn receiver_that_trickles_is_given_up_though_it_never_stands_still() {
-    // A tenth of the least rate: no frame takes as long as a receiver may stand still.
+    // This is 10% of the minimum rate, but no single frame takes as long as the stall timeout.
     let time = borne_with(Fault::Trickles(Duration::from_secs(10))).await;
     assert!(time <= Duration::from_secs(60), "{time:?}");
 }
@@ -373,7 +382,8 @@ async fn sender_whose_connection_breaks_while_raft_decides_hears_the_decision() 
     for decided_early in [true, false] {
         let (deciding, mut waiting) = mpsc::channel(1);
         let raft = move |done| deciding.blocking_send(done).unwrap();
-        // The head, four frames, one without pairs, and the end.
+        // The connection breaks after seven frames: the head, four data frames, one frame without
+        // pairs, and the end.
         let limits = Limits::default();
         let longer_than_reconnecting = limits.reconnect_time * 2;
         let network = Network::with_raft(limits, [Fault::Breaks(7)], raft);
@@ -406,15 +416,15 @@ async fn newer_transfer_takes_the_place_of_one_that_is_under_way() {
     assert_eq!(network.installed(GroupId(3)), Some(30));
 }
 
-/// What is said on a connection that goes on with a transfer.
+/// Returns the frames of a connection that resumes a transfer.
 fn resuming(
     group: GroupId,
     transfer: u64,
 ) -> impl Stream<Item = Result<SnapshotFrame, Status>> + Send + 'static {
     use flin_proto::peer::snapshot_frame::Frame;
     let mut head = state(group, 0, 0).next().unwrap();
-    let Some(Frame::Head(said)) = &mut head.frame else { panic!("a head") };
-    (said.transfer, said.resumed) = (transfer, true);
+    let Some(Frame::Head(fields)) = &mut head.frame else { panic!("a head") };
+    (fields.transfer, fields.resumed) = (transfer, true);
     stream::iter([Ok(head)]).chain(stream::pending())
 }
 
@@ -442,7 +452,8 @@ async fn unfinished_stages_without_a_connection_are_bounded() {
     let outcomes = futures::future::join_all(sends).await;
     let delivered = outcomes.iter().filter(|(outcome, _)| outcome.is_ok()).count();
     assert_eq!(delivered, 1);
-    // The others begin anew.
+
+    // The other transfers succeed when restarted.
     for group in 1..=3 {
         network.send(GroupId(group), 8, 30).await.0.unwrap();
     }

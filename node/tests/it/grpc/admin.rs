@@ -1,4 +1,4 @@
-//! Administration over gRPC.
+//! Tests administrative requests over gRPC.
 
 use flin_meta::Change;
 
@@ -47,6 +47,7 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
     let server = TestServer::open().await;
     let mut admin = server.admin();
     let cluster_id = ClusterId(7).to_string();
+
     let drain = |node_ids: &[u64]| SetDrainingRequest {
         cluster_id: cluster_id.clone(),
         node_ids: node_ids.to_vec(),
@@ -82,7 +83,8 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
         matches!(&configured()[..], [Change::SetRebalance { settings }] if settings.max_moves == 64)
     );
 
-    // The factor may be refused, and then nothing must have changed.
+    // The replication factor is applied first because it may be rejected, and a rejected request
+    // must not change anything.
     admin.configure(configure(5, Some(64))).await.unwrap();
     assert!(matches!(&configured()[..], [first, Change::SetRebalance { .. }] if *first == factor));
     server.close().await;

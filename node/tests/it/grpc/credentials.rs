@@ -4,7 +4,7 @@ use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Adds the password that it has to every call.
+/// An interceptor that adds the password, if there is one, to every call.
 #[derive(Clone)]
 pub struct Credentials(pub Option<&'static str>);
 

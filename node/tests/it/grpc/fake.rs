@@ -1,4 +1,4 @@
-//! A node that says what it is told to.
+//! A fake node that returns canned replies.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -14,10 +14,10 @@ use flin_storage::ids::{ClusterId, NodeId};
 
 use super::PARTITIONS;
 
-/// What this node says of itself.
+/// A fake implementation of a node's health check and administration interface.
 pub struct Fake {
     pub ready: Mutex<Result<(), String>>,
-    /// What it was configured with last.
+    /// The configuration changes that were applied most recently.
     pub configured: Mutex<Vec<Change>>,
 }
 

@@ -1,4 +1,4 @@
-//! What a node keeps for a client that is slow to take it.
+//! Tests how a node accounts for the memory of replies that a client is slow to read.
 
 use std::time::Instant;
 
@@ -12,15 +12,16 @@ use tonic_prost::ProstCodec;
 
 use super::*;
 
-/// More than the client of a [`TestServer`] takes without being asked for it.
+/// A value size that exceeds the flow control window of a [`TestServer`]'s client.
 const VALUE_BYTES: usize = 8 * WINDOW_BYTES as usize;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Asks for a value of [`VALUE_BYTES`], and leaves it to the caller to take the answer.
+/// Requests a value of [`VALUE_BYTES`] bytes and returns the reply unread.
 async fn ask(server: &TestServer) -> Streaming<GetResponse> {
     let write = Write::set("large", vec![b'x'; VALUE_BYTES]);
     let router = &server.cluster.node(1).router;
     router.write(partition("large"), vec![write]).await.expect("it is written");
+
     let mut client = Grpc::new(server.authenticated());
     client.ready().await.expect("the server is ready");
     let path = PathAndQuery::from_static("/flin.v1.Keys/Get");
@@ -29,7 +30,7 @@ async fn ask(server: &TestServer) -> Streaming<GetResponse> {
     answer.expect("it is answered").into_inner()
 }
 
-/// Waits until a server has no memory reserved.
+/// Waits until the server has released all reserved memory.
 async fn all_released(server: &TestServer) {
     let deadline = Instant::now() + TIMEOUT;
     while server.memory.reserved_bytes() > 0 {

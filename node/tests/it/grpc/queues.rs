@@ -79,6 +79,7 @@ async fn dead_messages_say_why_and_can_live_again() {
         reason: "no paper".into(),
     };
     assert_eq!(queues.r#return(give_back).await.unwrap().into_inner().good, 1);
+
     let peek = |dead| PeekRequest { queue: bytes("jobs"), count: 0, dead };
     assert!(queues.peek(peek(false)).await.unwrap().into_inner().messages.is_empty());
     let dead = queues.peek(peek(true)).await.unwrap().into_inner().messages;
@@ -101,6 +102,7 @@ async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
         QueueSettings { max_deliveries: Some(1), shards: Some(3), ..QueueSettings::default() };
     let configure = ConfigureQueueRequest { queue: bytes("jobs"), settings: Some(settings) };
     assert_eq!(queues.configure(configure).await.unwrap().into_inner().shards, Some(3));
+
     let words: Vec<_> = (0..9).map(|word| word.to_string()).collect();
     let messages = words.iter().flat_map(|word| push(word).messages).collect();
     let ids = queues.push(PushRequest { messages, ..push("") }).await.unwrap().into_inner().ids;
@@ -111,6 +113,7 @@ async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
         let give_back = ReturnRequest { queue: bytes("jobs"), receipts, ..Default::default() };
         queues.r#return(give_back).await.unwrap();
     }
+
     let dead = queues.get_lengths(jobs()).await.unwrap().into_inner().dead;
     let mut after = 0;
     let mut shard = 0;
@@ -120,12 +123,13 @@ async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
         let count = 1;
         let reason = String::new();
         let redrive = RedriveRequest { queue, count, reason, after, shard };
-        let told = queues.redrive(redrive).await.unwrap().into_inner();
-        (after, shard, done) = (told.next, told.shard, done + told.count);
+        let response = queues.redrive(redrive).await.unwrap().into_inner();
+        (after, shard, done) = (response.next, response.shard, done + response.count);
         if (after, shard) == (0, 0) {
             break;
         }
     }
+
     assert_eq!((done, dead > 0), (dead, true));
     assert_eq!(queues.delete(jobs()).await.unwrap().into_inner().count, 1);
     assert_eq!(queues.delete(jobs()).await.unwrap().into_inner().count, 0);

@@ -51,7 +51,7 @@ async fn a_member_reads_what_was_published_and_says_how_far_it_came() {
     };
     let places = streams.publish(publish()).await.unwrap().into_inner().places;
     assert!(places.iter().all(|place| !place.id.is_empty()));
-    assert!(places.iter().zip(&places[5..]).all(|(one, other)| one.stream == other.stream));
+    assert!(places.iter().zip(&places[5..]).all(|(earlier, later)| earlier.stream == later.stream));
     let again = streams.publish(publish()).await.unwrap().into_inner().places;
     assert!(again.iter().all(|place| place.id.is_empty()), "all of it was there");
 
@@ -99,8 +99,8 @@ async fn a_fetch_hears_of_an_entry_that_comes_later() {
     let mut streams = StreamsClient::new(server.authenticated());
     let fetch = |wait_ms| FetchRequest { stream: bytes("log"), wait_ms, ..Default::default() };
     assert!(streams.fetch(fetch(1)).await.unwrap().into_inner().entries.is_empty());
-    let mut other = streams.clone();
-    let waiting = tokio::spawn(async move { other.fetch(fetch(60_000)).await });
+    let mut fetcher = streams.clone();
+    let waiting = tokio::spawn(async move { fetcher.fetch(fetch(60_000)).await });
     let publish =
         PublishRequest { name: bytes("log"), entries: vec![entry("", "1")], ..Default::default() };
     streams.publish(publish).await.unwrap();
@@ -118,6 +118,7 @@ async fn a_batch_is_made_and_read_by_the_messages_of_this_service() {
     let mut encoder = FrameEncoder::new(Vec::new());
     encoder.write_all(&content).unwrap();
     let frame = Bytes::from(encoder.finish().unwrap());
+
     let publish = |batch: &Bytes| PublishRequest {
         name: bytes("log"),
         batch: batch.clone(),

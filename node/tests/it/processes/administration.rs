@@ -1,4 +1,4 @@
-//! Administrative requests to a cluster of processes.
+//! Helpers that send administrative requests to a cluster of processes.
 
 use flin_proto::admin::member::State;
 use flin_proto::admin::{
@@ -12,7 +12,7 @@ use super::cluster::{CLUSTER_ID, Cluster};
 use super::scale::settled;
 
 impl Cluster {
-    /// Says which nodes are to be emptied, by their ids.
+    /// Sets the IDs of the nodes to drain.
     pub async fn drain(&self, at: usize, node_ids: &[u64]) {
         let mut admin = self.wait_for(at, |_| true).await;
         let request =
@@ -20,19 +20,19 @@ impl Cluster {
         admin.set_draining(request).await.expect("the cluster agrees");
     }
 
-    /// Lets replicas be moved, or not.
+    /// Pauses or resumes replica moves.
     pub async fn pause(&self, at: usize, paused: bool) {
         self.set_rebalance(at, RebalanceSettings { paused, max_moves: 4, ..Default::default() })
             .await;
     }
 
-    /// Lets no node send more than this for moves.
+    /// Limits the rate at which each node sends data for replica moves.
     pub async fn slow(&self, at: usize, bytes_per_second: u64) {
         let rebalance = RebalanceSettings { bytes_per_second, max_moves: 4, ..Default::default() };
         self.set_rebalance(at, rebalance).await;
     }
 
-    /// Says how replicas are moved.
+    /// Replaces the rebalance settings, which control how replicas are moved.
     pub async fn set_rebalance(&self, at: usize, rebalance: RebalanceSettings) {
         let mut admin = self.wait_for(at, |_| true).await;
         let request = ConfigureRequest {
@@ -43,7 +43,7 @@ impl Cluster {
         admin.configure(request).await.expect("the cluster agrees");
     }
 
-    /// Asks for another number of replicas of each partition.
+    /// Changes the replication factor.
     pub async fn replicate(&self, at: usize, replication_factor: u32) {
         let mut admin = self.wait_for(at, |_| true).await;
         let cluster_id = CLUSTER_ID.into();
@@ -51,15 +51,15 @@ impl Cluster {
         admin.configure(request).await.expect("the cluster agrees");
     }
 
-    /// Asks for so many Raft groups; 0 lets their number follow the nodes.
+    /// Sets the number of Raft groups. If `count` is 0, the number follows the number of nodes.
     pub async fn set_raft_groups(&self, at: usize, count: u32) -> Result<(), Status> {
         let mut admin = self.wait_for(at, |_| true).await;
         let request = SetRaftGroupsRequest { cluster_id: CLUSTER_ID.into(), count };
         admin.set_raft_groups(request).await.map(drop)
     }
 
-    /// Fixes the number of Raft groups, and waits until the cluster has them with their leaders in
-    /// place.
+    /// Sets a fixed number of Raft groups and waits until they all exist and have their planned
+    /// leaders.
     pub async fn regroup(&self, count: usize) -> Answer {
         self.set_raft_groups(0, count as u32).await.expect("the cluster agrees");
         let is_done = |answer: &Answer| {
@@ -71,30 +71,31 @@ impl Cluster {
         self.ask(0, is_done).await
     }
 
-    /// The node that leads the first Raft group, as node `at` says.
+    /// Returns the node that leads the first Raft group, according to node `at`.
     pub async fn leader(&self, at: usize) -> usize {
         let answer = self.ask(at, |answer| answer.leaderless == 0).await;
         let leads = |node: &usize| {
-            named(&answer, *node).is_some_and(|it| it.node_id == answer.raft_groups[0].leader)
+            named(&answer, *node)
+                .is_some_and(|member| member.node_id == answer.raft_groups[0].leader)
         };
         (0..answer.members.len()).find(leads).expect("a member leads")
     }
 
-    /// Takes an empty node out of the membership.
+    /// Removes a drained node from the cluster's membership.
     pub async fn remove(&self, at: usize, node_id: u64) {
         let mut admin = self.wait_for(at, |_| true).await;
         let request = RemoveMemberRequest { cluster_id: CLUSTER_ID.into(), node_id };
         admin.remove_member(request).await.expect("the cluster agrees");
     }
 
-    /// The member that a node is now, by its name, as node `at` says; the one that lost its name is
-    /// not meant.
+    /// Returns the member that currently has the name of `node`, according to node `at`. Members
+    /// that have been replaced are ignored.
     pub async fn member(&self, at: usize, node: usize) -> Member {
         let answer = self.ask(at, |answer| named(answer, node).is_some()).await;
         named(&answer, node).cloned().expect("it was there")
     }
 
-    /// Finalizes an upgrade through node `at`; returns the new feature level.
+    /// Finalizes an upgrade through node `at` and returns the new feature level.
     pub async fn finalize_upgrade(&self, at: usize) -> Result<FeatureLevel, Status> {
         let mut admin = self.wait_for(at, |_| true).await;
         let request = FinalizeUpgradeRequest { cluster_id: CLUSTER_ID.into() };
@@ -103,7 +104,7 @@ impl Cluster {
     }
 }
 
-/// The member of a node's name that was not replaced.
+/// Returns the member that has the name of `node` and has not been replaced.
 fn named(answer: &Answer, node: usize) -> Option<&Member> {
     let name = format!("n{node}");
     answer.members.iter().find(|m| m.name == name && m.state() != State::Replaced)

@@ -1,4 +1,5 @@
-//! Port 6380 is one server, whichever nodes its clients are connected to.
+//! Tests that port 6380 behaves like a single server, regardless of which nodes its clients are
+//! connected to.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,8 @@ use crate::resp::wire::{Wire, shown};
 
 const PUBLISH: &str = "EVAL \"return redis.call('PUBLISH', 'news', 'x')\" 1 key";
 
-/// Three nodes that reach each other, and a client `worker-N` of each.
+/// Starts three nodes, connects a client named `worker-N` to each, and waits until the nodes can
+/// reach each other.
 async fn start() -> (Cluster, [Wire; 3]) {
     let cluster = Cluster::start(3, 4, &[]).await;
     let mut wires =
@@ -35,8 +37,8 @@ async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
     assert_eq!(admin.ask("CLIENT LIST").await.matches("name=worker-").count(), 3);
     let list = in_multi(&mut admin, &["INCR a", "CLIENT LIST", "INCR b"]).await;
     assert!(list.matches("name=worker-").count() == 3 && list.ends_with(" :1]"), "{list}");
-    let mut of_cluster = Wire::connect(cluster.cluster_resp_address(0).parse().unwrap()).await;
-    assert!(!of_cluster.ask("CLIENT LIST").await.contains("worker-"));
+    let mut cluster_client = Wire::connect(cluster.cluster_resp_address(0).parse().unwrap()).await;
+    assert!(!cluster_client.ask("CLIENT LIST").await.contains("worker-"));
 
     let id = second.ask("CLIENT ID").await.split_off(1);
     second.send("BLPOP list 0\r\n").await;
@@ -100,10 +102,10 @@ async fn node_that_does_not_answer_is_named_within_two_seconds() {
         ("PUBSUB NUMPAT", ":0"),
         (&kill, ":1"),
     ] {
-        let began = Instant::now();
+        let started = Instant::now();
         let reply = admin.ask(request).await;
         assert!(reply.contains(expected), "{request}: {reply}");
-        assert!(began.elapsed() < Duration::from_secs(2), "{request}");
+        assert!(started.elapsed() < Duration::from_secs(2), "{request}");
     }
 
     cluster.resume(2);
@@ -121,10 +123,10 @@ async fn pause_holds_back_the_clients_of_all_nodes() {
     third.send("EXEC\r\n").await;
     assert_eq!(second.ask("GET a\r\nINCR a").await, "nil");
 
-    let began = Instant::now();
+    let started = Instant::now();
     assert_eq!(admin.ask("CLIENT PAUSE 300").await, "OK");
     assert_eq!(admin.ask("MGET a b").await, "[nil nil]");
-    assert!(began.elapsed() >= Duration::from_millis(300));
+    assert!(started.elapsed() >= Duration::from_millis(300));
     assert_eq!(admin.ask("CLIENT UNPAUSE").await, "OK");
     assert_eq!(shown(&second.reply().await.unwrap()), ":1");
     assert_eq!(shown(&third.reply().await.unwrap()), "[:1]");
@@ -136,22 +138,25 @@ async fn idle_time_ends_with_a_use_on_any_node() {
     let (_cluster, [mut admin, mut second, _]) = start().await;
     assert_eq!(admin.ask("OBJECT IDLETIME a").await, "nil");
     admin.ask("MSET a 1 b 1 c 1").await;
+
     let deadline = Instant::now() + TIMEOUT;
     let mut idle_s = async |key| {
         admin.ask(&format!("TTL {key}")).await;
         loop {
             let reply = admin.ask(&format!("OBJECT IDLETIME {key}")).await;
-            // On a busy machine a node may answer too late.
+            // On a busy host, a node may answer too late.
             if !reply.starts_with("-ERR no answer") || Instant::now() > deadline {
                 return reply[1..].parse::<u64>().expect(&reply);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
+
     while idle_s("a").await < 3 {
         assert!(Instant::now() < deadline, "the key does not become idle");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     second.ask("MGET none b").await;
     second.ask("EVAL \"redis.call('GET', 'c')\" 0").await;
     assert!(idle_s("b").await.max(idle_s("c").await) + 1 < idle_s("a").await);
@@ -167,6 +172,6 @@ async fn blocked_consumer_claims_an_entry_once_it_is_idle() {
     let reply = second.ask("XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >").await;
     let idle_ms = reply
         .strip_prefix(r#"[["s" [["1-0" ["f" "v"] :"#)
-        .and_then(|it| it.strip_suffix(" :1]]]]"));
+        .and_then(|rest| rest.strip_suffix(" :1]]]]"));
     assert!(idle_ms.expect(&reply).parse::<u64>().unwrap() >= 300, "{reply}");
 }

@@ -1,4 +1,4 @@
-//! Backups of real nodes, restored into clusters of other sizes.
+//! Tests backing up real nodes and restoring the backups into clusters of different sizes.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -27,7 +27,8 @@ use super::{retried, settled};
 use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
-/// Changes keys of several partitions, once for each argument.
+/// A script that changes keys in several partitions. It takes effect only once for each distinct
+/// argument.
 pub const TRANSFER: &str = "EVAL \
     if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~redis.call('Q.PUSH','journal',ARGV[1])~end \
     0";
@@ -65,7 +66,7 @@ pub fn restore(repository: &Repository, until: Until, target: &Remote) {
     .expect("restored");
 }
 
-/// A millisecond that has ended when this returns.
+/// Returns a timestamp in milliseconds, after waiting until that millisecond has passed.
 fn past_moment_ms() -> u64 {
     let now_ms = || SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64;
     let moment = now_ms();
@@ -75,7 +76,8 @@ fn past_moment_ms() -> u64 {
     moment
 }
 
-/// A cluster whose snapshots wait for a function after each page, as they do for a store.
+/// A backup source that calls a function after each snapshot page, to simulate waiting for the
+/// backup store.
 struct Delayed<'a, F>(&'a Remote, F);
 
 impl<F: Fn() + Sync> Source for Delayed<'_, F> {
@@ -109,7 +111,7 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
 #[ignore = "needs running nodes"]
 async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
     let (cluster, source, redis) = start(3, 8).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
     let [message]: [Vec<Value>; 1] = say(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
     let receipt = String::from_redis_value_ref(&message[1]).unwrap();
@@ -126,9 +128,10 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
             count.fetch_add(1, SeqCst);
         }
     });
+
     let cluster = Mutex::new(cluster);
     let pages = AtomicUsize::new(0);
-    let least = AtomicUsize::new(0);
+    let transfers_min = AtomicUsize::new(0);
     let disturbed = Delayed(&source, || {
         if pages.fetch_add(1, SeqCst) == 5 {
             cluster.lock().unwrap().kill(2);
@@ -137,9 +140,10 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
         while acknowledged.load(SeqCst) == before && !load.is_finished() {
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
-        least.fetch_max(before + 1, SeqCst);
+        transfers_min.fetch_max(before + 1, SeqCst);
     });
-    let repository = encrypted(folder.path());
+
+    let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&disturbed, None)).unwrap();
     stop.store(true, SeqCst);
     load.await.unwrap();
@@ -150,9 +154,14 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
     assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
     assert_eq!(say::<u64>(&redis, &format!("Q.ACK jobs {receipt}")).await, 1);
     let done: usize = say(&redis, "SCARD done").await;
-    assert!(done >= least.load(SeqCst), "{done} of {least:?} acknowledged transfers");
+    assert!(
+        done >= transfers_min.load(SeqCst),
+        "{done} of {transfers_min:?} acknowledged transfers"
+    );
     assert_eq!(say::<[isize; 2]>(&redis, "MGET a b").await, [-(done as isize), done as isize]);
-    // New messages get greater ids than the restored ones, in a transaction and outside.
+
+    // New messages get higher IDs than the restored messages, both inside and outside a
+    // transaction.
     say_all(&redis, &[&format!("{TRANSFER} {done}"), &format!("Q.PUSH journal {}", done + 1)])
         .await;
     let journal: Vec<Vec<Value>> = say(&redis, "Q.TAKE journal COUNT 1000").await;
@@ -166,15 +175,17 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 #[ignore = "needs running nodes"]
 async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
     let (_cluster, remote, redis) = start(1, 4).await;
-    let folder = tempfile::tempdir().unwrap();
-    let repository = encrypted(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&remote, None)).unwrap();
+
     say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
     let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
     say::<()>(&redis, &format!("{TRANSFER} first")).await;
     let moment = past_moment_ms();
     say_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
     block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
+
     restore(&repository, Until::Time(moment), &remote);
     assert_eq!(say::<[String; 2]>(&redis, "MGET a b").await, ["-1", "1"]);
     assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
@@ -184,8 +195,8 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
 #[ignore = "needs running nodes"]
 async fn archive_follows_partitions_through_splits_and_merges() {
     let (cluster, remote, redis) = start(1, 4).await;
-    let folder = tempfile::tempdir().unwrap();
-    let repository = encrypted(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let repository = encrypted(directory.path());
     let mut moments = Vec::new();
     block_in_place(|| repository.create(&remote, None)).unwrap();
     for (number, groups) in [4, 1, 2].into_iter().enumerate() {
@@ -208,11 +219,12 @@ async fn archive_follows_partitions_through_splits_and_merges() {
 async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;
-    let folder = tempfile::tempdir().unwrap();
-    let repository = encrypted(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let repository = encrypted(directory.path());
     let runtime = Handle::current();
     let write = format!("SET large {}", "x".repeat(200_000));
     say::<()>(&redis, "SET first 1").await;
+
     block_in_place(|| {
         repository.create(&remote, None).unwrap();
         let end = remote.positions().unwrap().ends[0];
@@ -227,6 +239,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
             .round(|reason| assert!(matches!(reason, Error::Gap(_))))
             .unwrap();
     });
+
     assert_eq!(repository.verify(&Selection::default()).unwrap().keys, 2);
 }
 
@@ -234,7 +247,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
 #[ignore = "needs running nodes"]
 async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
     let (cluster, source, redis) = start(1, 1).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     say_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
         .await;
     let managed = PutUserRequest {
@@ -246,7 +259,7 @@ async fn users_come_back_with_their_passwords_except_default_and_managed_ones() 
     let reads = ["ACL GETUSER shop", "ACL GETUSER gone", "ACL GETUSER default"];
     let expected = say_all(&redis, &reads).await;
     say::<()>(&redis, "ACL SETUSER default -get").await;
-    let repository = encrypted(folder.path());
+    let repository = encrypted(directory.path());
     block_in_place(|| repository.create(&source, None)).unwrap();
 
     let (_cluster, target, redis) = start(1, 2).await;
@@ -260,11 +273,11 @@ async fn users_come_back_with_their_passwords_except_default_and_managed_ones() 
 #[ignore = "needs the last release"]
 async fn nodes_of_the_last_release_are_backed_up_and_restored() {
     let version = Version::Released(Release::last());
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_version(version, vec![Place::default()], 1, &[]).await;
     let (_cluster, remote, redis) = connect(cluster, 1).await;
     say::<()>(&redis, "SET a 1").await;
-    let repository = encrypted(folder.path());
+    let repository = encrypted(directory.path());
     let created = block_in_place(|| repository.create(&remote, None)).unwrap();
     assert!(created.backup.users.is_some());
     say::<()>(&redis, "FLUSHALL").await;
@@ -272,21 +285,23 @@ async fn nodes_of_the_last_release_are_backed_up_and_restored() {
     assert_eq!(say::<String>(&redis, "GET a").await, "1");
 }
 
-/// Each sample is a folder, and beside it a file with requests and their replies.
+/// Each sample is a directory, with a file next to it that lists requests and their expected
+/// replies.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn stored_backups_of_every_format_are_restored() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/backup/tests/stored-data");
     let entries = std::fs::read_dir(samples).unwrap().map(|entry| entry.unwrap().path());
-    let folders: Vec<_> = entries.filter(|path| path.is_dir()).collect();
-    assert!(!folders.is_empty());
-    for folder in folders {
-        println!("{}", folder.display());
-        let expected = std::fs::read_to_string(folder.with_extension("txt")).unwrap();
+    let directories: Vec<_> = entries.filter(|path| path.is_dir()).collect();
+    assert!(!directories.is_empty());
+
+    for directory in directories {
+        println!("{}", directory.display());
+        let expected = std::fs::read_to_string(directory.with_extension("txt")).unwrap();
         let reads: Vec<_> = expected.lines().map(|line| line.split_once(": ").unwrap().0).collect();
         let (_cluster, target, redis) = start(3, 7).await;
-        restore(&encrypted(&folder), Until::Latest, &target);
-        // Samples from before feature level 4 lack its settings.
+        restore(&encrypted(&directory), Until::Latest, &target);
+        // Samples that predate feature level 4 lack the settings that it added.
         let added = r#", bulk-string('"retry-delay-ms"'), int(0), bulk-string('"retry-delay-max-ms"'), int(900000)"#;
         assert_eq!(say_all(&redis, &reads).await.replace(added, ""), expected.replace(added, ""));
     }

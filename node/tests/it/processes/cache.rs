@@ -1,4 +1,4 @@
-//! A cluster with a limit, as the clients of a cache see it.
+//! Tests a cluster with an eviction limit from the point of view of clients that use it as a cache.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ async fn cache(nodes: usize, policy: &'static str) -> (Cluster, MultiplexedConne
     (cluster, redis)
 }
 
-/// Sets a hundred keys of 10 kB, which have five minutes to live.
+/// Sets 100 keys of 10 kB each, with a TTL of five minutes.
 async fn set_pages(redis: &mut MultiplexedConnection, round: usize) {
     let mut pages = redis::pipe();
     for number in 0..100 {
@@ -76,14 +76,14 @@ async fn other_groups_make_room_for_a_list_that_cannot_be_evicted_until_all_is_f
     assert_eq!(redis.llen("jobs").await, Ok(30));
 
     let mut length = 30;
-    let refusal = loop {
+    let rejection = loop {
         match redis.rpush("jobs", job).await {
             Ok(longer) => length = longer,
             Err(error) => break error,
         }
         assert!(length < 1_000, "the list grows beyond the limit");
     };
-    assert_eq!((refusal.code(), refusal.detail()), (Some("OOM"), Some(OOM)));
+    assert_eq!((rejection.code(), rejection.detail()), (Some("OOM"), Some(OOM)));
     assert!(length > 40, "{length} jobs are less than the limit");
     let () = redis.ltrim("jobs", 0, 9).await.unwrap();
     assert_eq!(redis.rpush("jobs", job).await, Ok(11));

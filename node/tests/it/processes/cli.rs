@@ -1,4 +1,4 @@
-//! The program `flin` does the operator's part for nodes on plain machines.
+//! Tests that the `flin` CLI can do the operator's job for nodes that run outside Kubernetes.
 
 use std::process::Output;
 
@@ -9,12 +9,12 @@ use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
 use super::version::Version;
 
-/// The exit code of a command that the cluster refuses.
+/// The exit code of a command that the cluster rejects.
 const REFUSED: i32 = 11;
 
-/// Runs `flin` with the arguments of `line` against node 0.
+/// Runs `flin` against node 0 with the arguments in `line`.
 async fn run(cluster: &Cluster, line: &str) -> Output {
-    // Cargo tells a test only where the programs of its own package are.
+    // Cargo only gives a test the paths of its own package's binaries.
     let program = Version::Current.program().with_file_name("flin");
     assert!(program.is_file(), "{} is missing: `cargo build` builds it", program.display());
 
@@ -25,14 +25,14 @@ async fn run(cluster: &Cluster, line: &str) -> Output {
     output.unwrap_or_else(|_| panic!("`flin {line}` does not end")).expect("flin starts")
 }
 
-/// What `flin` prints for a command that goes well.
+/// Runs a `flin` command that must succeed and returns its output.
 pub async fn answer(cluster: &Cluster, line: &str) -> String {
     let output = run(cluster, line).await;
     assert!(output.status.success(), "flin {line}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The second column of `flin cluster members`.
+/// Returns the member names, which are the second column of `flin cluster members`.
 async fn member_names(cluster: &Cluster) -> Vec<String> {
     let table = answer(cluster, "cluster members").await;
     let names = table.lines().skip(1).filter_map(|row| row.split_whitespace().nth(1));

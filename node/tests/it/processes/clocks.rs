@@ -1,4 +1,4 @@
-//! Wall clocks of real processes that jump.
+//! Tests how real node processes handle jumps of their wall clocks.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,8 @@ use super::version::Version;
 
 const DAY_S: u64 = 86_400;
 
-/// A library that sets the wall clock ahead by the length of a file, in seconds.
+/// The source of a library that shifts the wall clock forward by one second for each byte in the
+/// file that `SHIFT_FILE` names.
 const SHIFTED_CLOCK: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -33,7 +34,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
-/// Compiles `code` in C to a library in `folder`, which a node can preload.
+/// Compiles the C source `code` into a shared library in `folder`, for a node to preload.
 pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
     let source = folder.join("preload.c");
     let library = folder.join("preload.so");
@@ -48,20 +49,20 @@ pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
 struct Clocks(TempDir);
 
 impl Clocks {
-    /// Three nodes whose clocks can be set.
+    /// Starts three nodes whose clocks the test can set.
     async fn start() -> (Clocks, Cluster) {
-        let folder = tempfile::tempdir().expect("a directory");
-        let library = compile_library(folder.path(), SHIFTED_CLOCK);
+        let directory = tempfile::tempdir().expect("a directory");
+        let library = compile_library(directory.path(), SHIFTED_CLOCK);
 
         let places = (0..3).map(|_| Place::default()).collect();
         let mut cluster = Cluster::new(Version::Current, places, 4, &[]);
         for node in 0..3 {
             cluster.set_variable(node, "LD_PRELOAD", library.clone());
-            cluster.set_variable(node, "SHIFT_FILE", folder.path().join(node.to_string()));
+            cluster.set_variable(node, "SHIFT_FILE", directory.path().join(node.to_string()));
         }
         cluster.form().await;
         cluster.regroup(1).await;
-        (Clocks(folder), cluster)
+        (Clocks(directory), cluster)
     }
 
     fn set(&self, node: usize, ahead_s: u64) {
@@ -70,7 +71,8 @@ impl Clocks {
     }
 }
 
-/// Sets a key that lasts so many milliseconds, unless it exists. Returns whether it did not.
+/// Sets a key with a TTL of `ms` milliseconds unless the key already exists. Returns whether the
+/// key was set.
 async fn lock(cluster: &Cluster, node: usize, key: &str, ms: u64) -> bool {
     let redis = cluster.redis(node).await;
     let mut set = redis::cmd("SET");
@@ -90,7 +92,12 @@ async fn assert_lock_expires(cluster: &Cluster, key: &str) {
 }
 
 fn reasons(answer: &Answer) -> Vec<&str> {
-    answer.members.iter().flat_map(|it| &it.defects).map(|it| it.reason.as_str()).collect()
+    answer
+        .members
+        .iter()
+        .flat_map(|member| &member.defects)
+        .map(|defect| defect.reason.as_str())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

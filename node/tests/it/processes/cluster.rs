@@ -1,4 +1,4 @@
-//! A cluster of real `flin-node` processes, on loopback unless told otherwise.
+//! A test cluster of real `flin-node` processes, which listen on loopback by default.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,13 +19,13 @@ use super::place::{Place, free_ports};
 use super::version::Version;
 
 pub const CLUSTER_ID: &str = "5f1c0000-0000-4000-8000-00000000f11e";
-/// How long anything may take on a machine that is busy with other tests.
+/// The timeout for any step of a test. It allows for a host that is busy with other tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a node may take to answer one question of the harness before it is asked again.
+/// How long the harness waits for a node to answer a single request before it retries.
 pub const ANSWER_TIME: Duration = Duration::from_secs(10);
 
-/// The nodes of one cluster, in a directory that goes with it. The first ones found it as nodes
-/// 1..=n.
+/// The nodes of one cluster, with a temporary directory that is deleted when the cluster is
+/// dropped. The initial nodes found the cluster and have the IDs `1..=n`.
 pub struct Cluster {
     pub id: &'static str,
     directory: TempDir,
@@ -38,7 +38,7 @@ pub struct Cluster {
 struct Node {
     place: Place,
     ports: [u16; 5],
-    /// What only this node is told, beside what all are.
+    /// Settings for this node only, in addition to the settings that all nodes share.
     settings: Vec<(&'static str, String)>,
     variables: Vec<(&'static str, PathBuf)>,
     version: Version,
@@ -51,15 +51,15 @@ impl Node {
         Node { place, ports: free_ports(), settings, variables, version, process: None }
     }
 
-    /// Where it listens: for Redis clients, gRPC, HTTP, other nodes, and clients that know the
-    /// cluster.
+    /// Returns the node's listen addresses: for Redis clients, gRPC, HTTP, other nodes, and Redis
+    /// Cluster clients.
     fn addresses(&self) -> [String; 5] {
         self.ports.map(|port| format!("{}:{port}", self.place.address))
     }
 }
 
 impl Cluster {
-    /// Starts `count` nodes with extra `settings`, and returns once they serve.
+    /// Starts `count` nodes with extra `settings` and waits until they are ready.
     pub async fn start(
         count: usize,
         partitions: u16,
@@ -69,7 +69,7 @@ impl Cluster {
         Cluster::start_at(places, partitions, settings).await
     }
 
-    /// Starts a node at each of `places`, and returns once they serve.
+    /// Starts a node at each of `places` and waits until the nodes are ready.
     pub async fn start_at(
         places: Vec<Place>,
         partitions: u16,
@@ -78,7 +78,7 @@ impl Cluster {
         Cluster::start_version(Version::Current, places, partitions, settings).await
     }
 
-    /// Starts a node of `version` at each of `places`, and returns once they serve.
+    /// Starts a node of `version` at each of `places` and waits until the nodes are ready.
     pub async fn start_version(
         version: Version,
         places: Vec<Place>,
@@ -90,7 +90,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster whose nodes are not started yet.
+    /// Creates a cluster without starting its nodes.
     pub fn new(
         version: Version,
         places: Vec<Place>,
@@ -104,7 +104,7 @@ impl Cluster {
         Cluster { id: CLUSTER_ID, directory, partitions, founders: count, settings, nodes }
     }
 
-    /// Starts the first nodes, and returns once they serve.
+    /// Starts the founding nodes and waits until they are ready.
     pub async fn form(&mut self) {
         self.write_bootstrap("Forming");
         for node in 0..self.founders {
@@ -118,8 +118,8 @@ impl Cluster {
         self.ready().await;
     }
 
-    /// Declares the cluster formed, as whoever founds one does: again until every partition is led
-    /// at that moment.
+    /// Confirms that the cluster is formed, as the operator or an administrator would. The request
+    /// only succeeds at a moment when every partition has a leader, so it is retried.
     async fn confirm_formed(&self) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -135,26 +135,26 @@ impl Cluster {
         }
     }
 
-    /// Starts one more node, which joins; returns its place among the nodes.
+    /// Starts an additional node that joins the cluster, and returns its index.
     pub fn add(&mut self) -> usize {
         let node = self.reserve();
         self.launch(node);
         node
     }
 
-    /// Has a place for one more node, which is not started.
+    /// Sets up an additional node without starting it, and returns its index.
     pub fn reserve(&mut self) -> usize {
         self.nodes.push(Node::new(Place::default(), Version::Current));
         self.nodes.len() - 1
     }
 
-    /// Starts the process of a node that does not run.
+    /// Starts the process of a node that is not running.
     pub fn launch(&mut self, node: usize) {
         let process = self.command(node).spawn().expect("flin-node starts");
         self.nodes[node].process = Some(process);
     }
 
-    /// The command that runs a node.
+    /// Builds the command that runs a node.
     pub fn command(&self, node: usize) -> Command {
         let [resp, grpc, http, peer, cluster] = self.nodes[node].addresses();
         let log = fs::OpenOptions::new()
@@ -162,16 +162,18 @@ impl Cluster {
             .append(true)
             .open(self.path(&format!("n{node}.log")))
             .expect("a log file");
+
         let program = self.nodes[node].version.program();
         let mut command = match &self.nodes[node].place.namespace {
             None => Command::new(program),
-            // It becomes the program, so that the node is the process that was started.
+            // `nsenter` execs the binary, so the spawned process is the node itself.
             Some(name) => {
                 let mut enter = Command::new("nsenter");
                 enter.arg(format!("--net=/run/netns/{name}")).arg(program);
                 enter
             }
         };
+
         command
             .arg("server")
             .args(["--node-name", &format!("n{node}"), "--allow-no-auth"])
@@ -185,11 +187,12 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle"))
             .stderr(log)
-            // The nodes share the machine; a setting of a test outranks this.
+            // Limit memory because the nodes share one host. A test's own setting overrides this.
             .env("FLIN_MEMORY_BYTES", "1GiB")
             .envs(self.nodes[node].variables.clone())
             .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
-        // Every cluster has nodes with one event loop, and with eight.
+
+        // Alternate between one and eight event loops, so that every cluster covers both cases.
         if matches!(self.nodes[node].version, Version::Current) {
             command.env("FLIN_EVENT_LOOPS", if node.is_multiple_of(2) { "1" } else { "8" });
         }
@@ -206,67 +209,68 @@ impl Cluster {
         command
     }
 
-    /// Sets or replaces a setting of one node, from its next start on.
+    /// Sets or replaces a setting of one node. It takes effect when the node next starts.
     pub fn set(&mut self, node: usize, name: &'static str, value: String) {
         self.nodes[node].settings.push((name, value));
     }
 
-    /// Gives one node a variable of the environment, from its next start on.
+    /// Sets an environment variable for one node. It takes effect when the node next starts.
     pub fn set_variable(&mut self, node: usize, name: &'static str, value: PathBuf) {
         self.nodes[node].variables.push((name, value));
     }
 
-    /// The version that a node runs, from its next start on.
+    /// Sets the version that a node will run when it next starts.
     pub fn set_version(&mut self, node: usize, version: Version) {
         self.nodes[node].version = version;
     }
 
-    /// The version of a node.
+    /// Returns a node's version.
     pub fn version(&self, node: usize) -> Version {
         self.nodes[node].version
     }
 
-    /// All addresses of a node, in the order of the default ports.
+    /// Returns all of a node's addresses, in the order of their default ports.
     pub fn addresses(&self, node: usize) -> [String; 5] {
         self.nodes[node].addresses()
     }
 
-    /// Where a node listens for others.
+    /// Returns the address on which a node listens for other nodes.
     pub fn peer_address(&self, node: usize) -> String {
         self.nodes[node].addresses()[3].clone()
     }
 
-    /// Where a node serves Redis clients, whichever node leads their keys.
+    /// Returns the address on which a node serves Redis clients, regardless of which node leads
+    /// their keys.
     pub fn resp_address(&self, node: usize) -> String {
         self.nodes[node].addresses()[0].clone()
     }
 
-    /// Where a node serves clients that know the cluster.
+    /// Returns the address on which a node serves Redis Cluster clients.
     pub fn cluster_resp_address(&self, node: usize) -> String {
         self.nodes[node].addresses()[4].clone()
     }
 
-    /// The data directory of a node.
+    /// Returns a node's data directory.
     pub fn data(&self, node: usize) -> PathBuf {
         let place = &self.nodes[node].place;
         place.data.clone().unwrap_or_else(|| self.path(&format!("data-{node}")))
     }
 
-    /// Ends a node as a crash does.
+    /// Kills a node to simulate a crash.
     pub fn kill(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         process.kill().expect("the process can be killed");
         process.wait().expect("the process ended");
     }
 
-    /// Tells a node to stop, and waits until it has.
+    /// Sends `SIGTERM` to a node and waits until it exits.
     pub async fn terminate(&mut self, node: usize) -> ExitStatus {
         self.signal(node, Signal::TERM);
         let mut process = self.nodes[node].process.take().expect("the node runs");
         wait_for_exit(&mut process).await
     }
 
-    /// Tells all nodes that run to stop, and waits until they have.
+    /// Sends `SIGTERM` to all running nodes and waits until they exit.
     pub async fn terminate_all(&mut self) {
         let running = |node: &usize| self.nodes[*node].process.is_some();
         let running: Vec<usize> = (0..self.nodes.len()).filter(running).collect();
@@ -277,20 +281,20 @@ impl Cluster {
         }
     }
 
-    /// Has a node stand still, until it is told to go on.
+    /// Suspends a node's process until it is resumed.
     pub fn suspend(&self, node: usize) {
         self.signal(node, Signal::STOP);
-        // Its other threads go on until the main thread has taken the signal.
+        // The node's other threads keep running until the main thread has handled the signal.
         let path = format!("/proc/{}/stat", self.pid(node).as_raw_nonzero());
-        let stands = |stat: String| stat.contains(") T ") || stat.contains(") Z ");
+        let is_stopped = |stat: String| stat.contains(") T ") || stat.contains(") Z ");
         let deadline = Instant::now() + TIMEOUT;
-        while !fs::read_to_string(&path).is_ok_and(stands) {
+        while !fs::read_to_string(&path).is_ok_and(is_stopped) {
             assert!(Instant::now() < deadline, "node {node} does not stop");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    /// Has a node go on that stands still.
+    /// Resumes a suspended node.
     pub fn resume(&self, node: usize) {
         self.signal(node, Signal::CONT);
     }
@@ -299,12 +303,12 @@ impl Cluster {
         rustix::process::kill_process(self.pid(node), signal).expect("a signal");
     }
 
-    /// The process of a node that runs.
+    /// Returns the process ID of a running node.
     pub fn pid(&self, node: usize) -> Pid {
         Pid::from_child(self.nodes[node].process.as_ref().expect("the node runs"))
     }
 
-    /// How a node ended by itself, if it did.
+    /// Returns a node's exit status if the node has exited on its own.
     pub fn try_ended(&mut self, node: usize) -> Option<ExitStatus> {
         let process = self.nodes[node].process.as_mut()?;
         let status = process.try_wait().expect("the process can be waited for")?;
@@ -312,14 +316,14 @@ impl Cluster {
         Some(status)
     }
 
-    /// Waits until a node has ended by itself.
+    /// Waits until a node exits on its own.
     pub async fn ended(&mut self, node: usize) -> ExitStatus {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         wait_for_exit(&mut process).await
     }
 
-    /// A Redis connection to a node. The client itself waits: the library's own limit is half a
-    /// second, which an election on a busy machine may well take.
+    /// Opens a Redis connection to a node. The connection uses a long response timeout, because an
+    /// election on a busy host can easily exceed the library's default of half a second.
     pub async fn redis(&self, node: usize) -> MultiplexedConnection {
         let address = self.resp_address(node);
         let client = redis::Client::open(format!("redis://{address}/")).expect("an address");
@@ -334,12 +338,12 @@ impl Cluster {
         }
     }
 
-    /// Waits until every node that runs says that it is ready.
+    /// Waits until every running node reports that it is ready.
     pub async fn ready(&self) {
         self.ready_within(TIMEOUT).await;
     }
 
-    /// As [`Self::ready`], where a node may take this long.
+    /// Waits like [`Self::ready`], but allows each node up to `time`.
     pub async fn ready_within(&self, time: Duration) {
         for node in 0..self.nodes.len() {
             if self.nodes[node].process.is_none() {
@@ -357,12 +361,12 @@ impl Cluster {
         }
     }
 
-    /// What a node logged.
+    /// Returns a node's log output.
     pub fn log(&self, node: usize) -> String {
         fs::read_to_string(self.path(&format!("n{node}.log"))).unwrap_or_default()
     }
 
-    /// Waits until a node has logged some words.
+    /// Waits until a node's log contains `words`.
     pub async fn wait_for_log(&self, node: usize, words: &str) {
         let deadline = Instant::now() + TIMEOUT;
         while !self.log(node).contains(words) {
@@ -371,17 +375,17 @@ impl Cluster {
         }
     }
 
-    /// A node's gRPC port.
+    /// Returns the endpoint of a node's gRPC port.
     pub fn grpc_endpoint(&self, node: usize) -> Endpoint {
         grpc_endpoint(&self.nodes[node].addresses()[1], TIMEOUT).expect("an address")
     }
 
-    /// A gRPC channel to a node, without TLS. It connects at its first call.
+    /// Creates a gRPC channel to a node, without TLS. The channel connects on its first call.
     pub fn channel(&self, node: usize) -> Channel {
         Connector::plain().lazy_channel(&self.grpc_endpoint(node))
     }
 
-    /// What a node answers on its HTTP port.
+    /// Sends a `GET` request for `path` to a node's HTTP port and returns the response.
     pub async fn http(&self, node: usize, path: &str) -> String {
         self.send_http(
             node,
@@ -390,7 +394,7 @@ impl Cluster {
         .await
     }
 
-    /// The same for any request.
+    /// Sends a raw HTTP request to a node and returns the response.
     pub async fn send_http(&self, node: usize, request: String) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let exchange = async {
@@ -411,8 +415,8 @@ impl Cluster {
         self.directory.path().join(name)
     }
 
-    /// Writes the bootstrap file, which names the founders and nobody else, for the nodes that
-    /// start from now on.
+    /// Writes the bootstrap file, which lists only the founding nodes, for nodes that start after
+    /// this call.
     pub fn write_bootstrap(&self, phase: &str) {
         let members: Vec<_> = (self.nodes.iter().take(self.founders).enumerate())
             .map(|(at, node)| {
@@ -425,6 +429,7 @@ impl Cluster {
                 })
             })
             .collect();
+
         let file = json!({
             "clusterId": self.id,
             "partitions": self.partitions,
@@ -452,7 +457,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Waits for a process to end by itself.
+/// Waits for a process to exit on its own.
 pub async fn wait_for_exit(process: &mut Child) -> ExitStatus {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -1,5 +1,5 @@
-//! What the tests in a browser (`console/test`) cannot set up: an upgrade, no console, and the
-//! catalog over gRPC.
+//! Covers the cases that the browser tests (`console/test`) cannot set up: an upgrade, a node
+//! without a console, and the catalog over gRPC.
 
 use std::time::{Duration, Instant};
 
@@ -75,6 +75,7 @@ async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
         let words: Vec<_> = line.split(' ').collect();
         redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     };
+
     for line in [
         "XADD bull:mails:events * event added",
         "HSET bull:mails:meta opts.maxLenEvents 10000",
@@ -88,6 +89,7 @@ async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
     ] {
         run(line).await;
     }
+
     let queues = backlog(&cluster).await.queues;
     let [queue] = &queues[..] else { panic!("{queues:?}") };
     assert_eq!((queue.name.as_str(), queue.bullmq), ("bull:mails", true));
@@ -106,6 +108,7 @@ async fn autoscaler_reads_the_backlog_of_this_moment_if_it_may() {
         let words: Vec<_> = line.split(' ').collect();
         redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     };
+
     let queue = "/backlog/queues/shop%2Fjobs";
     let group = "/backlog/topics/orders/billing";
     for (line, path, expected) in [

@@ -1,4 +1,5 @@
-//! Copies of a cluster's nodes, as from cloned machines, never act in the original cluster.
+//! Tests that copies of a cluster's nodes, such as cloned hosts, never take part in the original
+//! cluster.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,7 +21,8 @@ fn bootstrap_file(cluster: &Cluster) -> PathBuf {
     cluster.data(0).with_file_name("cluster.json")
 }
 
-/// Three nodes at other addresses with the bootstrap file of `original`. They are not started.
+/// Sets up three nodes that use the bootstrap file of `original` but have different addresses. The
+/// nodes are not started.
 fn copy_of(original: &Cluster) -> Cluster {
     let places = (0..3).map(|_| Place::default()).collect();
     let copy = Cluster::new(Version::Current, places, PARTITIONS, &[]);
@@ -28,7 +30,7 @@ fn copy_of(original: &Cluster) -> Cluster {
     copy
 }
 
-/// Copies the data directory of a node at one moment, as a disk snapshot does.
+/// Takes a point-in-time copy of a node's data directory, like a disk snapshot.
 fn clone_disk(original: &Cluster, copy: &Cluster, node: usize) {
     original.suspend(node);
     let copied = Command::new("cp").arg("-r").args([original.data(node), copy.data(node)]).status();
@@ -40,7 +42,7 @@ fn members(answer: &Answer) -> Vec<(u64, String)> {
     answer.members.iter().map(|member| (member.node_id, member.peer_address.clone())).collect()
 }
 
-/// The id under which `flin backup` would store a backup that it makes through `node`.
+/// Returns the ID under which `flin backup` would store a backup taken through `node`.
 async fn backup_id(cluster: &Cluster, node: usize) -> String {
     let mut client = BackupClient::new(cluster.channel(node));
     let deadline = Instant::now() + TIMEOUT;
@@ -80,7 +82,7 @@ async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
     original.launch(1);
     assert_is_unchanged(&original).await;
 
-    // A person decides that the copy takes the place of the original node.
+    // An administrator decides that the copy should replace the original node.
     original.kill(1);
     fs::remove_file(copy.data(1).join("copy")).expect("the mark");
     let successor = (4, copy.peer_address(1));
@@ -93,7 +95,7 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
     let original = Cluster::start(3, PARTITIONS, &[]).await;
     let mut copy = copy_of(&original);
 
-    // Only the last clone has all keys, and the first two would be a majority.
+    // Only the last clone has all the keys, but the first two clones could form a majority.
     for (node, prefix) in ["first", "second", "third"].into_iter().enumerate() {
         write_keys(&mut original.redis(0).await, prefix, 200).await;
         original.ask(0, |answer| settled(answer, 3)).await;
@@ -127,7 +129,7 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
     assert_ne!(copy_id, CLUSTER_ID);
     assert_eq!(backup_id(&original, 0).await, CLUSTER_ID);
 
-    // From now on it is an ordinary cluster, of which a majority is enough.
+    // The copy has become an ordinary cluster, which only needs a majority of its nodes.
     copy.terminate_all().await;
     (0..2).for_each(|node| copy.launch(node));
     copy.ask(0, |answer| answer.leaderless == 0).await;

@@ -1,4 +1,4 @@
-//! A damaged file of one node loses nothing, and the node repairs itself.
+//! Tests that a corrupted file on one node causes no data loss, and that the node repairs itself.
 
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -15,23 +15,24 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, TIMEOUT};
 use super::{UNUSABLE_DATA, settled};
 
-/// What a node logs when it gives up its data.
+/// The message that a node logs when it discards its data.
 pub(super) const REPAIRS: &str = "emptying the data directory";
 
-/// The first scrub begins after half a minute, and the repair follows it.
+/// The timeout for a repair. The first scrub starts after 30 seconds, and the repair follows it.
 const HEALING_TIME: Duration = Duration::from_secs(180);
-/// Two nodes that can elect a leader do so in this time.
+/// Enough time for two nodes to elect a leader, if they are able to.
 const ELECTION_TIME: Duration = Duration::from_millis(2_500);
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("memory-bytes", "256MiB")];
 const KEYS: usize = 300;
 
-/// The three nodes, by what happens to them.
+/// The three nodes, named after their roles in the test.
 const DAMAGED: usize = 0;
 const BEHIND: usize = 1;
 const INTACT: usize = 2;
 const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
 
-/// A kind of file: its folder, and a part of its name. The one with the last name is damaged.
+/// A kind of file, identified by its directory and a part of its name. The tests corrupt the
+/// matching file whose name sorts last.
 type Kind = (&'static str, &'static str);
 const IDENTITY: Kind = ("", "identity");
 const SEGMENT: Kind = ("log", ".log");
@@ -69,17 +70,17 @@ fn last_file(data: &Path, (folder, part): Kind) -> PathBuf {
     data.join(folder).join(last.unwrap_or_else(|| panic!("no {part} in {folder}")))
 }
 
-/// Damages a file in `data`, of which `older` is an earlier copy.
+/// Corrupts a file in the directory `data`. `older` is an earlier copy of that directory.
 fn damage(data: &Path, older: &Path, kind: Kind, how: Damage) {
     let file = last_file(data, kind);
     let mut bytes = fs::read(&file).expect("a file");
-    // A segment of the log ends in zeros.
+    // A log segment is padded with zeros, so find the middle of the bytes that are in use.
     let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
     match how {
         Damage::Cut => bytes.truncate(middle),
         Damage::Flipped => bytes[middle] ^= 1,
         Damage::Deleted => return fs::remove_file(file).expect("it is removed"),
-        // Its name is its content.
+        // An end marker stores its content in its file name.
         Damage::Older if kind == END_MARKER => {
             let name = last_file(older, kind).file_name().expect("a name").to_owned();
             return fs::rename(&file, file.with_file_name(name)).expect("it is renamed");
@@ -93,7 +94,8 @@ fn damage(data: &Path, older: &Path, kind: Kind, how: Damage) {
     fs::write(file, bytes).expect("it is written");
 }
 
-/// Values that compress badly. Every hundredth is large enough for a blob file.
+/// Returns key/value pairs whose values compress poorly. Every hundredth value is large enough to
+/// be stored in a blob file.
 fn pairs(prefix: &str) -> Vec<(String, Vec<u8>)> {
     let pair = |number: usize| {
         let key = format!("{prefix}{number}");
@@ -107,7 +109,8 @@ fn pairs(prefix: &str) -> Vec<(String, Vec<u8>)> {
     (0..KEYS).map(pair).collect()
 }
 
-/// Repeats `request` on new connections until it succeeds: the node may restart.
+/// Retries `request` until it succeeds. Each attempt uses a new connection, because the node may
+/// restart.
 async fn insist<T: redis::FromRedisValue>(
     cluster: &Cluster,
     node: usize,
@@ -127,9 +130,9 @@ async fn write(cluster: &Cluster, node: usize, prefix: &str) {
     insist::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
 }
 
-/// Writes the keys again, which needs the node that will be damaged. That learns with them that the
-/// earlier ones are committed, and its orderly end writes those to tables. A read through it proves
-/// nothing, because the leader may answer.
+/// Writes the keys again, which requires the node that will be corrupted. That node thereby learns
+/// that the earlier writes are committed, and its clean shutdown flushes them to table files. A
+/// read through the node would prove nothing, because the leader might answer it.
 async fn write_again(cluster: &Cluster, prefix: &str) {
     write(cluster, DAMAGED, prefix).await;
 }
@@ -137,15 +140,17 @@ async fn write_again(cluster: &Cluster, prefix: &str) {
 async fn assert_all(cluster: &Cluster, node: usize, prefix: &str) {
     let (keys, values): (Vec<_>, Vec<_>) = pairs(prefix).into_iter().unzip();
     let found: Vec<Option<Vec<u8>>> = insist(cluster, node, redis::cmd("MGET").arg(keys)).await;
-    let right = found.iter().zip(&values).filter(|(found, value)| found.as_ref() == Some(value));
-    assert_eq!(right.count(), KEYS, "keys {prefix}* through node {node}");
+    let matching = found.iter().zip(&values).filter(|(found, value)| found.as_ref() == Some(value));
+    assert_eq!(matching.count(), KEYS, "keys {prefix}* through node {node}");
 }
 
 pub(super) fn is_whole(answer: &Answer) -> bool {
-    settled(answer, 3) && answer.members.iter().all(|it| it.alive && it.defects.is_empty())
+    settled(answer, 3)
+        && answer.members.iter().all(|member| member.alive && member.defects.is_empty())
 }
 
-/// Waits until a node has given up its data, or has read all of them without finding damage.
+/// Waits until a node has either discarded its data or scrubbed all of it without finding
+/// corruption. Returns whether the node discarded its data.
 async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
     let deadline = Instant::now() + HEALING_TIME;
     while !cluster.log(node).contains(REPAIRS) {
@@ -158,8 +163,8 @@ async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
     true
 }
 
-/// Damages one of the two nodes that have the last writes, and starts all in an `order`. Returns
-/// whether it repaired itself.
+/// Corrupts a file on one of the two nodes that have the latest writes, then starts all nodes in
+/// the given `order`. Returns whether the corrupted node repaired itself.
 async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     let data = cluster.data(DAMAGED);
@@ -190,7 +195,7 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
         })
         .await;
 
-    // The other two have everything by now.
+    // By this point, the other two nodes have all the data.
     cluster.kill(INTACT);
     for (node, prefix) in [(DAMAGED, "old"), (DAMAGED, "new"), (BEHIND, "new")] {
         assert_all(&cluster, node, prefix).await;
@@ -198,14 +203,14 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     is_repaired
 }
 
-/// So many trials run at a time.
+/// The number of trials that run concurrently.
 const WIDTH: usize = 6;
 
-/// Runs trials side by side, since they mostly wait. Returns those after which the node did not
-/// repair itself.
+/// Runs trials concurrently, since they spend most of their time waiting. Returns the trials in
+/// which the node did not repair itself.
 async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damage)> {
     let run = |(number, (kind, how, order))| async move {
-        // Clusters that all form at once would starve each other.
+        // Stagger the starts, because clusters that form at the same time would starve each other.
         sleep(Duration::from_secs(if number < WIDTH as u64 { 2 * number } else { 0 })).await;
         let outcome = tokio::spawn(survives(kind, how, order)).await;
         let is_repaired = outcome.unwrap_or_else(|_| panic!("{kind:?} {how:?} {order:?} failed"));
@@ -256,10 +261,12 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     let leader = cluster.leader(0).await;
     let intact = (leader + 1) % 3;
     let replaced = (leader + 2) % 3;
+
     write(&cluster, leader, "old").await;
     cluster.terminate(leader).await;
     damage(&cluster.data(leader), Path::new(""), BLOBS, Damage::Flipped);
-    // The snapshot has to find the damage. At this rate the scrub first reads after 17 minutes.
+    // The snapshot must be the first to find the corruption. At this rate, the scrub does its first
+    // read after 17 minutes.
     cluster.set(leader, "scrub-bytes-per-second", "1KiB".into());
     cluster.launch(leader);
     cluster.ask(intact, |answer| answer.raft_groups[0].leader == leader as u64 + 1).await;
@@ -268,12 +275,17 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     fs::remove_dir_all(cluster.data(replaced)).expect("the data directory");
     cluster.launch(replaced);
     let has_defect = |answer: &Answer| {
-        answer.members.iter().flat_map(|it| &it.defects).any(|it| it.reason == "DataDamaged")
+        answer
+            .members
+            .iter()
+            .flat_map(|member| &member.defects)
+            .any(|defect| defect.reason == "DataDamaged")
     };
     cluster.ask(intact, has_defect).await;
     assert!(cluster.log(leader).contains("read the state"), "{}", cluster.log(leader));
 
-    let are_new = |answer: &Answer| answer.members.iter().filter(|it| it.node_id > 3).count() == 2;
+    let are_new =
+        |answer: &Answer| answer.members.iter().filter(|member| member.node_id > 3).count() == 2;
     cluster.ask_within(HEALING_TIME, intact, |answer| is_whole(answer) && are_new(answer)).await;
     cluster.kill(intact);
     assert_all(&cluster, leader, "old").await;
@@ -288,7 +300,7 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
     cluster.kill(BEHIND);
     fs::write(cluster.data(DAMAGED).join("log-lost"), "a test says so").expect("it is written");
 
-    // Its files are intact, and its vote would make a majority.
+    // The node's files are intact, and its vote would complete a majority.
     cluster.launch(DAMAGED);
     cluster.wait_for_log(DAMAGED, "a test says so").await;
     let written = cluster.redis(INTACT).await.set::<_, _, ()>("alone", 1).await;
@@ -300,7 +312,7 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
     cluster.ask_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer)).await;
     assert_eq!(cluster.member(INTACT, DAMAGED).await.node_id, 4);
 
-    // The repaired node is part of every majority now.
+    // After this kill, every majority includes the repaired node.
     cluster.kill(INTACT);
     assert_all(&cluster, DAMAGED, "old").await;
 }
@@ -322,7 +334,7 @@ async fn node_that_was_paused_cannot_allow_a_repair_and_old_data_stays_until_it_
     cluster.launch(damaged);
     cluster.wait_for_log(damaged, "no other node answers").await;
 
-    // The reports of the dead leader are still waiting in its sockets.
+    // The dead leader's reports are still waiting in the paused node's sockets.
     cluster.resume(paused);
     cluster.wait_for_log(damaged, "has no intact leader").await;
     assert!(!cluster.log(damaged).contains(REPAIRS), "{}", cluster.log(damaged));

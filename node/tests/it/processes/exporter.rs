@@ -1,4 +1,4 @@
-//! The Prometheus exporter for Redis, as Debian ships it.
+//! Tests Flin with the Prometheus exporter for Redis, as packaged by Debian.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,8 +12,8 @@ use super::cluster::{Cluster, TIMEOUT};
 use super::place::free_ports;
 use super::pubsub::connect;
 
-/// What the panels of the exporter's `grafana_prometheus_redis_dashboard.json` query, without
-/// `redis_`.
+/// The metrics that the panels in the exporter's `grafana_prometheus_redis_dashboard.json` query,
+/// without the `redis_` prefix.
 const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total \
     connected_clients db_keys db_keys_expiring evicted_keys_total expired_keys_total \
     keyspace_hits_total keyspace_misses_total memory_max_bytes memory_used_bytes \
@@ -68,7 +68,7 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
         text.lines().filter_map(|line| line.strip_prefix("redis_")).collect();
     for name in OF_PANELS.split(' ').chain(OTHERS.split(' ')) {
         assert!(
-            samples.iter().any(|it| it.split([' ', '{']).next() == Some(name)),
+            samples.iter().any(|sample| sample.split([' ', '{']).next() == Some(name)),
             "no {name} in {text}"
         );
     }

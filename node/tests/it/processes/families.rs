@@ -1,4 +1,5 @@
-//! Key families: their keys share a partition, on every port and in every copy of a cluster.
+//! Tests that the keys of a key family share a partition, on every port and in every copy of a
+//! cluster.
 
 use flin_backup::{Folder, Follower, Repository, Until};
 use flin_data::partitioner::Partitioner;
@@ -14,7 +15,7 @@ use crate::processes::stored_data::backup::command;
 const JOBS: u32 = 40;
 const ADD_JOBS: &str = "for~id=1,ARGV[2]~do~redis.call('SET',ARGV[1]..id,id)~end";
 
-/// Adds jobs to the queue `prefix`, with keys that the script derives.
+/// Adds jobs to the queue `prefix`, using keys that the script computes.
 async fn add_jobs(redis: &MultiplexedConnection, prefix: &str) {
     say::<()>(redis, &format!("EVAL {ADD_JOBS} 1 {prefix}wait {prefix} {JOBS}")).await;
 }
@@ -35,7 +36,8 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
     let cluster = Cluster::start(3, 8, &[]).await;
     assert_eq!(cluster.regroup(8).await.key_families, ["bull:*:"]);
 
-    // The first `EVAL` would also store the script, which may be in another group.
+    // Load the script up front. Otherwise the first `EVAL` would also store it, possibly in another
+    // Raft group.
     say::<String>(&cluster.redis(0).await, &format!("SCRIPT LOAD {ADD_JOBS}")).await;
     for node in 0..3 {
         let spanning = || cluster.metric(node, "flin_spanning_transactions_total");
@@ -49,7 +51,7 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
         let mut routed = client.unwrap().get_multiplexed_async_connection().await.unwrap();
         assert_jobs(&routed, "bull:mails:").await;
 
-        // Clients of Redis Cluster still see the slots of Redis.
+        // Redis Cluster clients still see the same slots as in Redis.
         let slot = Partitioner::new(8).locate(b"bull:mails:1").slot;
         assert_eq!(say::<u16>(&routed, "CLUSTER KEYSLOT bull:mails:1").await, slot);
         let both = command("MGET bull:mails:1 bull:mails:2").exec_async(&mut routed).await;

@@ -1,4 +1,4 @@
-//! Reads from replicas that do not lead.
+//! Tests reads from followers.
 
 use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
@@ -18,6 +18,7 @@ async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrit
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
     let mut redis = cluster.redis(0).await;
     redis::cmd("SET").arg("a").arg("1").query_async::<()>(&mut redis).await.expect("acknowledged");
+
     let mut followers = 0;
     for node in 0..3 {
         let client =
@@ -26,15 +27,17 @@ async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrit
         let client = client.expect("an address");
         let connecting = client.get_multiplexed_async_connection_with_config(&config);
         let mut redis = connecting.await.expect("the node serves");
+
         let moved = |answer: RedisResult<Option<String>>| {
             answer.is_err_and(|error| error.code() == Some("MOVED"))
         };
         if !moved(get(redis.clone()).await) {
             continue;
         }
+
         followers += 1;
         redis::cmd("READONLY").query_async::<()>(&mut redis).await.expect("answered");
-        // A replica that is busy with something else may leave some reads to the leader.
+        // A busy replica may redirect some reads to the leader.
         assert_eq!(retried(|| get(redis.clone())).await.as_deref(), Some("1"));
         redis::cmd("READWRITE").query_async::<()>(&mut redis).await.expect("answered");
         assert!(moved(get(redis.clone()).await), "node {node} does not lead");

@@ -1,4 +1,4 @@
-//! Transactions of a client whose node does not lead their keys.
+//! Tests transactions from a client that is connected to a node that does not lead their keys.
 
 use flin_proto::admin::Member;
 use flin_resp::Value;
@@ -13,7 +13,7 @@ use crate::resp::wire::{Wire, shown};
 
 const INCREMENT: &str = "return redis.call('INCR', KEYS[1])";
 
-/// Three nodes with one partition.
+/// A cluster of three nodes with one partition.
 struct Nodes {
     cluster: Cluster,
     leader: usize,
@@ -28,8 +28,9 @@ impl Nodes {
         cluster.ready().await;
         let answer = cluster.ask(0, |answer| settled(answer, 3)).await;
         let leads = |node: &usize| {
-            let is_there = |member: &&Member| member.peer_address == cluster.peer_address(*node);
-            answer.members.iter().find(is_there).is_some_and(|member| member.leaders == 1)
+            let is_this_node =
+                |member: &&Member| member.peer_address == cluster.peer_address(*node);
+            answer.members.iter().find(is_this_node).is_some_and(|member| member.leaders == 1)
         };
         let leader = (0..3).find(leads).expect("a settled cluster has a leader");
         let follower = (leader + 1) % 3;
@@ -45,12 +46,12 @@ impl Nodes {
         self.ask(&["EVAL", script, "1", "k"]).await
     }
 
-    /// The node that is neither the leader nor the follower of the test.
+    /// Returns the node that is neither the test's leader nor its follower.
     fn third(&self) -> usize {
         (self.leader + 2) % 3
     }
 
-    /// A subscriber of `news` on `node`, of which the leader knows.
+    /// Subscribes to `news` on `node` and waits until the leader knows about the subscriber.
     async fn subscribe(&self, node: usize) -> Wire {
         let mut subscriber = connect(&self.cluster, node).await;
         subscriber.ask("SUBSCRIBE news").await;
@@ -60,7 +61,7 @@ impl Nodes {
         subscriber
     }
 
-    /// How many transactions have committed on the leader and on the follower.
+    /// Returns the number of transactions that have committed on the leader and on the follower.
     async fn committed(&self) -> [f64; 2] {
         let count = |node| self.cluster.metric(node, "flin_transactions_committed_total");
         [count(self.leader).await, count(self.follower).await]
@@ -89,7 +90,7 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
         let replies: Option<(u64, String)> = exec.query_async(&mut nodes.redis).await.unwrap();
         assert_eq!(replies, expected);
     }
-    // The second EXEC has ended at its watched key, before it became a transaction.
+    // The second `EXEC` was aborted by its watched key before it became a transaction.
     assert_eq!(nodes.committed().await, [11.0, 0.0]);
 }
 
@@ -156,7 +157,7 @@ async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
     assert!(error.contains("ACL failure in script"), "{error}");
     let mut administrator = nodes.cluster.redis(nodes.follower).await;
     let log = redis::cmd("ACL").arg("LOG").query_async(&mut administrator).await;
-    assert_eq!(log.map(|refusals: Vec<redis::Value>| refusals.len()), Ok(1));
+    assert_eq!(log.map(|denials: Vec<redis::Value>| denials.len()), Ok(1));
 
     assert_eq!(nodes.eval::<u64>(INCREMENT).await.unwrap(), 2);
     assert_eq!(nodes.committed().await, [1.0, 1.0]);

@@ -1,4 +1,5 @@
-//! Every command through every node: a reply must not depend on which node leads the key.
+//! Sends every command through every node, to check that a reply does not depend on which node
+//! leads the key.
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
@@ -17,9 +18,8 @@ use crate::resp::wire::{Wire, encode, shown};
 const NODES: usize = 3;
 const PARTITIONS: u16 = 4;
 
-/// Requests that together have every command on keys, with replies of every form. `K` stands for
-/// the hash tag of the keys. The receipts, ids and generations are those of a queue, a stream and a
-/// topic that are new.
+/// Requests that together cover every key command and every form of reply. `K` stands for the keys'
+/// hash tag. The receipts, IDs and generations assume a new queue, stream and topic.
 const REQUESTS: &str = "
     SET K:s hello | GET K:s | APPEND K:s x | STRLEN K:s | GETRANGE K:s 1 2 | SETRANGE K:s 1 y | GETSET K:s v | GETEX K:s EX 100
     TTL K:s | PTTL K:s | PEXPIRE K:s 100000 | EXPIRE K:s 100 | EXPIREAT K:s 9999999999 | PEXPIREAT K:s 9999999999999
@@ -72,7 +72,7 @@ const REQUESTS: &str = "
 /// The commands that the last release does not know.
 const NEW_REQUESTS: [&str; 0] = [];
 
-/// A transaction whose replies are nested deepest.
+/// A transaction that produces the most deeply nested replies.
 const TRANSACTION: [&str; 8] = [
     "XADD K:y 1-1 f 1",
     "XGROUP CREATE K:y g 0",
@@ -84,7 +84,8 @@ const TRANSACTION: [&str; 8] = [
     "EXEC",
 ];
 
-/// Plain commands, a transaction, scripts, queue commands, and a push for a blocked client.
+/// A pipeline of plain commands, a transaction, scripts, queue commands, and a push that serves a
+/// blocked client.
 const PIPELINE: &str = r#"
     SET K:s 1 => OK
     INCR K:s => :2
@@ -107,7 +108,7 @@ const PIPELINE: &str = r#"
     RPUSH K:jobs job => :1
 "#;
 
-/// A reply without its numbers: ids and times differ from run to run.
+/// Replaces every number in a reply with 0, because IDs and times differ between runs.
 fn form(reply: &str) -> String {
     let mut form = String::new();
     for character in reply.chars() {
@@ -127,13 +128,13 @@ async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
 /// Sends every command to every partition through every node, and compares the replies.
 async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_requests: &[&str]) {
     let mut requests: Vec<&str> =
-        REQUESTS.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
+        REQUESTS.split(['|', '\n']).map(str::trim).filter(|request| !request.is_empty()).collect();
     for command in Command::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
         };
-        // Flushing would end the test for the other nodes, and a batch is binary: it is sent below.
-        // One script stands for all.
+        // Flushing would ruin the test for the other nodes. A batch is binary, so it is sent
+        // separately below. One script represents all scripting commands.
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
             || matches!(command.group, Group::Scripting | Group::PubSub);
         let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);
@@ -156,7 +157,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
     }
 }
 
-/// A hash tag in `partition` for the keys that are used through `node`.
+/// Returns a hash tag that maps to `partition`, for the keys that are accessed through `node`.
 fn tag_of(partition: u16, node: usize) -> String {
     let mut tags = (0..).map(|number| format!("{{{node}{number:03}}}"));
     tags.find(|tag| {
@@ -165,7 +166,7 @@ fn tag_of(partition: u16, node: usize) -> String {
     .expect("every partition has keys")
 }
 
-/// All requests with their replies from a partition through a node.
+/// Sends all requests to a partition through a node, and returns each request with its reply.
 async fn replies(
     cluster: &Cluster,
     requests: &[&str],
@@ -175,8 +176,9 @@ async fn replies(
     let tag = tag_of(partition, node);
     let words = |request: &str| -> Vec<Bytes> {
         let request = request.replace("K:", &format!("{tag}:"));
-        request.split(' ').map(|it| it.to_owned().into()).collect()
+        request.split(' ').map(|word| word.to_owned().into()).collect()
     };
+
     let address = cluster.resp_address(node).parse().expect("an address");
     let mut wire = Wire::connect(address).await;
     let mut replies = Vec::new();
@@ -184,11 +186,12 @@ async fn replies(
         let reply = ask(&mut wire, &words(request)).await;
         let is_lost = reply.contains("OUTCOME") || reply.contains("malformed");
         assert!(!is_lost, "{request} through node {node}: {reply}");
-        // What other nodes and partitions have is different.
+        // These replies depend on the keys of other nodes and partitions, so they differ.
         if !["DBSIZE", "SCAN", "RANDOMKEY"].iter().any(|name| request.starts_with(name)) {
             replies.push(((*request).to_owned(), reply));
         }
     }
+
     let field = Field { name: "field".into(), value: "value".into() };
     let entry = Entry { key: Bytes::new(), fields: vec![field] };
     let batch = Batch::pack(vec![entry.clone(), entry]).expect("two entries are a batch");
@@ -207,18 +210,21 @@ async fn reply_of_every_command_is_the_same_through_every_node() {
     assert_replies_are_the_same_through_every_node(&cluster, &NEW_REQUESTS).await;
 }
 
-/// Node 0 runs this version, and the others the last release. Each partition is a group.
+/// Starts a cluster in which node 0 runs the current version and the other nodes run the last
+/// release. Each partition has its own Raft group.
 async fn cluster_of_two_versions() -> Cluster {
     let released = Version::Released(Release::last());
     let places = (0..NODES).map(|_| Place::default()).collect();
     let mut cluster = Cluster::start_version(released, places, PARTITIONS, &[]).await;
     cluster.regroup(PARTITIONS.into()).await;
-    // The first node is the one whose replies are expected of the others.
+
+    // Upgrade the first node, whose replies the other nodes are expected to match.
     cluster.terminate(0).await;
     cluster.set_version(0, Version::Current);
     cluster.launch(0);
     cluster.ready().await;
-    // Each version leads partitions, so requests are forwarded in both directions.
+
+    // Wait until both versions lead partitions, so that requests are forwarded in both directions.
     let leads = |member: &Member| member.leaders > 0;
     cluster.ask(0, |answer| settled(answer, NODES) && answer.members.iter().all(leads)).await;
     cluster
@@ -254,12 +260,12 @@ async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_s
     }
 }
 
-/// Returns once every replica of `partition` has applied all that was written so far.
+/// Waits until every replica of `partition` has applied all the writes so far.
 async fn wait_until_all_have_applied(cluster: &Cluster, partition: u16) {
     let key = format!("{}:last", tag_of(partition, 0));
     assert_eq!(connect(cluster, 0).await.ask(&format!("SET {key} 1")).await, "OK");
     for node in 0..NODES {
-        // The cluster port forwards nothing, so the value is that of the node's own replica.
+        // The cluster port never forwards requests, so the value comes from the node's own replica.
         let address = cluster.cluster_resp_address(node).parse().expect("an address");
         let mut wire = Wire::connect(address).await;
         assert_eq!(wire.ask("READONLY").await, "OK");

@@ -1,4 +1,4 @@
-//! A group of consumers while nodes crash, and members come and go.
+//! Tests a consumer group while nodes crash and members join and leave.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ const SHARDS: u32 = 12;
 const ENTRIES: u64 = 2_000;
 const CUSTOMERS: u64 = 40;
 
-/// Numbers in the order in which members did their entries.
+/// The numbers of the entries, in the order in which the members processed them.
 #[derive(Clone, Default)]
 struct Done(Arc<Mutex<Vec<u64>>>);
 
@@ -29,7 +29,7 @@ impl Done {
     }
 }
 
-/// A program that works on what it gets, until it is told to leave.
+/// A consumer that processes the entries it receives until it is told to leave.
 struct Worker {
     leave: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -37,15 +37,17 @@ struct Worker {
 
 impl Worker {
     async fn join(topic: &Topic, done: &Done) -> Worker {
-        // Nobody dies here, so that a shard only changes hands when its owner has given it back.
+        // Use a session that never expires during the test, so that a shard only changes owner
+        // after its owner has released it.
         let membership = Membership { session: TIMEOUT * 10, ..Membership::default() };
         let mut consumer = topic.consume_with("billing", membership).await.expect("it joins");
-        let (leave, mut told) = oneshot::channel();
+
+        let (leave, mut leave_requested) = oneshot::channel();
         let done = done.clone();
         let task = tokio::spawn(async move {
             loop {
                 let next = tokio::select! {
-                    _ = &mut told => break,
+                    _ = &mut leave_requested => break,
                     next = consumer.next() => next.expect("it goes on"),
                 };
                 match next {
@@ -55,7 +57,7 @@ impl Worker {
                         done.push(number.parse().expect("a number"));
                         delivery.done();
                     }
-                    // It was given back, and the answer to that was lost.
+                    // The shard was released, but the reply to the release was lost.
                     Err(Error::ShardLost { .. }) => {}
                     Err(error) => panic!("{error}"),
                 }
@@ -71,7 +73,7 @@ impl Worker {
     }
 }
 
-/// Each entry in its turn, and again until there is an answer.
+/// Publishes the entries one at a time, retrying each until it is acknowledged.
 async fn publish(topic: Topic) {
     for number in 1..=ENTRIES {
         let customer = (number % CUSTOMERS).to_string();
@@ -82,7 +84,7 @@ async fn publish(topic: Topic) {
         {
             assert!(Instant::now() < deadline, "{error}");
         }
-        // There is something to do all the while.
+        // Pace the entries so that the consumers have work throughout the test.
         tokio::time::sleep(Duration::from_millis(3)).await;
     }
 }
@@ -110,6 +112,7 @@ async fn group_does_every_entry_once_while_nodes_crash_and_members_come_and_go()
         cluster.launch(node);
         cluster.ready().await;
     }
+
     publisher.await.expect("everything is published");
     let deadline = Instant::now() + TIMEOUT;
     while done.get().len() < ENTRIES as usize && Instant::now() < deadline {

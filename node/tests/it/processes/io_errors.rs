@@ -1,4 +1,5 @@
-//! I/O errors cost a node its data only if one block keeps failing for minutes.
+//! Tests that I/O errors only cause a node to discard its data if one block keeps failing for
+//! minutes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +15,8 @@ use super::{assert_keys, write_keys};
 
 const KEYS: usize = 20_000;
 
-/// Three nodes whose keys are only in table files, and whose reads `io_errors.c` can make fail.
+/// Starts three nodes whose keys are stored only in table files. `io_errors.c` is preloaded so that
+/// the test can make their reads fail.
 async fn cluster_with_tables() -> Cluster {
     let mut cluster = Cluster::start(3, 1, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", KEYS).await;
@@ -63,7 +65,7 @@ async fn cluster_serves_again_after_the_disks_of_all_nodes_were_away() {
     let leader = cluster.leader(0).await;
     (0..3).for_each(|node| set_fault(&cluster, node, "tables"));
 
-    // One node meets the errors while it runs, and the others while they start.
+    // One node hits the errors while it is running, and the other two hit them during startup.
     let appended = cluster.redis(leader).await.append::<_, _, ()>("k7", "").await;
     assert!(appended.is_err());
     cluster.wait_for_log(leader, "the disk has failed").await;
@@ -121,11 +123,11 @@ async fn node_with_a_bad_block_is_repaired_after_minutes() {
     let largest =
         tables.max_by_key(|path| path.metadata().expect("a file").len()).expect("a table");
 
-    let began = Instant::now();
+    let started = Instant::now();
     set_fault(&cluster, 1, largest.to_str().expect("a plain path"));
     let is_repaired = |answer: &Answer| is_whole(answer) && !has_first_members(answer);
     cluster.ask_within(5 * TIMEOUT, 0, is_repaired).await;
 
-    assert!(began.elapsed() > Duration::from_secs(120), "the node gave its data up too soon");
+    assert!(started.elapsed() > Duration::from_secs(120), "the node gave its data up too soon");
     assert_keys(&mut cluster.redis(1).await, "k", KEYS).await;
 }

@@ -1,4 +1,5 @@
-//! Commands that make or use a value of many pages, through a follower and its leader.
+//! Tests commands that create or use a value spanning many pages, both through a follower and
+//! through its leader.
 
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, ToRedisArgs};
@@ -77,6 +78,7 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
         seen
     };
     let stored = async { store.query_async::<[u64; 4]>(redis).await.unwrap() };
+
     assert_eq!(
         tokio::join!(stored, watch),
         ([MEMBERS, MEMBERS, MEMBERS, 1], [MEMBERS, MEMBERS, MEMBERS, 0])

@@ -1,6 +1,6 @@
-//! A stalled drain, a slow command and a wave of TLS handshakes cause no election and fail no
-//! probe (ADR 8). The nodes have one event loop, and the default election timeout of 0.8 to 1.6
-//! seconds.
+//! Tests that a stalled row cache flush, a slow command and a wave of TLS handshakes neither cause
+//! an election nor fail a probe (docs/internals/execution.md). The nodes have one event loop and
+//! the default election timeout of 0.8 to 1.6 seconds.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -30,17 +30,19 @@ use crate::resp::wire::{Wire, encode, shown};
 
 const NODES: usize = 3;
 
-/// The liveness and the readiness probe, with their timeouts in `operator/src/desired/pod.rs`.
+/// The liveness and readiness probes, with their timeouts from `operator/src/desired/pod.rs`.
 const PROBES: [(&str, Duration); 2] =
     [("/healthz", Duration::from_secs(5)), ("/readyz", Duration::from_secs(2))];
-/// Kubernetes probes less often, and would miss most of what these tests do.
+/// The interval between probes. Kubernetes probes less often, so it would miss most of the stalls
+/// in these tests.
 const PROBE_PERIOD: Duration = Duration::from_millis(200);
 
-/// For so long a write stands still behind a stalled drain.
+/// How long a write must be blocked before the row cache flush is considered stalled.
 const STALL_TIME: Duration = Duration::from_secs(5);
 
-/// A library that holds up the syncs of RocksDB's tables while a file exists. No flush ends then,
-/// and a drain waits for the flush before it. The log is not affected.
+/// The source of a library that blocks syncs of RocksDB's table files while `STALL_FILE` exists.
+/// This keeps RocksDB's flushes from finishing, and a row cache flush waits for the preceding
+/// RocksDB flush. The log is not affected.
 const STALLED_FLUSHES: &str = r#"
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,20 +66,22 @@ int fdatasync(int file) { return stalled(SYS_fdatasync, file); }
 int fsync(int file) { return stalled(SYS_fsync, file); }
 "#;
 
-/// Nodes that are not started yet.
+/// Creates a cluster without starting its nodes.
 fn new_cluster() -> Cluster {
     let places = (0..NODES).map(|_| Place::default()).collect();
     Cluster::new(Version::Current, places, 4, &[("event-loops", "1")])
 }
 
-/// Starts the nodes, and returns the leader of their only Raft group once it is the preferred one.
+/// Starts the nodes, waits until their only Raft group is led by its preferred leader, and returns
+/// that leader.
 async fn form(cluster: &mut Cluster) -> usize {
     cluster.form().await;
     cluster.regroup(1).await;
     cluster.leader(0).await
 }
 
-/// The latest term of that group on any node. A transfer of the leadership raises it too.
+/// Returns the highest term that any node has seen for the Raft group. A leadership transfer also
+/// raises the term.
 async fn latest_term(cluster: &Cluster) -> u64 {
     let mut latest = 0;
     for node in 0..NODES {
@@ -88,7 +92,7 @@ async fn latest_term(cluster: &Cluster) -> u64 {
     latest
 }
 
-/// Probes all nodes during `work`, and once more a whole period after it.
+/// Runs `work` while probing all nodes, and probes them once more a full period after it finishes.
 async fn probed<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
     let done = CancellationToken::new();
     let work = async {
@@ -109,7 +113,8 @@ async fn probed<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
     output
 }
 
-/// Sends both probes at once, so that the more patient one cannot hide a pause from the other.
+/// Sends both probes concurrently, so that the probe with the longer timeout cannot hide a pause
+/// from the other probe.
 async fn probe(cluster: &Cluster, node: usize) {
     let probes = PROBES.map(|(path, limit)| async move {
         let answer = timeout(limit, cluster.http(node, path)).await;
@@ -119,11 +124,12 @@ async fn probe(cluster: &Cluster, node: usize) {
     join_all(probes).await;
 }
 
-/// Stalls the drains of single nodes.
+/// Stalls the row cache flushes of individual nodes.
 struct Drains(TempDir);
 
 impl Drains {
-    /// Prepares nodes that are not started yet. They drain after about 1.5 MiB of writes.
+    /// Configures nodes that have not been started yet. They flush their row cache after about 1.5
+    /// MiB of writes.
     fn of(cluster: &mut Cluster) -> Drains {
         let drains = Drains(tempfile::tempdir().expect("a directory"));
         let library = compile_library(drains.0.path(), STALLED_FLUSHES);
@@ -148,13 +154,13 @@ impl Drains {
     }
 }
 
-/// A value of 32 KiB.
+/// Returns a 32 KiB value.
 fn value(number: usize) -> String {
     format!("{number:08}").repeat(4 << 10)
 }
 
-/// Writes one key after the other, until a write has stood still for [`STALL_TIME`]. Returns the
-/// number of those before it, which are acknowledged.
+/// Writes keys one at a time until a write has been blocked for [`STALL_TIME`]. Returns the number
+/// of earlier writes, all of which were acknowledged.
 async fn write_until_stalled(writer: &mut Wire) -> usize {
     for number in 0..1_000 {
         writer.send(encode(&["SET".to_owned(), format!("k{number}"), value(number)])).await;
@@ -164,12 +170,13 @@ async fn write_until_stalled(writer: &mut Wire) -> usize {
     panic!("the writes have filled the table many times, so its drain is not stalled");
 }
 
-/// Reads `key` on a new connection while the executor stands still.
+/// Reads `key` on a new connection while the executor is stalled.
 ///
-/// A read that finds no lease waits for the executor. But it makes the leader renew the lease, so
-/// it is given up, and the next one is answered.
+/// A read that finds no valid lease waits for the executor, but it also makes the leader renew the
+/// lease. This function therefore abandons such a read and sends another, which the leader can
+/// answer.
 async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String {
-    // Less than a lease lasts.
+    // This timeout is shorter than a lease.
     const PATIENCE: Duration = Duration::from_millis(250);
 
     let request = format!("GET {key}");
@@ -183,13 +190,14 @@ async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String 
     }
 }
 
-/// A node gives up on a request after ten seconds, which a busy machine may need.
+/// Returns whether a request's outcome is unknown. A node gives up on a request after ten seconds,
+/// which a busy host may exceed.
 fn is_unknown(reply: &str) -> bool {
     reply.starts_with("-UNKNOWNOUTCOME ")
 }
 
-/// The only write is in the executor, and no request waits behind it. So the executor does not
-/// count as stuck, however long the stall lasts.
+/// The only write is already in the executor, and no request is queued behind it. The executor
+/// therefore does not count as stuck, no matter how long the stall lasts.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn stalled_drain_causes_no_election_and_fails_no_probe() {
@@ -220,7 +228,7 @@ async fn stalled_drain_causes_no_election_and_fails_no_probe() {
     }
 }
 
-/// A request that waits for two election timeouts makes the executor count as stuck.
+/// The executor counts as stuck once a request has waited for two election timeouts.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() {
@@ -242,13 +250,13 @@ async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() 
     assert!(latest_term(&cluster).await > term);
 }
 
-/// An `EXEC` of plain commands on one key has no time slice. Unlike a bulk script it is not
-/// foreseen to be slow, so it keeps the event loop as well as the executor.
+/// An `EXEC` of plain commands on a single key has no time slice. Unlike a bulk script, it is not
+/// expected to be slow, so it occupies both the event loop and the executor.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
     const LIST_LENGTH: usize = 200_000;
-    // Longer than any election timeout, and than the readiness probe waits.
+    // This exceeds both the longest election timeout and the readiness probe's timeout.
     const LONG_ENOUGH: Duration = Duration::from_millis(2_500);
     const AIMED_AT: Duration = Duration::from_secs(3);
 
@@ -268,12 +276,13 @@ async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
             assert_eq!(wire.ask("LREM list 0 absent").await, "QUEUED");
         }
 
-        // For 100 ms after a slow turn the executor leaves its loop. The last probes outlast that.
+        // After a slow turn, the executor stays off its event loop for 100 ms. The final probes
+        // continue past that period.
         let exec = async {
-            let began = Instant::now();
+            let started = Instant::now();
             let reply = wire.ask("EXEC").await;
             assert!(reply.starts_with("[:0 :0 ") || is_unknown(&reply), "{reply}");
-            began.elapsed()
+            started.elapsed()
         };
         let took = probed(&cluster, exec).await;
         eprintln!("{searches} searches took {took:?}");
@@ -288,7 +297,7 @@ async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
     assert_eq!(runs_after, runs, "it ran as a transaction, which may leave the executor");
 }
 
-/// Connects, does the handshake and a `PING`, and returns the open connection.
+/// Connects, performs the TLS handshake, sends a `PING`, and returns the open connection.
 async fn ping(connector: Connector, address: String) -> io::Result<Wire<Stream>> {
     let tcp = TcpStream::connect(&address).await.expect("the node listens");
     let mut wire = Wire::new(connector.upgrade(tcp, &address).await?);
@@ -303,13 +312,13 @@ async fn ping(connector: Connector, address: String) -> io::Result<Wire<Stream>>
 async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     const CONNECTIONS: usize = 5_000;
 
-    // A node leaves a little more than a quarter of its files to each port for clients.
+    // A node allots a little over a quarter of its open file limit to each client port.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let has_files = maximum.is_none_or(|files| files >= 4 * CONNECTIONS as u64);
     assert!(has_files, "SKIPPED: the limit of open files is too low for {CONNECTIONS} clients");
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
 
-    // The harness asks without TLS, so that is optional.
+    // The test harness connects without TLS, so TLS must be optional.
     let pem = certificate();
     let files = tempfile::tempdir().expect("a directory");
     pem.write(files.path(), Mode::Optional).expect("files");
@@ -332,7 +341,8 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     let clients = probed(&cluster, wave).await;
     assert_eq!(latest_term(&cluster).await, term);
 
-    // The only reason for a refusal is a handshake of ten seconds, on a busy machine.
+    // A client may only be rejected because its handshake took ten seconds, which can happen on a
+    // busy host.
     let errors: Vec<_> = clients.iter().filter_map(|client| client.as_ref().err()).collect();
     eprintln!("{} were refused, the first with {:?}", errors.len(), errors.first());
     assert!(errors.len() < CONNECTIONS, "none was served");

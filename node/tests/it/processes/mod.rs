@@ -1,4 +1,4 @@
-//! What real processes promise each other and their clients.
+//! Tests the guarantees that real node processes give to each other and to their clients.
 
 mod administration;
 mod all_nodes;
@@ -62,7 +62,7 @@ use redis::aio::MultiplexedConnection;
 use cluster::{Cluster, TIMEOUT, wait_for_exit};
 pub(crate) use scale::{RETIRED, settled};
 
-/// The exit code of a node whose data cannot be used.
+/// The exit code of a node that cannot use its data directory.
 pub(crate) const UNUSABLE_DATA: i32 = 78;
 
 async fn write_keys(redis: &mut MultiplexedConnection, prefix: &str, count: usize) {
@@ -91,7 +91,7 @@ async fn count_keys(redis: &mut MultiplexedConnection) -> usize {
     redis::cmd("DBSIZE").query_async(redis).await.expect("the keys are counted")
 }
 
-/// Repeats a read until the cluster can answer it.
+/// Retries a read until it succeeds, and panics if it still fails after `TIMEOUT`.
 async fn retried<T, F: Future<Output = redis::RedisResult<T>>>(ask: impl Fn() -> F) -> T {
     let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
@@ -103,20 +103,22 @@ async fn retried<T, F: Future<Output = redis::RedisResult<T>>>(ask: impl Fn() ->
     }
 }
 
-/// So many keys have to be written for a test to say something about them.
+/// The minimum number of keys that must be written for a test's result to be meaningful.
 const KEYS_WRITTEN_MIN: usize = 100;
 
-/// Overwrites keys in turn until it is told to stop and has written enough of them.
+/// Overwrites keys round-robin until `stop` is set and enough keys have been written.
 ///
-/// A write that fails may still take effect at any later time, even after the next write of its
-/// key. So a new key takes the place of that key, and the check knows exactly what each may hold.
+/// A failed write may still take effect at any later time, even after the next write to the same
+/// key. The writer therefore switches to a new key after a failure, so that the check knows exactly
+/// which values each key may hold.
 async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) -> Recorded {
     let mut recorded = Recorded::default();
     let mut keys: Vec<String> = (0..200).map(|slot| format!("live-{slot}")).collect();
     let mut number = 0_usize;
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
+
     while !stop.load(Ordering::Relaxed)
-        || (recorded.acknowledged.len() < KEYS_WRITTEN_MIN && begun.elapsed() < TIMEOUT)
+        || (recorded.acknowledged.len() < KEYS_WRITTEN_MIN && started.elapsed() < TIMEOUT)
     {
         number += 1;
         let slot = number % keys.len();
@@ -128,8 +130,8 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
             Err(_) => {
                 recorded.maybe.insert(key, number);
                 keys[slot] = format!("live-after-{number}");
-                // A connection that is gone fails at once, and a loop that never rests cannot be
-                // cancelled.
+                // A closed connection fails immediately, so yield here. A loop that never yields
+                // cannot be cancelled.
                 tokio::task::yield_now().await;
             }
         }
@@ -141,7 +143,7 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
 struct Recorded {
     /// The last acknowledged value of each key.
     acknowledged: BTreeMap<String, usize>,
-    /// Every write whose outcome is unknown. Each is the last one of its key.
+    /// The writes whose outcome is unknown. Each one is the last write to its key.
     maybe: BTreeMap<String, usize>,
 }
 
@@ -156,7 +158,8 @@ impl Recorded {
             })
             .await;
             let maybe = self.maybe.get(key);
-            let possible = found.is_some_and(|it| it == *acknowledged || Some(&it) == maybe);
+            let possible =
+                found.is_some_and(|value| value == *acknowledged || Some(&value) == maybe);
             assert!(possible, "{key}: {found:?} is neither {acknowledged} nor {maybe:?}");
         }
     }
@@ -168,6 +171,7 @@ async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = cluster.redis(1).await;
     write_keys(&mut redis, "k", 2_000).await;
+
     for node in 0..3 {
         cluster.kill(node);
     }
@@ -175,6 +179,7 @@ async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
         cluster.launch(node);
     }
     cluster.ready().await;
+
     assert_keys(&mut cluster.redis(2).await, "k", 2_000).await;
     assert_eq!(count_keys(&mut cluster.redis(0).await).await, 2_000);
 }
@@ -187,7 +192,8 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.kill(0);
-    // Every partition takes writes again, also those that node 0 led.
+
+    // Every partition accepts writes again, including the partitions that node 0 led.
     let mut redis = cluster.redis(2).await;
     for i in 0..100 {
         let deadline = std::time::Instant::now() + TIMEOUT;
@@ -195,6 +201,7 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
             assert!(std::time::Instant::now() < deadline, "{error}");
         }
     }
+
     cluster.launch(0);
     cluster.ready().await;
     stop.store(true, Ordering::Relaxed);
@@ -226,16 +233,18 @@ async fn nodes_restarted_one_after_the_other_hand_over_each_time() {
     let stop = Arc::new(AtomicBool::new(false));
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
     for node in [0, 1, 2, 0] {
-        // The client stays away from the node that goes: its own connection would end.
+        // Connect the client to a different node, because the restart would close its connection.
         let writer = tokio::spawn(write_until(cluster.redis((node + 1) % 3).await, stop.clone()));
         tokio::time::sleep(Duration::from_millis(300)).await;
+
         let before = cluster.log(node).len();
         let status = cluster.terminate(node).await;
-        let said = cluster.log(node).split_off(before);
-        assert_eq!(status.code(), Some(0), "{said}");
-        assert!(said.contains("every leadership is handed over"), "{said}");
+        let log = cluster.log(node).split_off(before);
+        assert_eq!(status.code(), Some(0), "{log}");
+        assert!(log.contains("every leadership is handed over"), "{log}");
         cluster.launch(node);
         cluster.ready().await;
+
         stop.store(true, Ordering::Relaxed);
         let recorded = writer.await.expect("the writer ended");
         assert!(recorded.maybe.is_empty(), "a client saw errors: {:?}", recorded.maybe);
@@ -251,20 +260,23 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     let mut cluster = Cluster::start(3, 2, &small).await;
     let mut redis = cluster.redis(0).await;
     write_keys(&mut redis, "before", 100).await;
+
     cluster.kill(2);
     let value = vec![b'x'; 64 << 10];
     for i in 0..300 {
-        // The first ones may be forwarded to the node that was killed.
+        // The first writes may be forwarded to the node that was killed.
         retried(|| async { redis.clone().set::<_, _, ()>(format!("big-{i}"), &value).await }).await;
     }
     write_keys(&mut redis, "late", 100).await;
     cluster.wait_until_old_entries_are_dropped(&[0, 1]).await;
+
     cluster.launch(2);
     cluster.ready().await;
     assert!(cluster.metric(2, "flin_snapshots_installed_total").await > 0.0);
     let sent = "flin_snapshots_sent_total";
     assert!(cluster.metric(0, sent).await + cluster.metric(1, sent).await > 0.0);
-    // What the snapshot brought is all there: it survives the loss of another node.
+
+    // The snapshot transferred all the data, so the data survives the loss of another node.
     cluster.kill(0);
     let mut redis = cluster.redis(2).await;
     assert_keys(&mut redis, "before", 100).await;
@@ -303,6 +315,7 @@ async fn keys_expire_alike_on_every_node() {
         redis.pset_ex::<_, _, ()>(format!("brief-{i}"), i, 300).await.expect("acknowledged");
         redis.set::<_, _, ()>(format!("lasting-{i}"), i).await.expect("acknowledged");
     }
+
     let deadline = std::time::Instant::now() + TIMEOUT;
     for node in 0..3 {
         let mut redis = cluster.redis(node).await;
@@ -312,7 +325,7 @@ async fn keys_expire_alike_on_every_node() {
         }
         let gone: Option<String> = redis.get("brief-7").await.expect("answered");
         assert_eq!(gone, None);
-        let there: Option<u32> = redis.get("lasting-7").await.expect("answered");
-        assert_eq!(there, Some(7));
+        let lasting: Option<u32> = redis.get("lasting-7").await.expect("answered");
+        assert_eq!(lasting, Some(7));
     }
 }

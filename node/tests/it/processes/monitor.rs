@@ -1,4 +1,4 @@
-//! MONITOR in a cluster.
+//! Tests `MONITOR` in a cluster.
 
 use std::time::Instant;
 
@@ -15,6 +15,7 @@ async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
     let mut other = connect(1).await;
     assert_eq!(monitor.ask("MONITOR").await, "OK");
     assert!(connect(0).await.ask("CLIENT LIST").await.contains("flags=O"));
+
     // Nodes that have just started may not be connected yet.
     let deadline = Instant::now() + TIMEOUT;
     let line = tokio::select! {
@@ -22,6 +23,7 @@ async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
         () = async { while Instant::now() < deadline { other.ask("SET a b").await; } } => panic!("no line"),
     };
     assert!(line.ends_with(r#"] "SET" "a" "b""#), "{line}");
+
     monitor.send("RESET\r\n").await;
     while shown(&monitor.reply().await.unwrap()) != "RESET" {}
     connect(0).await.ask("SET a c").await;

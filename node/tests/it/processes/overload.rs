@@ -1,5 +1,5 @@
-//! More than a node can serve: its memory stays within bounds, whoever is refused is told so,
-//! everybody else is served, and nothing acknowledged is lost.
+//! Tests a node under more load than it can serve. Its memory must stay bounded, rejected clients
+//! must receive an error, all other clients must be served, and no acknowledged write may be lost.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::processes::cluster::{Cluster, TIMEOUT};
 use crate::resp::wire::{Wire, encode, shown};
 
 const MIB: usize = 1 << 20;
-/// The largest value.
+/// The size of the largest value.
 const LARGE: usize = 16 * MIB;
-/// How long to wait before trying again what was refused.
+/// How long to wait before retrying a rejected request.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Nodes that may take `memory` each, and the address of the first.
+/// Starts nodes that may each use `memory`, and returns the cluster and the first node's address.
 async fn start(nodes: usize, memory: &'static str) -> (Cluster, SocketAddr) {
     let cluster = Cluster::start(nodes, 4, &[("memory-bytes", memory)]).await;
     let address = cluster.resp_address(0).parse().expect("an address");
     (cluster, address)
 }
 
-/// Asserts that no node ever had more memory in use than `mebibytes`.
+/// Asserts that every node's peak memory usage is below `mebibytes`.
 async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
     for node in 0..nodes {
         let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / MIB as f64;
@@ -37,35 +37,35 @@ async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
     }
 }
 
-/// A request as bulk strings.
+/// Encodes a request as an array of bulk strings.
 fn request(parts: &[&[u8]]) -> Vec<u8> {
     encode(parts)
 }
 
-/// A value that cannot be taken for that of another `number`.
+/// Returns a value that is distinct for each `number`.
 fn value(number: usize, bytes: usize) -> Vec<u8> {
     format!("{number}|").bytes().cycle().take(bytes).collect()
 }
 
-/// Sends a request until it is done; answers with the reply and how often it was told to try later.
-/// An error that does not say what happened fails the test.
+/// Retries a request until it succeeds. Returns the reply and the number of `TRYAGAIN` errors. Any
+/// error other than `TRYAGAIN` or `UNKNOWNOUTCOME` fails the test.
 async fn insist(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
     let deadline = Instant::now() + 2 * TIMEOUT;
-    let mut refused = 0;
+    let mut rejections = 0;
     loop {
         wire.send(request).await;
         match wire.reply().await.expect("the connection stays") {
-            Value::Error(words) if words.starts_with("TRYAGAIN ") => refused += 1,
-            Value::Error(words) if words.starts_with("UNKNOWNOUTCOME ") => {}
-            Value::Error(words) => panic!("an error that does not say what to do: {words}"),
-            value => return (value, refused),
+            Value::Error(message) if message.starts_with("TRYAGAIN ") => rejections += 1,
+            Value::Error(message) if message.starts_with("UNKNOWNOUTCOME ") => {}
+            Value::Error(message) => panic!("an error that does not say what to do: {message}"),
+            value => return (value, rejections),
         }
-        assert!(Instant::now() < deadline, "refused {refused} times and never done");
+        assert!(Instant::now() < deadline, "refused {rejections} times and never done");
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// A client that asks for little while others ask for too much.
+/// A client that sends a light load while other clients overload the node.
 struct Bystander {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicUsize>,
@@ -73,11 +73,12 @@ struct Bystander {
 }
 
 impl Bystander {
-    /// Writes one small key and reads it back, again and again.
+    /// Starts a client that repeatedly writes one small key and reads it back.
     async fn start(address: SocketAddr) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let served = Arc::new(AtomicUsize::new(0));
         let mut wire = Wire::connect(address).await;
+
         let work = tokio::spawn({
             let stop = stop.clone();
             let served = served.clone();
@@ -97,7 +98,7 @@ impl Bystander {
         Bystander { stop, served, work }
     }
 
-    /// Waits until it was served once more, from beginning to end.
+    /// Waits until the client has completed one more full round of writing and reading.
     async fn served_again(&self) {
         let before = self.served.load(Ordering::Relaxed);
         let deadline = Instant::now() + TIMEOUT;
@@ -107,7 +108,7 @@ impl Bystander {
         }
     }
 
-    /// Ends it, and finds on `address` what was acknowledged last.
+    /// Stops the client and checks that its last acknowledged write can be read from `address`.
     async fn check(self, address: SocketAddr) {
         self.stop.store(true, Ordering::Relaxed);
         let number = self.work.await.expect("the bystander was served throughout");
@@ -123,6 +124,7 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
     const CLIENTS: usize = 12;
     let (cluster, address) = start(3, "1GiB").await;
     let bystander = Bystander::start(address).await;
+
     let together = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
@@ -141,6 +143,7 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
             writes_refused + reads_refused
         });
     }
+
     let refused: usize = clients.join_all().await.into_iter().sum();
     eprintln!("{refused} times told to try later");
     bystander.check(cluster.resp_address(1).parse().expect("an address")).await;
@@ -156,16 +159,19 @@ async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
     let write = request(&[b"SET", b"large", &value(7, LARGE)]);
     assert_eq!(insist(&mut reader, &write).await.0, Value::OK);
     let bystander = Bystander::start(address).await;
+
     let mut slow = Vec::with_capacity(CLIENTS);
     for _ in 0..CLIENTS {
         let mut wire = Wire::connect(address).await;
         wire.send("GET large\r\n".repeat(20)).await;
         slow.push(wire);
     }
-    // Somebody is being sent a value, and takes the beginning of it.
+
+    // Wait until the node is sending the value to some client, which only accepts the start of it.
     cluster.wait_for_metric(0, "flin_client_memory_bytes", LARGE as f64).await;
     bystander.served_again().await;
     drop(slow);
+
     let (found, _) = insist(&mut reader, &request(&[b"GET", b"large"])).await;
     assert!(found == Value::bulk(value(7, LARGE)), "the value is not what was written");
     bystander.check(address).await;
@@ -181,16 +187,18 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     let mut reader = Wire::connect(address).await;
     let write = request(&[b"SET", b"page", &value(7, 4 << 10)]);
     assert_eq!(insist(&mut reader, &write).await.0, Value::OK);
+
     let mut clients = JoinSet::new();
     for _ in 0..CLIENTS {
         let mut wire = Wire::connect(address).await;
         clients.spawn(async move {
-            // It reads nothing, and so has to stop before it has sent everything.
+            // The client never reads a reply, so its writes must eventually block.
             let burst = request(&[b"GET", b"page"]).repeat(1_000);
             while wire.stream.write_all(&burst).await.is_ok() {}
         });
     }
-    // The node has as much as it takes once it takes next to no more.
+
+    // The node has reached its limit once it accepts almost no more input.
     let mut before = f64::MIN;
     loop {
         bystander.served_again().await;
@@ -200,6 +208,7 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
         }
         before = received;
     }
+
     clients.shutdown().await;
     let (found, _) = insist(&mut reader, &request(&[b"GET", b"page"])).await;
     assert_eq!(found, Value::bulk(value(7, 4 << 10)));
@@ -207,8 +216,8 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     assert_peak(&cluster, 1, 256.0).await;
 }
 
-/// Sends a transaction of 300 MiB to a node with so much `memory`, and returns the one refusal
-/// among the replies to its commands.
+/// Sends a 300 MiB transaction to a node that has the given `memory`, and returns the only
+/// rejection among the replies to the queued commands.
 async fn refusal_of_large_transaction(memory: &'static str) -> String {
     let (cluster, address) = start(1, memory).await;
     let bystander = Bystander::start(address).await;
@@ -230,7 +239,9 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
     assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
     assert_eq!(wire.ask("EXISTS large-1").await, ":0");
     bystander.check(address).await;
-    // The queued commands take their 256 MiB, and do not keep the buffers that they arrived in.
+
+    // The queued commands use their 256 MiB, but must not also retain the buffers that they arrived
+    // in.
     assert_peak(&cluster, 1, 448.0).await;
     replies.retain(|reply| reply != "QUEUED");
     assert_eq!(replies.len(), 1, "{replies:?}");
@@ -244,8 +255,8 @@ async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
     let refusal = refusal_of_large_transaction("2GiB").await;
     assert!(refusal.starts_with(TOO_LARGE), "{refusal}");
 
-    // A small node runs out of memory for clients before, unless no other client needs any just
-    // then.
+    // A smaller node runs out of client memory first, unless no other client happens to need any at
+    // that moment.
     let refusal = refusal_of_large_transaction("1GiB").await;
     assert!(refusal.starts_with(TOO_LARGE) || refusal.contains("memory for clients"), "{refusal}");
 }
@@ -256,15 +267,17 @@ async fn five_thousand_connections_are_served() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
         .expect("a process may use what it is allowed");
-    // A node leaves a third of its files to each of its ports.
+    // A node allots a little over a quarter of its open file limit to each client port.
     let allowed = limit.maximum.map_or(usize::MAX, |files| files as usize / 4);
     let connections = allowed.min(5_000);
+
     let (cluster, address) = start(1, "256MiB").await;
     let mut wires = Vec::with_capacity(connections);
     for _ in 0..connections {
         wires.push(Wire::connect(address).await);
     }
-    // All have asked before the first reads its answer.
+
+    // Every client sends its requests before any client reads a reply.
     for (number, wire) in wires.iter_mut().enumerate() {
         wire.send(format!("SET k{number} {number}\r\nGET k{number}\r\n")).await;
     }

@@ -1,16 +1,17 @@
-//! Where the processes of a cluster run: on loopback, or each in a network namespace of its own.
+//! Describes where a cluster's processes run: on loopback, or each in its own network namespace.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Where a node runs.
+/// The address, network namespace and data directory of a node.
 pub struct Place {
-    /// Its address.
+    /// The node's IP address.
     pub address: Ipv4Addr,
-    /// The name of its network namespace; `None`: that of the test.
+    /// The name of the node's network namespace, or `None` to use the test's namespace.
     pub namespace: Option<String>,
-    /// Its data directory; `None`: one beside those of the others.
+    /// The node's data directory, or `None` to use a directory next to the other nodes'
+    /// directories.
     pub data: Option<PathBuf>,
 }
 
@@ -20,14 +21,14 @@ impl Default for Place {
     }
 }
 
-/// Five ports that nobody else is given. They lie below those that the system hands out for
-/// outgoing connections, which could take one between its choice and its use.
+/// Returns five free ports that no other caller receives. They are below the system's ephemeral
+/// range, because an outgoing connection could otherwise take a port before the node binds it.
 pub fn free_ports() -> [u16; 5] {
     const FIRST: u16 = 20_000;
     const COUNT: u16 = 10_000;
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    // Test programs that start together have neighbouring ids, and must not begin at neighbouring
-    // ports.
+    // Test binaries that start together have adjacent process IDs. Scatter their starting points so
+    // that their ports do not overlap.
     let start = u16::try_from(std::process::id().wrapping_mul(3_821) % u32::from(COUNT))
         .expect("below COUNT");
     std::array::from_fn(|_| {

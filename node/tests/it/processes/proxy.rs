@@ -1,4 +1,4 @@
-//! A proxy for a node that cuts or stalls connections when a test wants it to.
+//! A proxy in front of a node that lets a test cut or stall connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Passes connections on to a node, for as long as it lives.
+/// A proxy that forwards connections to a node until it is dropped.
 pub struct Proxy {
     address: SocketAddr,
     link: Arc<Link>,
@@ -19,16 +19,17 @@ pub struct Proxy {
 
 struct Link {
     target: String,
-    /// A connection that brought so many bytes is cut, as often as [`Link::cuts_left`] says.
+    /// A connection is cut once it has sent more than this many bytes, as long as
+    /// [`Link::cuts_left`] is above zero.
     cut_after: usize,
     cuts_left: AtomicUsize,
-    /// Nothing passes, but nothing breaks either.
+    /// Whether forwarding is paused. Connections stay open while it is.
     jammed: watch::Sender<bool>,
 }
 
 impl Proxy {
-    /// A proxy for `target` that cuts the first `cuts` connections that bring more than `cut_after`
-    /// bytes.
+    /// Starts a proxy for `target` that cuts the first `cuts` connections to send more than
+    /// `cut_after` bytes.
     pub async fn cutting(target: String, cut_after: usize, cuts: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -39,22 +40,22 @@ impl Proxy {
         Proxy { address, link, _passing: passing }
     }
 
-    /// A proxy for `target` that never breaks.
+    /// Starts a proxy for `target` that never cuts a connection.
     pub async fn to(target: String) -> Self {
         Proxy::cutting(target, usize::MAX, 0).await
     }
 
-    /// Where it listens.
+    /// Returns the proxy's listen address.
     pub fn address(&self) -> String {
         self.address.to_string()
     }
 
-    /// How many connections it has still to cut.
+    /// Returns the number of connections that the proxy has yet to cut.
     pub fn cuts_left(&self) -> usize {
         self.link.cuts_left.load(Ordering::Relaxed)
     }
 
-    /// Lets nothing pass, or everything again.
+    /// Pauses or resumes forwarding.
     pub fn jam(&self, jammed: bool) {
         self.link.jammed.send_replace(jammed);
     }
@@ -67,7 +68,7 @@ async fn pass_all(listener: TcpListener, link: Arc<Link>) {
             accepted = listener.accept() => {
                 let (from, _) = accepted.expect("a connection");
                 let link = link.clone();
-                // Its end is what both sides notice.
+                // Ignore errors, because both sides notice when the connection closes.
                 connections.spawn(async move { drop(pass(from, &link).await) });
             }
             Some(_) = connections.join_next() => {}
@@ -81,10 +82,10 @@ async fn pass(mut from: TcpStream, link: &Link) -> io::Result<()> {
     to.set_nodelay(true)?;
     let (mut from_read, mut from_write) = from.split();
     let (mut to_read, mut to_write) = to.split();
-    // Whichever direction ends, both do.
+    // When either direction finishes, close both.
     tokio::select! {
-        there = pump(&mut from_read, &mut to_write, link, link.cut_after) => there,
-        back = pump(&mut to_read, &mut from_write, link, usize::MAX) => back,
+        outbound = pump(&mut from_read, &mut to_write, link, link.cut_after) => outbound,
+        inbound = pump(&mut to_read, &mut from_write, link, usize::MAX) => inbound,
     }
 }
 
@@ -103,6 +104,7 @@ async fn pump(
         if count == 0 {
             return Ok(());
         }
+
         passed = passed.saturating_add(count);
         let cut = |left: usize| left.checked_sub(1);
         if passed > cut_after

@@ -1,4 +1,4 @@
-//! Messages and keyspace events between nodes, and CLIENT UNBLOCK.
+//! Tests the delivery of messages and keyspace events between nodes, and `CLIENT UNBLOCK`.
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +29,7 @@ async fn messages_reach_other_nodes_in_order_while_one_stands_still() {
     }
     let mut publisher = connect(&cluster, 0).await;
     wait_for_reply(&mut publisher, "PUBSUB NUMSUB a", r#"["a" :2]"#).await;
+
     cluster.suspend(2);
     publisher
         .send(
@@ -40,12 +41,13 @@ async fn messages_reach_other_nodes_in_order_while_one_stands_still() {
         assert_eq!(message, format!(r#"["message" "a" "{number}"]"#));
         publisher.reply().await.unwrap();
     }
+
     wait_for_reply(&mut publisher, "PUBLISH a x", ":1").await;
     cluster.resume(2);
     wait_for_reply(&mut publisher, "PUBLISH a x", ":2").await;
 }
 
-/// Requests on the key `k`, and its events.
+/// Requests on the key `k`, each with the events that it causes for that key.
 const EVENTS: &[(&str, &str)] = &[
     ("SET k v PX 50", "set expire expired"),
     ("LTRIM k 0 1", ""),
@@ -77,12 +79,14 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
     let mut writer = connect(&cluster, 0).await;
     let mut subscriber = connect(&cluster, 1).await;
     subscriber.ask("SUBSCRIBE __keyspace@0__:k").await;
+
     wait_for_reply(&mut writer, "CONFIG SET notify-keyspace-events KEA", "OK").await;
     let get = "CONFIG GET notify-*";
     let enabled = r#"["notify-keyspace-events" "AKE"]"#;
     for node in 0..3 {
         wait_for_reply(&mut connect(&cluster, node).await, get, enabled).await;
     }
+
     for (request, events) in EVENTS {
         let reply = writer.ask(request).await;
         assert!(!reply.starts_with('-'), "{request}: {reply}");
@@ -95,6 +99,7 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
             );
         }
     }
+
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.launch(node));
     cluster.ready().await;

@@ -1,4 +1,4 @@
-//! Raft groups are split and merged while clients work.
+//! Tests splitting and merging Raft groups while clients are active.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -12,11 +12,12 @@ use super::cluster::Cluster;
 use super::scale::settled;
 use super::{assert_keys, write_keys};
 
-/// Changes keys of three partitions, and returns the id of a new message.
+/// A script that changes keys in three partitions and returns the ID of a new message.
 const TRANSFER: &str = "redis.call('DECR', KEYS[1]) redis.call('INCR', KEYS[2]) return \
     redis.call('Q.PUSH', KEYS[3], 'x')";
 
-/// Transfers until `stop` without any error. Returns how often, and the longest wait.
+/// Runs transfers until `stop` is set, and panics on any error. Returns the number of transfers and
+/// the highest latency.
 async fn transfer_until(
     mut redis: MultiplexedConnection,
     stop: Arc<AtomicBool>,
@@ -31,6 +32,7 @@ async fn transfer_until(
         let id: u64 = transfer.query_async(&mut redis).await.expect("no client notices");
         assert!(id > last_id, "message {id} follows {last_id}");
         (count, last_id, longest) = (count + 1, id, longest.max(sent.elapsed()));
+
         let both: [i64; 2] =
             redis::cmd("MGET").arg(&["a", "b"]).query_async(&mut redis).await.expect("read");
         assert_eq!(both, [-count, count]);
@@ -84,15 +86,15 @@ async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are
     write_keys(&mut cluster.redis(0).await, "k", 200).await;
     for count in [5, 70_000] {
         let status = cluster.set_raft_groups(0, count).await.expect_err("too many");
-        let is_refusal = matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument);
-        assert!(is_refusal && status.message().contains("partitions"), "{status}");
+        let is_rejected = matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument);
+        assert!(is_rejected && status.message().contains("partitions"), "{status}");
     }
 
     cluster.terminate(2).await;
     cluster.ask(0, |answer| answer.meta_led && !answer.members[2].alive).await;
     cluster.set_raft_groups(0, 2).await.expect("the cluster agrees");
     let names_node = |answer: &Answer| {
-        answer.rebalance.as_ref().is_some_and(|it| it.blocked.contains("wait for n2"))
+        answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.blocked.contains("wait for n2"))
     };
     assert_eq!(cluster.ask(0, names_node).await.raft_groups.len(), 1);
     assert_keys(&mut cluster.redis(0).await, "k", 200).await;

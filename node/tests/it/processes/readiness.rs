@@ -1,4 +1,4 @@
-//! What `/readyz` tells a load balancer about a node that runs.
+//! Tests what `/readyz` reports to a load balancer about a running node.
 
 use std::time::{Duration, Instant};
 
@@ -25,16 +25,20 @@ async fn wait_until_not_ready(cluster: &Cluster, node: usize, reason: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_it_can() {
-    // Only connections to the leader pass the proxy. Its own ones, which carry its reports, do not.
+    // Only connections to the leader go through the proxy. The leader's outgoing connections, which
+    // carry its reports, bypass it.
     let mut cluster = Cluster::new(Version::Current, vec![Place::default()], 4, &[]);
     let proxy = Proxy::to(cluster.peer_address(0)).await;
     cluster.set(0, "advertised-peer-address", proxy.address());
     cluster.form().await;
     let address = proxy.address();
-    cluster.ask(0, |answer| answer.members.iter().any(|it| it.peer_address == address)).await;
+    cluster
+        .ask(0, |answer| answer.members.iter().any(|member| member.peer_address == address))
+        .await;
     write_keys(&mut cluster.redis(0).await, "k", 10).await;
 
-    // The second node gets no replica, because a node that leads a partition is never cut off.
+    // Keep replicas off the second node, because a node that leads a partition never counts as cut
+    // off.
     cluster.pause(0, true).await;
     let node = cluster.add();
     cluster.ready().await;
@@ -42,8 +46,8 @@ async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_
 
     proxy.jam(true);
     wait_until_not_ready(&cluster, node, "cannot connect to any leader").await;
-    let of_leader = cluster.http(0, "/readyz").await;
-    assert!(of_leader.starts_with("HTTP/1.1 200"), "{of_leader}");
+    let leader_readiness = cluster.http(0, "/readyz").await;
+    assert!(leader_readiness.starts_with("HTTP/1.1 200"), "{leader_readiness}");
 
     proxy.jam(false);
     cluster.ready().await;

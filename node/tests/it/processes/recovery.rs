@@ -1,4 +1,4 @@
-//! What is left when nodes never come back.
+//! Tests recovering a cluster after nodes are permanently lost.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,7 +29,7 @@ async fn recover(
     admin.recover(request).await.map(tonic::Response::into_inner)
 }
 
-/// Recovers step by step to the end, during which nodes start again.
+/// Repeats the recovery request until the recovery is complete. Nodes restart during the process.
 async fn recover_wholly(cluster: &Cluster, at: usize, lost: &[u64]) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -58,35 +58,41 @@ async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.ask(0, |answer| answer.under_replicated == 0).await;
-    let refused = refusal(&cluster, 0, &[2]).await;
-    assert!(refused.contains("node 2 (n1) answers"), "{refused}");
+    let rejection = refusal(&cluster, 0, &[2]).await;
+    assert!(rejection.contains("node 2 (n1) answers"), "{rejection}");
     lose(&mut cluster, 1);
     lose(&mut cluster, 2);
 
-    let refused = refusal(&cluster, 0, &[2]).await;
-    assert!(refused.contains("node 3 (n2) is not named as lost"), "{refused}");
-    let refused = refusal(&cluster, 0, &[1, 2, 3]).await;
-    assert!(refused.contains("node 1 (n0) answers"), "{refused}");
+    let rejection = refusal(&cluster, 0, &[2]).await;
+    assert!(rejection.contains("node 3 (n2) is not named as lost"), "{rejection}");
+    let rejection = refusal(&cluster, 0, &[1, 2, 3]).await;
+    assert!(rejection.contains("node 1 (n0) answers"), "{rejection}");
     assert!(refusal(&cluster, 0, &[9]).await.contains("node 9 is no member"));
     assert!(refusal(&cluster, 0, &[]).await.contains("name the nodes"));
-    let left = recover(&cluster, 0, &[2, 3], false).await.expect("told");
-    assert_eq!((left.kept, left.alone.len(), left.empty.len(), left.done), (0, 8, 0, false));
-    assert_eq!(left.meta(), Meta::Alone);
-    // To tell is not to do.
+    let preview = recover(&cluster, 0, &[2, 3], false).await.expect("told");
+    assert_eq!(
+        (preview.kept, preview.alone.len(), preview.empty.len(), preview.done),
+        (0, 8, 0, false)
+    );
+    assert_eq!(preview.meta(), Meta::Alone);
+
+    // The preview must not have changed anything.
     cluster.ask(0, |answer| answer.leaderless == 8).await;
 
     recover_wholly(&cluster, 0, &[2, 3]).await;
     let mut redis = cluster.redis(0).await;
     assert_keys(&mut redis, "k", 1_000).await;
     write_keys(&mut redis, "late", 100).await;
+
     cluster.launch(1);
     cluster.launch(2);
     cluster.ask(0, |answer| settled(answer, 3)).await;
-    // Saying it once more changes nothing.
+    // Repeating the request changes nothing.
     let again = recover(&cluster, 1, &[2, 3], true).await.expect("done before");
     assert_eq!((again.kept, again.done), (8, true), "{again:?}");
     cluster.ready().await;
-    // What they have is all of it.
+
+    // The new nodes have a complete copy of the data.
     cluster.kill(0);
     let mut redis = cluster.redis(2).await;
     assert_keys(&mut redis, "k", 1_000).await;
@@ -118,6 +124,7 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     let mut cluster = Cluster::start(5, 16, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.ask(0, |answer| answer.under_replicated == 0).await;
+
     let mut admin = cluster.wait_for(0, |_| true).await;
     let partitions = admin.list_partitions(ListPartitionsRequest {}).await.expect("listed");
     let partitions: Vec<Partition> = partitions.into_inner().partitions;
@@ -130,13 +137,17 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     let at = usize::try_from(at).expect("a small number");
     let lost: Vec<u64> = lost.into_iter().collect();
 
-    let left = recover(&cluster, at, &lost, false).await.expect("told");
+    let preview = recover(&cluster, at, &lost, false).await.expect("told");
     let gone: Vec<u32> = (partitions.iter())
         .filter(|partition| partition.nodes.iter().all(|node| lost.contains(node)))
         .map(|partition| partition.partition)
         .collect();
-    assert_eq!(left.empty, gone);
-    assert_eq!(left.kept as usize + left.alone.len() + left.empty.len(), 16, "{left:?}");
+    assert_eq!(preview.empty, gone);
+    assert_eq!(
+        preview.kept as usize + preview.alone.len() + preview.empty.len(),
+        16,
+        "{preview:?}"
+    );
     recover_wholly(&cluster, at, &lost).await;
 
     let redis = cluster.redis(at).await;
@@ -153,6 +164,7 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
         let expected = (!is_gone(&key)).then(|| format!("value-{i}"));
         assert_eq!(found, expected, "{key}");
     }
+
     write_keys(&mut cluster.redis(at).await, "k", 1_000).await;
     for node in lost {
         cluster.launch(usize::try_from(node - 1).expect("a small id"));

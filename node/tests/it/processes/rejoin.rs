@@ -1,4 +1,5 @@
-//! How a node finds its cluster when nobody whom its bootstrap file or its disk names is left.
+//! Tests how a node finds its cluster when none of the nodes listed in its bootstrap file or on its
+//! disk remain.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,14 +12,16 @@ use super::{assert_keys, write_keys};
 
 const PARTITIONS: u16 = 4;
 
-/// Whether every one of `members` has a replica of each partition and of the meta group.
+/// Returns whether the cluster has settled with `members` members, each of which holds a replica of
+/// every partition and of the meta group.
 fn replicated(answer: &Answer, members: usize) -> bool {
     let whole = u32::from(PARTITIONS) + 1;
     settled(answer, members) && answer.members.iter().all(|member| member.holds == whole)
 }
 
-/// A cluster that node 0 founded alone, and whose keys are on two more nodes by now. Node 0 was
-/// killed and has lost its disk; it is yet to start again, with the address of another node.
+/// Sets up a cluster that node 0 founded alone and that has since replicated its keys to two more
+/// nodes. Node 0 is then killed and loses its disk. It is given another node's address to join, but
+/// is not restarted yet.
 async fn founder_that_lost_its_disk() -> Cluster {
     let mut cluster = Cluster::start(1, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
@@ -27,19 +30,20 @@ async fn founder_that_lost_its_disk() -> Cluster {
     cluster.replicate(0, 3).await;
     cluster.ask(0, |answer| replicated(answer, 3)).await;
     cluster.ready().await;
+
     cluster.kill(0);
     fs::remove_dir_all(cluster.data(0)).expect("the data directory");
     cluster.set(0, "join-address", cluster.peer_address(1));
     cluster
 }
 
-/// Waits until node 0 is a new member with everything, and finds every key with it and without
-/// another one.
+/// Waits until node 0 has rejoined as a new member with all replicas, then kills another node and
+/// checks that every key is readable.
 async fn assert_node_0_came_back(cluster: &mut Cluster) {
     let ids = |answer: &Answer| -> BTreeSet<u64> {
         answer.members.iter().map(|member| member.node_id).collect()
     };
-    // What it was before is replaced, emptied and removed.
+    // The node's previous identity is replaced, drained and removed.
     cluster.ask(1, |answer| ids(answer) == [2, 3, 4].into() && replicated(answer, 3)).await;
     assert_eq!(cluster.member(1, 0).await.node_id, 4);
     cluster.ready().await;
@@ -93,7 +97,8 @@ async fn a_node_that_was_away_until_all_it_knew_were_gone_finds_the_others() {
     cluster.launch(absent);
     let knows = |answer: &Answer| answer.members.iter().all(|m| m.node_id != founder.node_id);
     cluster.ask(absent, knows).await;
-    // It takes part again: what it does not hold it finds at the other.
+    // The node is participating again, and forwards requests for data that it does not hold to the
+    // other node.
     cluster.ready().await;
     assert_keys(&mut cluster.redis(absent).await, "k", 100).await;
 }

@@ -1,4 +1,4 @@
-//! `RENAME` and `COPY` of values that do not fit into one transaction.
+//! Tests `RENAME` and `COPY` with values that do not fit into one transaction.
 
 use std::cell::Cell;
 
@@ -8,7 +8,8 @@ use redis::aio::MultiplexedConnection;
 use super::cluster::Cluster;
 use super::settled;
 
-/// With values of 100 kB, that is more than a transaction can change in one partition.
+/// The number of list elements. At 100 kB each, they exceed what a transaction can change in one
+/// partition.
 const VALUES: usize = 700;
 
 async fn length(redis: &MultiplexedConnection, key: &str) -> usize {
@@ -38,7 +39,8 @@ async fn backlog_of_70_mb_is_taken_away_from_a_writer_that_keeps_pushing() {
             }
         }
     };
-    // The three keys are in different partitions. The second request uses the target of the first.
+    // The three keys are in different partitions. The second request renames the first request's
+    // target.
     let rename = async {
         let renamed =
             redis::pipe().rename("a", "b").rename_nx("b", "c").query_async(&mut redis).await;

@@ -1,4 +1,4 @@
-//! What happens to keys and nodes when nodes come and go.
+//! Tests what happens to keys and nodes as nodes join and leave the cluster.
 
 use std::fs;
 use std::sync::Arc;
@@ -10,12 +10,13 @@ use redis::AsyncCommands;
 use super::cluster::{Cluster, wait_for_exit};
 use super::{UNUSABLE_DATA, assert_keys, count_keys, retried, write_keys, write_until};
 
-/// The exit code of a node that the cluster let go.
+/// The exit code of a node that was removed from the cluster.
 pub(crate) const RETIRED: i32 = 79;
-/// The exit code of a node that was told something impossible.
+/// The exit code of a node that was started with invalid settings.
 pub(crate) const USAGE: i32 = 64;
 
-/// Whether nothing is left to be moved and every partition has all its replicas.
+/// Returns whether the cluster has `members` members, no replicas remain to be moved, and every
+/// partition has a leader and all its replicas.
 pub(crate) fn settled(answer: &Answer, members: usize) -> bool {
     answer.members.len() == members
         && answer.leaderless == 0
@@ -30,25 +31,29 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
+
     assert_eq!((cluster.add(), cluster.add()), (3, 4));
-    // Leaderships follow the plan a moment later.
+    // Leadership catches up with the plan a moment later.
     let all_lead = |answer: &Answer| answer.members.iter().all(|member| member.leaders > 0);
     let answer = cluster.ask(0, |answer| settled(answer, 5) && all_lead(answer)).await;
-    // Each node has 9 of the 45 replicas of partitions, give or take one. The meta group has 3
-    // more.
+
+    // Each node has 9 of the 45 partition replicas, give or take one. The meta group adds 3 more
+    // replicas.
     assert_eq!(answer.members.iter().map(|member| member.holds).sum::<u32>(), 48);
     for member in &answer.members {
         assert!((8..=10).contains(&member.replicas), "{member:?}");
         assert!(member.node_id <= 5, "{member:?}");
         assert!(member.disk_total_bytes > 0, "{member:?}");
     }
+
     cluster.ready().await;
     stop.store(true, Ordering::Relaxed);
     let recorded = writer.await.expect("the writer ended");
     assert!(recorded.maybe.is_empty(), "a client saw errors: {:?}", recorded.maybe);
     recorded.check(&cluster.redis(4).await).await;
     assert_keys(&mut cluster.redis(3).await, "k", 1_000).await;
-    // What the new nodes hold is whole: no partition misses the replica that is gone.
+
+    // The new nodes' replicas are complete, so every partition can do without the killed node.
     cluster.kill(0);
     assert_keys(&mut cluster.redis(4).await, "k", 1_000).await;
 }
@@ -58,10 +63,11 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
 async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
+
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).expect("the data directory");
-    // A write whose leader was just killed has no known outcome; writing the same again does no
-    // harm.
+    // A write has an unknown outcome if its leader was just killed, but these writes are safe to
+    // retry.
     let redis = cluster.redis(0).await;
     for i in 0..100 {
         retried(|| {
@@ -70,15 +76,18 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
         })
         .await;
     }
+
     cluster.launch(2);
-    // Its old self is replaced, emptied and removed; what is left are three members with new
-    // replicas on one.
+    // The node's old identity is replaced, drained and removed. That leaves three members, one of
+    // which has all new replicas.
     let member = |answer: &Answer| answer.members.iter().find(|m| m.node_id == 4).cloned();
     let answer = cluster.ask(0, |answer| settled(answer, 3) && member(answer).is_some()).await;
     let member = member(&answer).expect("it was there");
     assert_eq!((member.name.as_str(), member.holds), ("n2", 9), "{member:?}");
     cluster.ready().await;
-    // The new replicas are as good as the others: with one of those they are a majority.
+
+    // The new replicas are fully functional: they form a majority with the replicas of one old
+    // node.
     cluster.kill(0);
     let mut redis = cluster.redis(2).await;
     assert_keys(&mut redis, "k", 1_000).await;
@@ -124,11 +133,13 @@ async fn a_node_removed_while_it_was_away_learns_so_and_retires() {
     let node = cluster.add();
     cluster.ask(0, |answer| settled(answer, 4)).await;
     let member = cluster.member(0, node).await;
+
     cluster.drain(0, &[member.node_id]).await;
     let empty = |answer: &Answer| {
         answer.members.iter().any(|m| m.node_id == member.node_id && m.holds == 0)
     };
     cluster.ask(0, empty).await;
+
     cluster.kill(node);
     cluster.remove(1, member.node_id).await;
     cluster.ask(0, |answer| settled(answer, 3)).await;
@@ -152,14 +163,15 @@ async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
     let state: serde_json::Value = serde_json::from_slice(&state).expect("JSON");
     let nonce = state["members"][member.node_id.to_string()]["nonce"].as_str().expect("a nonce");
 
-    // As if the crash had come after the cluster agreed and before the node knew: there is the
-    // nonce, and nothing else.
+    // Simulate a crash after the cluster accepted the node but before the node found out, which
+    // leaves only the nonce in the data directory.
     cluster.kill(node);
     fs::remove_dir_all(cluster.data(node)).expect("the data directory");
     fs::create_dir(cluster.data(node)).expect("an empty directory");
     fs::write(cluster.data(node).join("joining"), nonce).expect("the nonce");
     cluster.launch(node);
     cluster.ready().await;
+
     let identity = fs::read_to_string(cluster.data(node).join("identity")).expect("an identity");
     assert!(identity.contains(&format!("node = {}\n", member.node_id)), "{identity}");
     assert!(!cluster.data(node).join("joining").exists());
@@ -180,7 +192,8 @@ async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_ca
     assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
     assert!(answer.ends_with("the node is joining the cluster\n"), "{answer}");
     let nonce = fs::read_to_string(cluster.data(node).join("joining")).expect("a nonce");
-    // Told to stop, it does, and goes on under the same nonce.
+
+    // The node stops when it is told to, and continues joining with the same nonce after a restart.
     assert_eq!(cluster.terminate(node).await.code(), Some(0), "{}", cluster.log(node));
     cluster.launch(node);
     cluster.launch(0);

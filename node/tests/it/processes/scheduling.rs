@@ -1,4 +1,4 @@
-//! The priorities of a node's threads, and what shares an event loop.
+//! Tests the priorities of a node's threads, and which work shares an event loop.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
     let process = cluster.pid(0);
     let normal = getpriority_process(Some(process)).expect("the node runs");
     let threads = fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero()));
-    // Threads of pools may end meanwhile.
+    // Pool threads may exit while they are being listed.
     let threads = threads.expect("the node runs").flatten().filter_map(|thread| {
         let id = Pid::from_raw(thread.file_name().to_str()?.parse().ok()?);
         Some((fs::read_to_string(thread.path().join("comm")).ok()?, getpriority_process(id).ok()?))
@@ -39,10 +39,11 @@ async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     assert_eq!(busy.ask(&format!(r#"FUNCTION LOAD "{library}""#)).await, r#""lib""#);
     busy.send("FCALL f 1 k\r\n").await;
 
-    // A workspace has given it up long before, so this run is the executor's.
+    // The optimistic transaction gives up on the script long before 1.5 seconds, so a run of that
+    // length must be the executor's.
     let duration_ms = |stats: &str| {
         let (_, rest) = stats.split_once("duration_ms")?;
-        rest.split(|it: char| !it.is_ascii_digit()).find(|it| !it.is_empty())?.parse::<u64>().ok()
+        rest.split(|c: char| !c.is_ascii_digit()).find(|run| !run.is_empty())?.parse::<u64>().ok()
     };
     let has_run = async { while duration_ms(&other.ask("FUNCTION STATS").await) < Some(1_500) {} };
     tokio::select! {

@@ -1,5 +1,5 @@
-//! Replicas on their way to other nodes: at the rate that is asked for, over connections that
-//! break, and at nobody's expense.
+//! Tests snapshot transfers to other nodes. They must respect the configured rate, survive broken
+//! connections, and not block other work.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -16,10 +16,12 @@ use super::{assert_keys, write_keys, write_until};
 const VALUE_BYTES: usize = 128 << 10;
 const LARGE_VALUE_BYTES: usize = 16 << 10;
 const BYTES_PER_SECOND: u64 = 512 << 10;
-/// What may pass at once whatever the rate: a frame, which a value may exceed.
+/// The largest burst that the rate limit allows, which is one frame plus the value that may
+/// overflow it.
 const FRAME_BYTES_MAX: u64 = (256 << 10) + VALUE_BYTES as u64;
 
-/// Three nodes with some 4 MiB in four partitions, which send no more than `BYTES_PER_SECOND` each.
+/// Starts three nodes with about 4 MiB of data in four partitions, and limits each node to sending
+/// `BYTES_PER_SECOND`.
 async fn three_slow_nodes() -> Cluster {
     let cluster = Cluster::start(3, 4, &[]).await;
     let mut redis = cluster.redis(0).await;
@@ -44,17 +46,19 @@ fn limit(answer: &flin_proto::admin::Cluster) -> u64 {
 #[ignore = "needs running nodes"]
 async fn no_node_sends_more_than_it_may() {
     let mut cluster = three_slow_nodes().await;
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.add();
     cluster.ask(0, |answer| settled(answer, 4)).await;
+
     let mut sent = 0;
     for node in 0..3 {
         let bytes = cluster.metric(node, "flin_snapshot_bytes_sent_total").await as u64;
-        let elapsed_ms = u64::try_from(began.elapsed().as_millis()).expect("a short time");
+        let elapsed_ms = u64::try_from(started.elapsed().as_millis()).expect("a short time");
         let allowed = BYTES_PER_SECOND * elapsed_ms / 1_000 + FRAME_BYTES_MAX;
         assert!(bytes <= allowed, "node {node} sent {bytes} bytes in {elapsed_ms} ms");
         sent += bytes;
     }
+
     // Three of the twelve replicas moved, each with about a quarter of the data.
     assert!(sent > 2 << 20, "{sent}");
     assert_keys(&mut cluster.redis(3).await, "k", 100).await;
@@ -70,16 +74,20 @@ async fn a_receiver_that_stands_still_holds_up_nobody() {
     };
     cluster.ask(0, is_moving).await;
     cluster.suspend(node);
+
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
-    // A time that is tried, not one that is waited for.
+    // Let the writer run for a fixed time while the receiver is suspended. The sleep does not wait
+    // for any event.
     tokio::time::sleep(Duration::from_secs(4)).await;
     stop.store(true, Ordering::Relaxed);
     let recorded = writer.await.expect("the writer ended");
+
     cluster.resume(node);
     cluster.ask(0, |answer| settled(answer, 4)).await;
     recorded.check(&cluster.redis(node).await).await;
-    // What it holds is whole, though it stood still half way.
+
+    // The node's replicas are complete, even though it was suspended in the middle of the transfer.
     cluster.kill(0);
     let mut redis = cluster.redis(node).await;
     assert_keys(&mut redis, "k", 100).await;
@@ -91,7 +99,7 @@ async fn a_receiver_that_stands_still_holds_up_nobody() {
     assert_eq!(length, VALUE_BYTES);
 }
 
-/// One node whose only partition has so many values, which are not to be moved yet.
+/// Starts one node, writes `values` large values to its only partition, and pauses replica moves.
 async fn one_full_node(values: usize) -> Cluster {
     let cluster = Cluster::start(1, 1, &[]).await;
     let mut redis = cluster.redis(0).await;
@@ -110,26 +118,30 @@ async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
     const VALUES: usize = 192;
     let state_bytes = (VALUES * VALUE_BYTES) as f64;
     let mut cluster = one_full_node(VALUES).await;
-    let mut ways = Vec::new();
+    let mut proxies = Vec::new();
     for _ in 0..2 {
         let node = cluster.reserve();
-        // Behind three quarters of the state.
-        let way = Proxy::cutting(cluster.peer_address(node), 18 << 20, 1).await;
-        cluster.set(node, "advertised-peer-address", way.address());
+        // Cut the connection after three quarters of the state has been sent.
+        let proxy = Proxy::cutting(cluster.peer_address(node), 18 << 20, 1).await;
+        cluster.set(node, "advertised-peer-address", proxy.address());
         cluster.launch(node);
-        ways.push(way);
+        proxies.push(proxy);
     }
+
     cluster.wait_for(0, |answer| answer.members.len() == 3).await;
     cluster.replicate(0, 3).await;
     cluster.pause(0, false).await;
     cluster.ask(0, |answer| settled(answer, 3)).await;
-    let cuts_left: Vec<_> = ways.iter().map(Proxy::cuts_left).collect();
+
+    let cuts_left: Vec<_> = proxies.iter().map(Proxy::cuts_left).collect();
     assert_eq!(cuts_left, [0, 0], "the connections were cut");
     assert!(cluster.metric(0, "flin_snapshots_resumed_total").await >= 2.0);
     let sent = cluster.metric(0, "flin_snapshot_bytes_sent_total").await;
-    // Begun anew, it would be 3.5 times the state: what is sent again is only what was under way.
+    // Restarting the transfers would send 3.5 times the state. Resuming them only resends the data
+    // that was in flight.
     assert!(sent < 1.3 * 2.0 * state_bytes, "{sent} bytes for two times {state_bytes}");
-    // What the newcomers hold is whole.
+
+    // The new nodes' replicas are complete.
     cluster.ready().await;
     for node in [1, 2] {
         assert!(cluster.metric(node, "flin_snapshots_installed_total").await >= 1.0);
@@ -151,30 +163,34 @@ async fn a_newcomer_completes_while_another_stands_still() {
         redis.set::<_, _, ()>(format!("big-{i}"), &value).await.expect("acknowledged");
     }
     write_keys(&mut redis, "k", 100).await;
-    // So many moves that those to the first newcomer are not all that may be under way.
+
+    // Allow enough concurrent moves that the moves to the first new node cannot use them all up.
     let moves = u32::from(PARTITIONS);
     let rebalance =
         RebalanceSettings { bytes_per_second: 1 << 20, max_moves: moves, ..Default::default() };
     cluster.set_rebalance(0, rebalance).await;
-    let still = cluster.reserve();
-    let way = Proxy::to(cluster.peer_address(still)).await;
-    cluster.set(still, "advertised-peer-address", way.address());
-    cluster.launch(still);
+
+    let stalled = cluster.reserve();
+    let proxy = Proxy::to(cluster.peer_address(stalled)).await;
+    cluster.set(stalled, "advertised-peer-address", proxy.address());
+    cluster.launch(stalled);
     let is_moving = |answer: &flin_proto::admin::Cluster| {
         answer.rebalance.as_ref().is_some_and(|rebalance| rebalance.moving > 0)
     };
     cluster.ask(0, is_moving).await;
-    way.jam(true);
+
+    proxy.jam(true);
     let node = cluster.add();
     cluster.wait_for_metric(node, "flin_snapshots_installed_total", 1.0).await;
     assert!(!settled(&cluster.ask(0, |_| true).await, 5), "the first one still waits");
-    way.jam(false);
+
+    proxy.jam(false);
     cluster.ask(0, |answer| settled(answer, 5)).await;
     assert_keys(&mut cluster.redis(node).await, "k", 100).await;
-    assert_keys(&mut cluster.redis(still).await, "k", 100).await;
+    assert_keys(&mut cluster.redis(stalled).await, "k", 100).await;
 }
 
-/// The keys of a large snapshot, and their values, which do not compress.
+/// Returns a key and an incompressible value for a large snapshot.
 fn large_pair(number: u64) -> (String, Vec<u8>) {
     static NOISE: LazyLock<Vec<u8>> =
         LazyLock::new(|| (0..1 << 22).map(|_| rand::random()).collect());
@@ -202,7 +218,7 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
 
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(stays).await, stop.clone()));
-    let began = Instant::now();
+    let started = Instant::now();
     let node = cluster.add();
     cluster.member(stays, node).await;
     cluster.drain(stays, &[cluster.member(stays, leaves).await.node_id]).await;
@@ -210,20 +226,21 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
         let bytes = (gib << 30) * tenths / 10;
         cluster.wait_for_metric(sender, "flin_snapshot_bytes_sent_total", bytes as f64).await;
     }
+
     cluster.kill(sender);
-    println!("the sender is killed after {:.0?}", began.elapsed());
+    println!("the sender is killed after {:.0?}", started.elapsed());
     assert!(cluster.metric(node, "flin_raft_replicas").await < 64.0, "it was too late");
     cluster.launch(sender);
     cluster.ask_within(time, stays, |answer| answer.members[leaves].holds == 0).await;
     let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / f64::from(1 << 20);
     println!(
         "the new node has {gib} GiB after {:.0?}, with at most {peak:.0} MiB of memory",
-        began.elapsed()
+        started.elapsed()
     );
     assert!(peak < 1024.0);
     stop.store(true, Ordering::Relaxed);
 
-    // The new node is now part of every majority, and answers the reads from its own rows.
+    // The new node is part of every majority from here on, and answers the reads from its own rows.
     let recorded = writer.await.expect("the writer ended");
     [sender, leaves].into_iter().for_each(|gone| cluster.kill(gone));
     let mut redis = cluster.redis(node).await;

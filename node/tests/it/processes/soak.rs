@@ -1,5 +1,5 @@
-//! Steady load for minutes or hours, while the leader and a follower take turns to be away for half
-//! a minute.
+//! A soak test that applies a steady load for minutes or hours, while the leader and a follower
+//! take turns being down for 30 seconds.
 
 use std::time::Duration;
 
@@ -12,15 +12,17 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cluster::Cluster;
 
 const AWAY: Duration = Duration::from_secs(30);
-/// Long enough for the log to reach its budget, and for several compactions.
+/// The minimum time for measuring the maximum rate. It is long enough for the log to reach its
+/// budget and for several compactions to run.
 const MAXIMUM_TIME_MIN: Duration = Duration::from_secs(60);
-/// Catching up gives way to clients, so it takes longer while the machine is slow.
+/// How long a node may take to catch up. Catching up yields to client requests, so it takes longer
+/// when the host is slow.
 const CATCH_UP_TIME: Duration = Duration::from_secs(300);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 const PROBE_KEYS: u32 = 8;
 const LONG_WAIT_NS: u64 = 500_000_000;
-/// The load, as a share of the highest rate.
+/// The load as a fraction of the maximum rate.
 const LOAD_SHARE: f64 = 0.4;
 const MEMORY_BYTES: f64 = (1 << 30) as f64;
 
@@ -48,7 +50,7 @@ pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan
     }
 }
 
-/// Starts the load. The receiver has its progress once the keys are filled.
+/// Starts the load. The returned receiver reports its progress once the keys have been populated.
 fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progress>>) {
     let (sender, progress) = watch::channel(None);
     let publish = move |now: Progress| {
@@ -57,8 +59,8 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
     (spawn_blocking(move || flin_load::run(&plan, publish).expect("the load starts")), progress)
 }
 
-/// The highest rate that the cluster sustains. A longer soak measures it for longer, after a longer
-/// warm-up.
+/// Measures the highest rate that the cluster sustains. A longer soak test uses a longer warm-up
+/// and a longer measurement.
 async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
     let time = (soak_time / 40).max(MAXIMUM_TIME_MIN);
     let plan = Plan { warm_up: soak_time / 120, end: End::After(time), ..plan };
@@ -67,7 +69,8 @@ async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
     rate
 }
 
-/// The longest time that one more client waits for a few writes, within the next report interval.
+/// Sends small batches of writes from an additional client for one report interval, and returns the
+/// highest latency.
 async fn longest_wait(probe: &mut MultiplexedConnection) -> Duration {
     let end = Instant::now() + REPORT_INTERVAL;
     let mut longest = Duration::ZERO;
@@ -84,10 +87,10 @@ async fn longest_wait(probe: &mut MultiplexedConnection) -> Duration {
     longest
 }
 
-/// Prints a line for each interval until the load ends, and returns the probe's longest wait.
+/// Prints a line for each interval until the load finishes, and returns the probe's longest wait.
 ///
-/// A stall of the cluster shows in the wait. A machine that has become too slow for the rate shows
-/// only in the backlog: the time by which the load is behind its schedule.
+/// A cluster stall shows up in the probe's wait. A host that has become too slow for the rate shows
+/// up only in the backlog, which is how far the load has fallen behind its schedule.
 async fn report(
     mut probe: MultiplexedConnection,
     progress: watch::Receiver<Option<Progress>>,
@@ -131,12 +134,16 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
     let leader = cluster.leader(0).await;
-    // Clients use the node that stays, so every error and every wait is the cluster's.
+
+    // Clients connect to the node that stays up, so every error and every delay is caused by the
+    // cluster.
     let follower = (leader + 1) % 3;
     let entry = (leader + 2) % 3;
     let plan = Plan { servers: vec![cluster.resp_address(entry)], ..plan(&cluster, time, None) };
-    // At a higher rate a node misses more than a log of the default budget keeps.
+    // At a higher rate, a stopped node would miss more entries than the log keeps with its default
+    // budget.
     let rate = ((maximum_rate(plan.clone(), time).await * LOAD_SHARE) as u32).min(20_000);
+
     let begin = Instant::now();
     let (load, progress) = start_load(Plan { rate: Some(rate), ..plan });
     let report = tokio::spawn(report(cluster.redis(entry).await, progress, rate));
@@ -151,6 +158,7 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
         cluster.ready_within(CATCH_UP_TIME).await;
         println!("node {node} was ready after {:.1?}", back.elapsed());
     }
+
     let measured = load.await.expect("it ended").measurements;
     let all = measured.all();
     let ms = |quantile| all.latency_ns.value_at_quantile(quantile) / 1_000_000;
@@ -164,6 +172,7 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     );
     println!("{:.2}% took 100 ms or more", 100.0 * all.slow as f64 / all.answered as f64);
     println!("the probe waited at most {:.0?}", report.await.expect("it ended"));
+
     assert!(measured.wrong.is_empty(), "{:?}", measured.wrong);
     assert!(measured.errors.is_empty(), "{:?}", measured.errors);
     assert_steady(&cluster).await;

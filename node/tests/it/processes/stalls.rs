@@ -1,4 +1,4 @@
-//! What the status says while a move takes long, and when it makes no progress.
+//! Tests what the cluster status reports while a move is slow and when it makes no progress.
 
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ fn rebalance(answer: &Answer) -> &Rebalance {
     answer.rebalance.as_ref().expect("every node says it")
 }
 
-/// A transfer of the data that has begun and not ended.
+/// Returns a transfer of user data that has started but not finished.
 fn half_way(answer: &Answer) -> Option<&Transfer> {
-    let is_half_way =
-        |it: &&Transfer| it.raft_group > 0 && (1..it.bytes_total).contains(&it.bytes_done);
+    let is_half_way = |transfer: &&Transfer| {
+        transfer.raft_group > 0 && (1..transfer.bytes_total).contains(&transfer.bytes_done)
+    };
     rebalance(answer).transfers.iter().find(is_half_way)
 }
 
@@ -31,9 +32,11 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
         let value: Vec<_> = (0..VALUE_BYTES).map(|_| rand::random::<u8>()).collect();
         redis.set::<_, _, ()>(format!("big-{number}"), value).await.expect("acknowledged");
     }
-    // The size is an estimate that follows the writes.
+
+    // The reported size is an estimate that lags behind the writes.
     let bytes = (VALUES * VALUE_BYTES) as u64;
     cluster.ask(0, |answer| answer.raft_groups[0].bytes > bytes / 2).await;
+
     cluster.slow(0, 256 << 10).await;
     let leaves = (cluster.leader(0).await + 1) % 3;
     let node = cluster.add();
@@ -41,7 +44,8 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     let replaces = cluster.member(0, leaves).await.node_id;
     cluster.drain(0, &[replaces]).await;
 
-    let is_estimated = |it: &Answer| half_way(it).is_some() && rebalance(it).seconds_left.is_some();
+    let is_estimated =
+        |answer: &Answer| half_way(answer).is_some() && rebalance(answer).seconds_left.is_some();
     let first = cluster.ask(0, is_estimated).await;
     let has_fallen = |answer: &Answer| {
         is_estimated(answer) && rebalance(answer).bytes_left < rebalance(&first).bytes_left
@@ -54,14 +58,20 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     cluster.suspend(node);
     let is_stalled = |answer: &Answer| {
         ![0, to].contains(&answer.meta_leader)
-            && rebalance(answer).transfers.iter().any(|it| it.is_stalled && !it.problem.is_empty())
+            && rebalance(answer)
+                .transfers
+                .iter()
+                .any(|entry| entry.is_stalled && !entry.problem.is_empty())
     };
     let answer = cluster.ask_within(Duration::from_secs(120), 0, is_stalled).await;
     let stalled = &rebalance(&answer).stalled;
     println!("{stalled}");
     assert!(stalled.contains("to n3 makes no progress") && stalled.contains("bring n3 back"));
     let leads_meta = |name: &String| {
-        answer.members.iter().any(|it| it.name == *name && it.node_id == answer.meta_leader)
+        answer
+            .members
+            .iter()
+            .any(|member| member.name == *name && member.node_id == answer.meta_leader)
     };
     let balancer = (0..3).find(|node| leads_meta(&format!("n{node}"))).expect("one that runs");
     cluster.wait_for_metric(balancer, "flin_rebalance_stalled", 1.0).await;

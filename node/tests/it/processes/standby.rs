@@ -1,4 +1,4 @@
-//! A standby of real nodes, and the switch to it and back.
+//! Tests a standby cluster of real nodes, including switching to the standby and back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -18,7 +18,7 @@ use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
 pub const PARTITIONS: u16 = 8;
-/// One of each way on which a request reaches its keys.
+/// One request for each code path by which a request can reach its keys.
 const REQUESTS: [&str; 12] = [
     "WATCH a",
     "GET a",
@@ -57,13 +57,14 @@ async fn assert_refuses(redis: &MultiplexedConnection, reason: &str) {
     for request in REQUESTS {
         let reply = command(request).query_async::<Value>(&mut redis.clone()).await;
         assert!(
-            reply.as_ref().is_err_and(|it| it.to_string().contains(reason)),
+            reply.as_ref().is_err_and(|error| error.to_string().contains(reason)),
             "{request}: {reply:?}"
         );
     }
 }
 
-/// Archives and follows until the standby `is_done`. Its nodes may be electing leaders.
+/// Archives the source and applies the archive to the standby until `is_done` returns true. Errors
+/// are retried, because the standby's nodes may be electing leaders.
 pub fn follow_until(
     (repository, source): (&Repository, &Remote),
     follower: &mut Follower<'_>,
@@ -85,12 +86,13 @@ pub fn follow_until(
 #[ignore = "needs running nodes"]
 async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
     let (old, old_remote, old_redis) = start(1, PARTITIONS).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (mut new, new_remote, new_redis) = start_standby(3).await;
-    let repository = encrypted(folder.path());
+    let repository = encrypted(directory.path());
     let reads = [&READS[..], &format_4::READS].concat();
     let archive = (&repository, &old_remote);
-    let mut follower = Follower::new(&repository, None, (&new_remote, None), folder.path());
+    let mut follower = Follower::new(&repository, None, (&new_remote, None), directory.path());
+
     say_all(&old_redis, &WRITES).await;
     follow_until(archive, &mut follower, |_| true);
     say_all(&old_redis, &format_4::WRITES).await;
@@ -110,16 +112,18 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
             }
         }
     });
+
     for groups in [4, 1, 2] {
         old.regroup(groups).await;
         let before = acknowledged.load(SeqCst);
         follow_until(archive, &mut follower, |_| acknowledged.load(SeqCst) > before + 20);
     }
+
     new.kill(2);
     demote(&old).await;
     load.await.unwrap();
     assert_refuses(&old_redis, "is demoted").await;
-    follow_until(archive, &mut follower, |it| it.has_demotion(0).unwrap());
+    follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);
 
@@ -129,14 +133,14 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     assert_eq!(follower.reloaded_because(), None);
 
     let archive = (&repository, &new_remote);
-    let mut follower = Follower::new(&repository, None, (&old_remote, None), folder.path());
+    let mut follower = Follower::new(&repository, None, (&old_remote, None), directory.path());
     follow_until(archive, &mut follower, |_| true);
     say::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
     demote(&new).await;
-    follow_until(archive, &mut follower, |it| it.has_demotion(0).unwrap());
+    follow_until(archive, &mut follower, |progress| progress.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
 
-    // Each message has a greater id than those that another cluster has given before.
+    // Every message has a higher ID than all the IDs that the other cluster assigned earlier.
     say::<()>(&old_redis, &format!("{TRANSFER} {}", done + 1)).await;
     let mut journal = Vec::new();
     while journal.len() < done as usize + 2 {
@@ -146,11 +150,13 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
         journal.extend(page);
     }
     let column = |at: usize| {
-        journal.iter().map(move |it| redis::from_redis_value_ref::<isize>(&it[at]).unwrap())
+        journal
+            .iter()
+            .map(move |message| redis::from_redis_value_ref::<isize>(&message[at]).unwrap())
     };
     assert!(column(0).is_sorted_by(|a, b| a < b) && column(2).eq(0..done + 2));
 
-    // The archive of its earlier life is not continued.
+    // The cluster does not continue the archive that it wrote before it became a standby.
     let mut archiver = Archiver::new(&repository, &old_remote);
     let mut has_gap = false;
     block_in_place(|| archiver.round(|_| has_gap = true)).unwrap();
@@ -161,12 +167,15 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
 #[ignore = "needs running nodes"]
 async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     let (source, remote, redis) = start(1, PARTITIONS).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (standby, standby_remote, standby_redis) = start_standby(1).await;
-    let repository = Repository::new(Folder::new(folder.path()));
-    let mut follower = Follower::new(&repository, None, (&standby_remote, None), folder.path());
+    let repository = Repository::new(Folder::new(directory.path()));
+    let mut follower = Follower::new(&repository, None, (&standby_remote, None), directory.path());
+
     demote(&source).await;
-    follow_until((&repository, &remote), &mut follower, |it| it.has_demotion(0).unwrap());
+    follow_until((&repository, &remote), &mut follower, |progress| {
+        progress.has_demotion(0).unwrap()
+    });
     assert!(answer(&source, "cluster status").await.contains("demoted, refuses clients"));
     assert!(answer(&standby, "cluster status").await.contains("standby, refuses clients"));
     assert!(!follower.has_demotion(u64::MAX).unwrap());
@@ -174,7 +183,7 @@ async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     assert!(!answer(&source, "cluster status").await.contains("Role"));
     say::<()>(&redis, "SET late 1").await;
 
-    let line = format!("backup promote --store {}", folder.path().display());
+    let line = format!("backup promote --store {}", directory.path().display());
     let mut promotion = std::pin::pin!(answer(&standby, &line));
     let mut ends_within = async |time| tokio::time::timeout(time, &mut promotion).await.is_ok();
     assert!(!ends_within(Duration::from_secs(1)).await, "it is promoted without the last write");

@@ -1,4 +1,4 @@
-//! Asks the nodes of a cluster of processes for their metrics and for the status of the cluster.
+//! Queries the nodes of a test cluster for their metrics and for the cluster status.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use super::cluster::{ANSWER_TIME, Cluster, TIMEOUT};
 
 impl Cluster {
-    /// The value of a metric without labels.
+    /// Returns the value of a metric that has no labels.
     pub async fn metric(&self, node: usize, name: &str) -> f64 {
         let text = self.http(node, "/metrics").await;
         let line = text.lines().find(|line| line.starts_with(&format!("{name} ")));
@@ -19,7 +19,8 @@ impl Cluster {
         line[name.len()..].trim().parse().expect("a number")
     }
 
-    /// Waits until a metric without labels is at least `least`, of a node that may not answer yet.
+    /// Waits until a metric that has no labels reaches `least`. The node does not have to be
+    /// answering yet.
     pub async fn wait_for_metric(&self, node: usize, name: &str, least: f64) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -33,13 +34,14 @@ impl Cluster {
         }
     }
 
-    /// Waits until `nodes` have at most 12 segments of a log with a budget of 4. A leader keeps
-    /// more until it knows that a follower is down, and then twice its budget.
+    /// Waits until each of `nodes` has at most 12 log segments, given a budget of 4 segments. A
+    /// leader keeps more than that until it knows that a follower is down, after which it keeps
+    /// twice its budget.
     pub async fn wait_until_old_entries_are_dropped(&self, nodes: &[usize]) {
         let deadline = Instant::now() + TIMEOUT;
         for node in nodes.iter().copied() {
             self.wait_for_log(node, "compacted the log").await;
-            // One of the files marks the end of the log.
+            // The directory also contains the file that marks the end of the log.
             while fs::read_dir(self.data(node).join("log")).expect("the log").count() > 13 {
                 assert!(Instant::now() < deadline, "{}", self.log(node));
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -47,7 +49,8 @@ impl Cluster {
         }
     }
 
-    /// Asks a node about the cluster until the answer is as wanted.
+    /// Polls a node until the cluster status satisfies `wanted`, and returns an admin client for
+    /// that node.
     pub async fn wait_for(
         &self,
         node: usize,
@@ -57,12 +60,12 @@ impl Cluster {
         AdminClient::new(self.channel(node))
     }
 
-    /// Asks a node about the cluster until the answer is as wanted; that is returned.
+    /// Polls a node until the cluster status satisfies `wanted`, and returns that status.
     pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
         self.ask_within(TIMEOUT, node, wanted).await
     }
 
-    /// As [`Self::ask`], where that may take this long.
+    /// Polls like [`Self::ask`], but with a timeout of `time`.
     pub async fn ask_within(
         &self,
         time: Duration,

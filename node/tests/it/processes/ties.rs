@@ -1,4 +1,5 @@
-//! Partitions that scripts use together stay in one Raft group, or return to one.
+//! Tests that partitions that scripts use together stay in one Raft group, or are moved back into
+//! one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use super::{assert_keys, write_keys};
 
 const PARTITIONS: u16 = 16;
 
-/// Repeats each of `requests` about 20 times a second, until the result is dropped.
+/// Sends each of `requests` about 20 times per second until the returned tasks are dropped.
 fn repeat(redis: &MultiplexedConnection, requests: Vec<String>) -> JoinSet<()> {
     let repeat = |request: String| {
         let redis = redis.clone();
@@ -30,7 +31,7 @@ fn repeat(redis: &MultiplexedConnection, requests: Vec<String>) -> JoinSet<()> {
     requests.into_iter().map(repeat).collect()
 }
 
-/// A script that declares only the first of `keys`.
+/// Returns a request for a script that increments all `keys` but declares only the first.
 fn script(keys: &[impl AsRef<str>]) -> String {
     let keys: Vec<_> = keys.iter().map(AsRef::as_ref).collect();
     format!(
@@ -44,7 +45,7 @@ fn partition_of(key: &str) -> u32 {
     Partitioner::new(PARTITIONS).partition_of(key.as_bytes()).0.into()
 }
 
-/// The number of groups that have tied partitions.
+/// Returns the number of Raft groups that contain tied partitions.
 fn tied_groups(answer: &Answer) -> usize {
     let is_tied = |partition: &u32| answer.tied_partitions.contains(partition);
     answer.raft_groups.iter().filter(|group| group.partitions.iter().any(is_tied)).count()
@@ -58,7 +59,7 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     let partitions: BTreeSet<_> = keys.map(partition_of).into();
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
 
-    // Reads of several keys are not joint work.
+    // Reading several keys together does not tie their partitions.
     let requests = vec![script(&keys), "MGET k1 k2 k3 k4 k5 k6 k7 k8".into()];
     let _load = repeat(&cluster.redis(1).await, requests);
     cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;

@@ -1,4 +1,4 @@
-//! Client-side caching, with keys that are written through other nodes.
+//! Tests client-side caching with keys that are written through other nodes.
 
 use super::cluster::Cluster;
 use super::settled;
@@ -14,12 +14,13 @@ async fn next(wire: &mut Wire) -> String {
     shown(&wire.reply().await.expect("a message"))
 }
 
-/// Plays a scenario, in which `K` stands for `key`. Returns the first difference, which a change of
-/// leaders can cause too.
+/// Runs a scenario in which `K` stands for `key`, and returns the first mismatch as an error. A
+/// leader change can also cause a mismatch.
 async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
     let mut cache = connect(cluster, 1).await;
     let mut writer = connect(cluster, 0).await;
     cache.ask("HELLO 3").await;
+
     for step in scenario.replace(" K", &format!(" {key}")).split(" | ") {
         let (reply, expected) = match step.split_once(' ') {
             Some(("told", "all")) => (next(&mut cache).await, Some(FLUSH.to_owned())),
@@ -36,7 +37,8 @@ async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String
     Ok(())
 }
 
-/// All keys that begin with `K` are in one partition, so their invalidations come in order.
+/// The scenarios, one per line. All keys that start with `K` are in the same partition, so their
+/// invalidations arrive in order.
 const SCENARIOS: &str = "\
     CLIENT TRACKING ON | MGET Ka Kb | other SET Ka 1 | told Ka | other SET Ka 2 | other INCR Kb | told Kb
     CLIENT TRACKING ON | GET K | SET K 1 | told K | GET K | other MSET K 2 a 1 b 1 c 1 | told K

@@ -1,4 +1,4 @@
-//! Transactions of several nodes on the same keys.
+//! Tests transactions that several nodes run on the same keys.
 
 use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
@@ -8,7 +8,8 @@ use super::{retried, settled};
 
 const ACCOUNTS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Moves one unit, once for each `ARGV[1]`, so that it may be sent again.
+/// A script that transfers one unit. It takes effect only once for each `ARGV[1]`, so it is safe to
+/// retry.
 const TRANSFER: &str = "
     if redis.call('SADD', 'done', ARGV[1]) == 0 then return end
     redis.call('SET', KEYS[1], (redis.call('GET', KEYS[1]) or 0) - 1)
@@ -41,6 +42,7 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
     let survivors = join_all([0, 0, 1, 1].map(|node| cluster.redis(node))).await;
     let mut doomed = cluster.redis(2).await;
+
     let clients = survivors.iter().enumerate().map(|(client, redis)| async move {
         for number in client * EACH..(client + 1) * EACH {
             ask::<()>(redis, &transfer(number)).await;
@@ -53,7 +55,8 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
         while transfer(number).query_async::<()>(&mut doomed).await.is_ok() {
             number += 1;
         }
-        // Whatever has become of it, it is done once afterwards.
+        // The last transfer's outcome is unknown. After this retry, it has been applied exactly
+        // once.
         ask::<()>(&survivors[0], &transfer(number)).await;
         number + 1
     };
@@ -61,6 +64,7 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
         while ask::<usize>(&survivors[0], redis::cmd("SCARD").arg("done")).await < EACH {}
         cluster.kill(2);
     };
+
     let (_, transfers, ()) = tokio::join!(join_all(clients), last_client, kill);
     for (command, key) in [("SCARD", "done"), ("LLEN", "journal"), ("XLEN", "events")] {
         assert_eq!(
@@ -82,11 +86,13 @@ async fn flushes_through_one_node_leave_the_transactions_of_another_whole() {
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
     let writer = cluster.redis(0).await;
     let flusher = cluster.redis(1).await;
-    // Where a partition has a script, its keys are removed one by one.
+
+    // A partition that stores a script has to remove its keys one by one.
     ask::<String>(&writer, redis::cmd("SCRIPT").arg(&["LOAD", TRANSFER])).await;
     let keys: Vec<_> = (0..40).map(|number| format!("key:{number}")).collect();
     let mut write = redis::cmd("MSET");
     keys.iter().for_each(|key| _ = write.arg(key).arg(1));
+
     for flush in ["FLUSHALL", "FLUSHDB"].map(redis::cmd).iter().cycle().take(60) {
         tokio::join!(ask::<()>(&writer, &write), ask::<()>(&flusher, flush));
         let left: usize = ask(&writer, &redis::cmd("DBSIZE")).await;

@@ -1,4 +1,4 @@
-//! Changes of the cluster's settings that are made at the same time, through different nodes.
+//! Tests concurrent changes to the cluster's settings through different nodes.
 
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
@@ -54,7 +54,8 @@ async fn concurrent_updates_all_hold() {
     )
     .expect("the cluster agrees");
     let has_all = |answer: &Answer| {
-        let settings = answer.rebalance.as_ref().and_then(|it| it.settings).unwrap_or_default();
+        let settings =
+            answer.rebalance.as_ref().and_then(|rebalance| rebalance.settings).unwrap_or_default();
         draining(answer) == [4, 5] && !settings.paused && settings.max_moves == 9
     };
     cluster.ask(2, has_all).await;

@@ -1,4 +1,4 @@
-//! The versions of Flin that nodes run in tests.
+//! The versions of Flin that nodes can run in tests.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use flin_storage::feature_level::FeatureLevel;
 use serde::Deserialize;
 
-/// Names the folder that has a folder with the programs of each release.
+/// The environment variable that names a directory with one subdirectory of binaries for each
+/// release.
 const RELEASES_DIR: &str = "RELEASES_DIR";
 
 static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
@@ -22,14 +23,14 @@ static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
 /// A version of Flin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// The one under test.
+    /// The version under test.
     Current,
-    /// An earlier one.
+    /// An earlier release.
     Released(&'static Release),
 }
 
 impl Version {
-    /// The program `flin-node` of this version.
+    /// Returns the path of this version's `flin-node` binary.
     pub fn program(self) -> PathBuf {
         match self {
             Version::Current => env!("CARGO_BIN_EXE_flin-node").into(),
@@ -55,12 +56,12 @@ pub struct Release {
 }
 
 impl Release {
-    /// The last release, from which a rolling upgrade begins.
+    /// Returns the last release, which is the starting point for rolling upgrades.
     pub fn last() -> &'static Release {
         RELEASES.last().expect("there is a release")
     }
 
-    /// The newest feature level that it knows.
+    /// Returns the newest feature level that the release supports.
     pub fn level(&self) -> FeatureLevel {
         FeatureLevel(self.format)
     }

@@ -1,4 +1,4 @@
-//! Waiting for something to take, from lists and queues of real nodes.
+//! Tests blocking reads from lists and queues on real nodes.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ async fn whoever_waits_gets_what_is_pushed_at_another_node() {
     for (node, other) in [(0, 1), (1, 2), (2, 0)] {
         let address = cluster.resp_address(node).parse().expect("an address");
         let mut waiting = Wire::connect(address).await;
-        // What comes before is answered before, and what comes behind waits.
+        // Requests ahead of the blocking command are answered right away, and requests behind it
+        // wait.
         waiting.send("SET first 1\r\nBLPOP jobs 0\r\nGET first\r\n").await;
         assert_eq!(shown(&waiting.reply().await.expect("a reply")), "OK");
         let mut redis = cluster.redis(other).await;
@@ -41,12 +42,14 @@ async fn nothing_is_taken_for_a_client_that_is_gone() {
     let mut leaving = Wire::connect(address).await;
     leaving.send("PING\r\nBLPOP jobs 0\r\nPING\r\n").await;
     assert!(leaving.reply().await.is_some());
+
     let mut redis = cluster.redis(0).await;
     let before = clients(&mut redis).await;
     drop(leaving);
     while clients(&mut redis).await >= before {
         tokio::task::yield_now().await;
     }
+
     redis::cmd("RPUSH").arg("jobs").arg("a").query_async::<()>(&mut redis).await.expect("pushed");
     let popped: RedisResult<Option<String>> =
         redis::cmd("LPOP").arg("jobs").query_async(&mut redis).await;
@@ -62,7 +65,8 @@ async fn connect(cluster: &Cluster, node: usize) -> Wire {
     Wire::connect(cluster.resp_address(node).parse().expect("an address")).await
 }
 
-/// A client that waits in `request`: a later client of the same node has waited and timed out.
+/// Returns a client that is blocked in `request`. To be sure that it is blocked, a later client on
+/// the same node blocks too and times out.
 async fn blocked(cluster: &Cluster, node: usize, request: &str) -> Wire {
     let mut waiter = connect(cluster, node).await;
     assert_eq!(waiter.ask(&format!("PING\r\n{request}")).await, "PONG");
@@ -74,15 +78,16 @@ async fn next_reply(wire: &mut Wire) -> String {
     shown(&wire.reply().await.expect("a reply"))
 }
 
-/// Sends a push and `next` as one pipeline, and returns the reply to `next`.
+/// Sends `push` and `next` as one pipeline, and returns the reply to `next`.
 async fn after_push(cluster: &Cluster, node: usize, push: &str, next: &str) -> String {
     let mut pusher = connect(cluster, node).await;
     pusher.ask(&format!("{push}\r\n{next}")).await;
     next_reply(&mut pusher).await
 }
 
-/// Runs `scenario` with new keys until it holds: waiters go first only while no node stalls and no
-/// leader changes (ADR-0038).
+/// Retries `scenario` with new keys until it succeeds. Retries are needed because blocked clients
+/// are only served first as long as no node stalls and no leader changes
+/// (docs/internals/execution.md).
 async fn assert_holds(scenario: impl AsyncFn(&Cluster, String) -> bool) {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -102,8 +107,9 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
         for node in [2, 0, 1] {
             waiters.push(blocked(cluster, node, &format!("BLPOP a b {key} 0")).await);
         }
-        // The first two renew their requests meanwhile.
+        // Wait long enough for the first two waiters to renew their requests.
         connect(cluster, 0).await.ask("BLPOP none 1.2").await;
+
         for node in 0..3 {
             if after_push(cluster, node, &format!("RPUSH {key} {node}"), &format!("LPOP {key}"))
                 .await
@@ -112,6 +118,7 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
                 return false;
             }
         }
+
         for (place, waiter) in waiters.iter_mut().enumerate() {
             if next_reply(waiter).await != format!(r#"["{key}" "{place}"]"#) {
                 return false;
@@ -162,27 +169,29 @@ async fn waiter_outlasts_another_type_and_a_lost_quorum() {
     let mut waiter = blocked(&cluster, 0, "BLPOP jobs 0").await;
     let mut other = connect(&cluster, 0).await;
     assert_eq!(other.ask("XADD jobs 1-1 f v").await, r#""1-1""#);
+
     cluster.kill(1);
     cluster.kill(2);
-    // A waiter that gave up like these requests would have done so by the third.
+    // If the waiter timed out as these requests do, it would have done so by the third failure.
     for _ in 0..3 {
         while !other.ask("EXISTS jobs").await.starts_with('-') {}
     }
+
     cluster.launch(1);
     while other.ask("DEL jobs").await.starts_with('-') {}
     while other.ask("RPUSH jobs v").await.starts_with('-') {}
     assert_eq!(next_reply(&mut waiter).await, r#"["jobs" "v"]"#);
 }
 
-/// What all workers together have done.
+/// The messages that all the workers together have taken and acknowledged.
 #[derive(Default)]
 struct Ledger {
     taken: HashSet<String>,
     acknowledged: HashSet<String>,
 }
 
-/// Everything pushed is taken, and nothing again after it was acknowledged, though a node is killed
-/// meanwhile.
+/// Every pushed message is taken, and no message is delivered again after it was acknowledged, even
+/// though a node is killed along the way.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn workers_lose_nothing_when_a_node_is_killed() {
@@ -190,13 +199,15 @@ async fn workers_lose_nothing_when_a_node_is_killed() {
     const WORKERS: usize = 4;
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
+
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut workers = JoinSet::new();
     for worker in 0..WORKERS {
-        // The node that is killed serves none of them, but leads partitions.
+        // No worker is connected to the node that will be killed, but that node leads partitions.
         let redis = cluster.redis(worker % 2).await;
         workers.spawn(work(redis, ledger.clone(), MESSAGES));
     }
+
     let pushing = cluster.redis(0).await;
     for number in 0..MESSAGES {
         if number == MESSAGES / 3 {
@@ -204,22 +215,23 @@ async fn workers_lose_nothing_when_a_node_is_killed() {
         }
         let push = || async {
             let mut redis = pushing.clone();
-            let words = format!("m{number}");
+            let payload = format!("m{number}");
             let command = redis::cmd("Q.PUSH")
                 .arg(format!("jobs{}", number % 4))
-                .arg(&["ID", &words, "VALUES", &words])
+                .arg(&["ID", &payload, "VALUES", &payload])
                 .to_owned();
             command.query_async::<Vec<u64>>(&mut redis).await
         };
         assert_eq!(retried(push).await.len(), 1);
     }
+
     while let Some(ended) = workers.join_next().await {
         ended.expect("a worker saw a message again that it had acknowledged");
     }
     assert_eq!(ledger.lock().expect("whole").taken.len(), MESSAGES);
 }
 
-/// Takes and acknowledges until everything has been taken.
+/// Takes and acknowledges messages until all of them have been taken.
 async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages: usize) {
     type Taken = Vec<(u64, String, String, u64, Vec<String>)>;
     let mut turn = 0;
@@ -231,7 +243,8 @@ async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages
             .arg(&queue)
             .arg(&["COUNT", "5", "VISIBLE", "3000", "WAIT", "50"])
             .to_owned();
-        // What was leased by a request that failed comes back when its time is over.
+        // Messages that were leased by a failed request become available again when their lease
+        // expires.
         let taken: RedisResult<Taken> = take.query_async(&mut connection).await;
         for (_, receipt, payload, ..) in taken.unwrap_or_default() {
             {

@@ -1,4 +1,4 @@
-//! What a cluster in three zones does while one of them is down.
+//! Tests how a cluster that spans three zones behaves while one zone is down.
 
 use flin_proto::admin::Cluster as Answer;
 use redis::AsyncCommands;
@@ -9,14 +9,14 @@ use super::version::Version;
 use super::{assert_keys, retried, settled};
 
 const ZONES: usize = 3;
-/// Enough for every partition to have some.
+/// Enough keys for every partition to get some.
 const KEYS: usize = 200;
 
 fn zone_of(node: usize) -> String {
     format!("zone-{}", node % ZONES)
 }
 
-/// Ends all nodes of `zone`, writes to and reads from every partition, and starts the nodes again.
+/// Kills all nodes in `zone`, writes to and reads from every partition, and restarts the nodes.
 async fn serve_without(cluster: &mut Cluster, nodes: usize, zone: usize) {
     let down = (zone..nodes).step_by(ZONES);
     down.clone().for_each(|node| cluster.kill(node));
@@ -51,7 +51,8 @@ async fn every_partition_serves_without_any_one_zone_at_four_five_and_seven_node
         }
         started = nodes;
 
-        let has_zones = |answer: &Answer| answer.members.iter().all(|it| !it.zone.is_empty());
+        let has_zones =
+            |answer: &Answer| answer.members.iter().all(|member| !member.zone.is_empty());
         for zone in 0..ZONES {
             let answer = cluster.ask(0, |answer| settled(answer, nodes) && has_zones(answer)).await;
             assert!(answer.members.iter().all(|member| member.holds > 0), "{answer:?}");

@@ -1,4 +1,4 @@
-//! CLIENT REPLY and KILL, and clients that read late.
+//! Tests `CLIENT REPLY`, `CLIENT KILL`, and clients that delay reading their replies.
 
 use flin_resp::Value;
 

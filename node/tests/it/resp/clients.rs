@@ -1,4 +1,4 @@
-//! The client library that people use, on both ports.
+//! Tests both ports with the widely used `redis` client library.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use redis::aio::MultiplexedConnection;
 use super::ports::{cluster_ports, open_with, password, proxy};
 use crate::test_cluster::{Layout, TestCluster};
 
-/// How long an answer may take on a machine that is busy with other tests; the library's own limit
-/// is short.
+/// The response timeout. The library's default is too short for a host that is busy with other
+/// tests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn connect(url: String) -> redis::RedisResult<MultiplexedConnection> {
@@ -35,6 +35,7 @@ async fn a_plain_client_works_in_both_protocols() {
         assert_eq!(ttl, -1);
         let gone: Option<String> = client.get("gone").await.unwrap();
         assert_eq!(gone, None);
+
         let mut found = BTreeSet::new();
         let mut keys = client.scan::<String>().await.unwrap();
         while let Some(key) = keys.next_item().await {
@@ -42,6 +43,7 @@ async fn a_plain_client_works_in_both_protocols() {
         }
         assert_eq!(found, ["a", "x", "y", "z"].map(String::from).into());
         drop(keys);
+
         let (ok, size): (String, i64) =
             redis::pipe().cmd("FLUSHALL").cmd("DBSIZE").query_async(&mut client).await.unwrap();
         assert_eq!((ok.as_str(), size), ("OK", 0));
@@ -71,7 +73,8 @@ async fn a_cluster_client_routes_itself_and_follows_the_leader() {
     for i in 0..100 {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();
     }
-    // Every leadership moves; the client finds out by MOVED.
+
+    // Move the leadership of every partition. The client learns about it from `MOVED` errors.
     cluster.lead([2, 3, 1, 2, 3, 1, 2, 3]).await;
     for i in 0..100 {
         let value: i64 = connection.incr(format!("key:{i}"), 1).await.unwrap();
@@ -80,6 +83,7 @@ async fn a_cluster_client_routes_itself_and_follows_the_leader() {
     let values: Vec<i64> =
         connection.mget((0..100).map(|i| format!("key:{i}")).collect::<Vec<_>>()).await.unwrap();
     assert_eq!(values, (1..=100).collect::<Vec<_>>());
+
     let size: i64 = redis::cmd("DBSIZE").query_async(&mut connection).await.unwrap();
     assert_eq!(size, 100);
     let _: () = redis::cmd("FLUSHALL").query_async(&mut connection).await.unwrap();

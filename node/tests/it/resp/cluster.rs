@@ -41,7 +41,8 @@ async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
 
 #[tokio::test]
 async fn topology_is_told_alike_on_both_ports() {
-    // Neighbours at one node are one range; partition 3 has no leader for now, node 1 is preferred.
+    // Adjacent partitions on the same node form one slot range. Partition 3 currently has no
+    // leader, but node 1 is its preferred leader.
     let layout = Layout { leaders: [1, 1, 2, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
     let cluster = TestCluster::start(layout).await;
     cluster.forget_leader(1, PartitionId(3));
@@ -57,11 +58,13 @@ async fn topology_is_told_alike_on_both_ports() {
             "slots without a leader are shown too: {slots}"
         );
         assert!(slots.contains(" :16383 ["), "{slots}");
+
         let nodes = wire.ask("CLUSTER NODES").await;
         let myself = "0000000000000000000000000000000000000001 node-1.example:6384@6383 \
             myself,master - 0 0 ";
         assert!(nodes.contains(myself), "{nodes}");
         assert_eq!(nodes.matches("master").count(), 3, "{nodes}");
+
         let shards = wire.ask("CLUSTER SHARDS").await;
         assert!(shards.contains("\"endpoint\" \"node-2.example\""), "{shards}");
         let info = wire.ask("CLUSTER INFO").await;
@@ -69,6 +72,7 @@ async fn topology_is_told_alike_on_both_ports() {
             info.contains("cluster_state:fail") && info.contains("cluster_slots_ok:14336"),
             "{info}"
         );
+
         assert_eq!(wire.ask("CLUSTER MYID").await, format!("\"{:040x}\"", 1));
         assert!(
             wire.ask("CLUSTER COUNTKEYSINSLOT 1")
@@ -86,6 +90,7 @@ async fn nodes_of_the_cluster_port_share_the_keys_between_them() {
     let filler = open(&cluster, 1, Mode::Proxy).await;
     let pairs: String = (0..100).map(|i| format!(" key:{i} {i}")).collect();
     Wire::connect(filler.address).await.ask(&format!("MSET{pairs}")).await;
+
     let mut counted = 0;
     let mut scanned = 0;
     for port in &ports {
@@ -96,7 +101,8 @@ async fn nodes_of_the_cluster_port_share_the_keys_between_them() {
         scanned += page.matches("key:").count();
     }
     assert_eq!((counted, scanned), (100, 100));
-    // Whichever node is told, everything goes.
+
+    // `FLUSHALL` deletes all keys, regardless of which node receives it.
     converse(ports[1].address, "FLUSHALL => OK").await;
     converse(filler.address, "DBSIZE => :0").await;
 }

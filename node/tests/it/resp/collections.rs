@@ -1,4 +1,4 @@
-//! Hashes, sets, lists and queues, as a client sees them.
+//! Tests hashes, sets, lists and queues from a client's point of view.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
 use crate::test_cluster::{Answer, Layout, all_partitions, partition};
 
-/// A reply as `redis-cli` shows it.
+/// Formats a reply the way `redis-cli` displays it.
 fn typed(value: &Value, indent: usize) -> String {
     match value {
         Value::Simple(text) => text.to_string(),
@@ -45,18 +45,18 @@ async fn the_page_about_topics_shows_what_happens() {
     follow(include_str!("../../../../docs/build/topics.md")).await;
 }
 
-/// Numbers with fewer digits are no ids.
+/// The minimum number of digits for a number to be treated as an ID.
 const ID_DIGITS_MIN: usize = 7;
 
-/// The parts of a text that are numbers, and those that are none.
+/// Splits a text into alternating runs of digits and non-digits.
 fn parts(text: &str) -> impl Iterator<Item = &str> {
     let is_digit = |byte: &u8| byte.is_ascii_digit();
-    let runs = text.as_bytes().chunk_by(move |one, next| is_digit(one) == is_digit(next));
+    let runs = text.as_bytes().chunk_by(move |previous, next| is_digit(previous) == is_digit(next));
     runs.map(|run| std::str::from_utf8(run).expect("characters stay whole"))
 }
 
-/// Types what a page shows, and expects what it says. Ids are others here than on the page, which
-/// says so.
+/// Runs the examples on a documentation page and checks that the replies match the page. The actual
+/// IDs differ from those on the page, as the page itself notes, so they are translated.
 async fn follow(page: &str) {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
@@ -65,18 +65,20 @@ async fn follow(page: &str) {
     let here = |text: &str, ids: &BTreeMap<String, String>| -> String {
         parts(text).map(|part| ids.get(part).map_or(part, String::as_str)).collect()
     };
-    // What is in another language has tests elsewhere.
+
+    // Skip code blocks that specify a language, because they are tested elsewhere.
     let blocks = page.split("```").skip(1).step_by(2).filter(|block| block.starts_with('\n'));
     for block in blocks {
         for example in block.trim().split("> ").filter(|example| !example.is_empty()) {
             let (request, expected) = example.split_once('\n').expect("an answer follows");
             wire.send(format!("{}\r\n", here(request, &ids))).await;
             let answer = typed(&wire.reply().await.expect("a reply"), 0);
+
             let is_id = |part: &str| {
                 part.len() >= ID_DIGITS_MIN && part.bytes().all(|byte| byte.is_ascii_digit())
             };
-            let new = parts(expected).zip(parts(&answer)).filter(|(page, _)| is_id(page));
-            for (page, answer) in new {
+            let id_pairs = parts(expected).zip(parts(&answer)).filter(|(page, _)| is_id(page));
+            for (page, answer) in id_pairs {
                 ids.entry(page.to_owned()).or_insert_with(|| answer.to_owned());
             }
             assert_eq!(answer, here(expected.trim_end(), &ids), "{request}");
@@ -171,7 +173,8 @@ async fn a_queue_with_several_shards_is_like_any_other() {
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.PUSH jobs first").await;
     assert_eq!(wire.ask("Q.CONFIG jobs shards 4 max-deliveries 1").await, "OK");
-    // Words by which messages are known again say where they are.
+
+    // A message's deduplication ID determines its shard.
     for word in 0..12 {
         wire.ask(&format!("Q.PUSH jobs ID {word} VALUES {word}")).await;
         wire.ask(&format!("Q.PUSH jobs ID {word} VALUES again")).await;
@@ -195,6 +198,7 @@ async fn a_queue_with_several_shards_is_like_any_other() {
     }
     assert_eq!(wire.ask("Q.TAKE jobs").await, "[]");
     assert_eq!(wire.ask("Q.LEN jobs").await, lengths(0, 13, 0));
+
     let (done, failed) = receipts.split_at(7);
     assert_eq!(wire.ask(&format!("Q.ACK jobs {}", done.join(" "))).await, ":7");
     assert_eq!(wire.ask(&format!("Q.ACK jobs {}", done.join(" "))).await, ":0");
@@ -226,7 +230,8 @@ async fn a_shard_that_is_away_holds_up_nobody() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.CONFIG jobs shards 4").await;
-    // A take may begin at the one shard that answers, so a single round could miss the others.
+    // A take may happen to start at the only shard that answers, so a single round might never try
+    // the other shards.
     for word in 0..8 {
         wire.ask(&format!("Q.PUSH jobs ID {word} VALUES hello")).await;
         let mut holder = "jobs";
@@ -235,6 +240,7 @@ async fn a_shard_that_is_away_holds_up_nobody() {
                 holder = shard;
             }
         }
+
         let others = all_partitions().filter(|other| *other != partition(holder));
         cluster.network.fail_requests(others, Answer::TryLater("it has no leader".into()));
         let taken = wire.ask("Q.TAKE jobs WAIT 30000").await;
@@ -271,9 +277,9 @@ async fn a_queue_that_expires_gets_no_shards() {
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.PUSH jobs a").await;
     wire.ask("EXPIRE jobs 600").await;
-    let refused = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
+    let rejection = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
         Q.DELETE, or use PERSIST before you add shards";
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 8").await, refused);
+    assert_eq!(wire.ask("Q.CONFIG jobs shards 8").await, rejection);
     assert_eq!(wire.ask("DBSIZE").await, ":1", "none of the others is there");
     wire.ask("PERSIST jobs").await;
     assert_eq!(wire.ask("Q.CONFIG jobs shards 4").await, "OK");
@@ -285,11 +291,11 @@ async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("RPUSH ids 1").await, ":1");
     assert_eq!(wire.ask("RPUSH out old older").await, ":2");
-    // The first bit behind 16 MiB.
+    // This is the first bit beyond 16 MiB.
     assert_eq!(wire.ask("SETBIT bitmap1 134217728 1").await, ":0");
 
-    let refused = "-ERR string exceeds maximum allowed size (16777216 bytes)";
-    assert_eq!(wire.ask("SORT ids GET bitmap* STORE out").await, refused);
+    let rejection = "-ERR string exceeds maximum allowed size (16777216 bytes)";
+    assert_eq!(wire.ask("SORT ids GET bitmap* STORE out").await, rejection);
     assert_eq!(wire.ask("LLEN out").await, ":2");
 }
 
@@ -308,7 +314,8 @@ async fn a_small_sorted_set_is_scanned_in_one_page_and_in_its_order() {
     assert!(!wire.ask("ZSCAN ranks 0 COUNT 5").await.starts_with("[\"0\" "));
 }
 
-/// Clients of two nodes, neither of which hears what the other is told.
+/// Connects a client to each of two nodes. Neither port finds out about requests that are sent to
+/// the other.
 async fn two_ports() -> ([Wire; 2], [Port; 2]) {
     let (cluster, two) = follower(Layout::ONE_GROUP).await;
     let one = open(&cluster, 1, Mode::Proxy).await;
@@ -332,7 +339,7 @@ async fn settings_and_purges_reach_shards_that_a_port_has_not_heard_of() {
 async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
     let ([mut one, mut two], _ports) = two_ports().await;
     one.ask("Q.CONFIG jobs shards 8").await;
-    // The other port knows of eight shards now, and does not hear that they are gone.
+    // The second port learns that there are eight shards, and is not told when they are deleted.
     two.ask("Q.LEN jobs").await;
     one.ask("Q.DELETE jobs").await;
     for word in 0..8 {

@@ -1,4 +1,4 @@
-//! Numbered databases, where Redis is no model.
+//! Tests the aspects of numbered databases that have no equivalent in Redis.
 
 use flin_data::database::Database;
 

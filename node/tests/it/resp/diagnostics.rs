@@ -1,4 +1,5 @@
-//! SLOWLOG, LATENCY and FLIN.HOTKEYS. The ports of these tests log every request as slow.
+//! Tests `SLOWLOG`, `LATENCY` and `FLIN.HOTKEYS`. The ports in these tests log every request as
+//! slow.
 
 use super::ports::proxy;
 use super::wire::Wire;
@@ -41,7 +42,7 @@ async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
 async fn key_with_many_requests_is_hot() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    // Fewer than two samples have a probability below 1e-15.
+    // The probability that fewer than two of these reads are sampled is below 1e-15.
     let reads = "GET hot\r\n".repeat(10_000);
     wire.ask(&format!("CLIENT REPLY OFF\r\nGET cold\r\n{reads}CLIENT REPLY ON")).await;
     let keys = wire.ask("FLIN.HOTKEYS").await;

@@ -73,7 +73,8 @@ async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("SET b 7").await, "OK");
-    // The reads go again as a part that begins with `b`, whose reply arrives.
+    // The reads are retried as a batch that starts with `b`, so the reply to that batch is not
+    // lost.
     cluster.network.lose_replies([partition("a")]);
     let script = r#"
         INCR a => -UNKNOWNOUTCOME *
@@ -108,7 +109,8 @@ async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done
         assert!(error.contains("1 did not: busy"), "{request}: {error}");
     }
     assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
-    // Of one partition the whole is known.
+
+    // If only one partition is involved, the outcome of the whole command is known.
     assert_eq!(wire.ask("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
     cluster.network.heal();
     assert_eq!(wire.ask("EXISTS a b c").await, ":0");
@@ -175,9 +177,11 @@ async fn a_browser_is_not_talked_to() {
 #[tokio::test]
 async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
-    // Without a lease, the leader would commit an empty entry to prove that it leads.
+    // Wait for a lease. Without one, the leader would commit an empty entry to confirm its
+    // leadership.
     cluster.wait_for_lease(1, "a").await;
     let before = cluster.applied_indexes().await;
+
     let mut wire = Wire::connect(port.address).await;
     let key = "k".repeat(70_000);
     for request in ["GET k", "SET k v", "DEL a k", "MGET a k", "MSET a 1 k 2", "EXPIRE k 1"] {
@@ -187,6 +191,7 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
         let reply = shown(&wire.reply().await.unwrap());
         assert_eq!(reply, "-ERR key exceeds maximum allowed size (65536 bytes)", "{request}");
     }
+
     assert_eq!(cluster.applied_indexes().await, before);
 }
 
@@ -199,8 +204,10 @@ async fn one_client_too_many_is_told_so() {
     assert_eq!(shown(&second.reply().await.unwrap()), "-ERR max number of clients reached");
     assert_eq!(second.reply().await, None);
     assert_eq!(port.stats.connections_refused.get(), 1);
+
     drop(first);
-    // The place is free once the node has seen that the first is gone.
+    // The connection slot becomes free once the node notices that the first client has
+    // disconnected.
     loop {
         let mut third = Wire::connect(port.address).await;
         third.send("PING\r\n").await;
@@ -218,7 +225,7 @@ async fn a_client_that_takes_no_replies_is_disconnected() {
     assert_eq!(wire.ask(&format!("SET a {}", "x".repeat(10_000))).await, "OK");
     let mut stream: TcpStream = wire.stream;
     let flood = "GET a\r\n".repeat(1_000);
-    // Sends and never reads, until the other side has had enough.
+    // Keep sending without ever reading, until the server closes the connection.
     let gone = async {
         while tokio::io::AsyncWriteExt::write_all(&mut stream, flood.as_bytes()).await.is_ok() {}
     };
@@ -235,9 +242,11 @@ async fn shutdown_answers_what_was_begun() {
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\n").await;
     cluster.network.wait_for_held_request().await;
+
     port.shutdown.cancel();
     assert_eq!(idle.reply().await, None);
     assert!(!port.serving.is_finished());
+
     cluster.network.heal();
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
     assert_eq!(wire.reply().await, None);
@@ -246,8 +255,8 @@ async fn shutdown_answers_what_was_begun() {
     assert_eq!(port.stats.connections(), 0);
 }
 
-/// A client that looks whether the connection has ended before it sends the next request, as most
-/// libraries do, never sends one that a stopping node does not answer.
+/// Most client libraries check whether the connection has been closed before they send the next
+/// request. Such a client never sends a request that a stopping node leaves unanswered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
     let (_cluster, mut port) = proxy().await;
@@ -260,19 +269,21 @@ async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
         clients.spawn(async move {
             let mut sender = Some(sender);
             for request in 0_u64.. {
-                // Some send several requests at once.
+                // Some clients pipeline several requests.
                 let requests = client % 3 + 1;
                 wire.send(format!("SET {client} {request}\r\n").repeat(requests)).await;
                 for _ in 0..requests {
                     let reply = wire.reply().await.expect("every request is answered");
                     assert_eq!(shown(&reply), "OK");
                 }
+
                 match wire.stream.try_read(&mut [0]) {
                     Ok(0) => return request,
                     Ok(_) => panic!("more replies than requests"),
                     Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
                 }
-                // Only after the check above, which must not see the shutdown in the first round.
+                // Signal only after the check above, because that check must not see the shutdown
+                // in the first round.
                 if let Some(sender) = sender.take() {
                     sender.send(()).expect("the test waits for it");
                 }
@@ -280,9 +291,11 @@ async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
             0
         });
     }
+
     for first_reply in first_replies {
         first_reply.await.expect("every client gets a first reply");
     }
+
     port.shutdown.cancel();
     for requests in clients.join_all().await {
         assert!(requests > 0);

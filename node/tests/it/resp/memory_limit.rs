@@ -1,4 +1,4 @@
-//! What a port keeps for clients that are slow, or ask for too much at once.
+//! Tests how a port limits the memory of clients that are slow or send too much at a time.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use super::wire::{Wire, shown};
 
 const MEMORY_BYTES: u64 = 4 << 20;
 
-/// The beginning of a request that sets `a` to a value of a MiB; the value has to follow.
+/// The start of a request that sets `a` to a 1 MiB value. The caller must append the value.
 const BEGINNING: &str = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1048576\r\n";
 
 async fn wait_for_reserved(memory: &ClientMemory, bytes: u64) {
@@ -27,12 +27,13 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("nobody else has any");
+
     let request = format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20));
     let mut wire = Wire::connect(port.address).await;
     wire.send(format!("SET b 1\r\n{request}GET b\r\n")).await;
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
-    let refused = shown(&wire.reply().await.unwrap());
-    assert!(refused.starts_with("-TRYAGAIN ") && refused.ends_with("try later"), "{refused}");
+    let rejection = shown(&wire.reply().await.unwrap());
+    assert!(rejection.starts_with("-TRYAGAIN ") && rejection.ends_with("try later"), "{rejection}");
     assert_eq!(shown(&wire.reply().await.unwrap()), "\"1\"", "what follows is served");
     assert_eq!(wire.ask("EXISTS a").await, ":0");
 
@@ -53,8 +54,8 @@ async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
     assert_eq!(wire.ask("MULTI").await, "OK");
     assert_eq!(wire.ask("SET b 1").await, "QUEUED");
     wire.send(format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20))).await;
-    let refused = shown(&wire.reply().await.unwrap());
-    assert!(refused.starts_with("-TRYAGAIN "), "{refused}");
+    let rejection = shown(&wire.reply().await.unwrap());
+    assert!(rejection.starts_with("-TRYAGAIN "), "{rejection}");
 
     drop(others);
     let aborted = wire.ask("EXEC").await;

@@ -1,4 +1,4 @@
-//! The RESP ports over a cluster in memory.
+//! Tests the RESP ports, backed by an in-memory cluster.
 
 mod client_commands;
 mod clients;

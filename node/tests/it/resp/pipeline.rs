@@ -8,7 +8,7 @@ use super::ports::{follower, open, proxy, proxy_with};
 use super::wire::{Wire, shown};
 use crate::test_cluster::{Layout, TestCluster, key_in, partition, wait_until};
 
-/// Keys of different partitions.
+/// Two keys in different partitions.
 const A: &str = "a";
 const B: &str = "b";
 
@@ -24,7 +24,7 @@ async fn replies_keep_the_order_of_requests_when_groups_do_not() {
     cluster.network.hold_requests([partition(A)]);
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nSET b 2\r\nGET b\r\nPING\r\nGET a\r\n").await;
-    // The write of b takes effect while that of a is held back.
+    // The write to `b` takes effect while the write to `a` is held back.
     cluster.network.wait_for_held_request().await;
     let mut other = Wire::connect(port.address).await;
     wait_until(async || other.ask("GET b").await == "\"2\"").await;
@@ -53,7 +53,7 @@ async fn leader_with_a_lease_reads_at_once_unless_a_write_comes_first() {
     assert_eq!(wire.ask("SET b 2").await, "OK");
     cluster.wait_for_lease(1, A).await;
 
-    // The leader hears no follower now, so it can answer only from what it has at hand.
+    // Cut the leader off from its followers, so that it can only answer from its local state.
     cluster.network.hold_messages_to(1);
     assert_eq!(wire.ask("GET a").await, "\"1\"");
     wire.send("GET a\r\nINCR a\r\nGET a\r\nGET b\r\nSTRLEN b\r\n").await;
@@ -71,7 +71,8 @@ async fn worker_that_gets_a_name_finds_what_the_pipeline_has_stored_before() {
     for (producing, working) in [(&first, &second), (&second, &first)] {
         let mut producer = Wire::connect(producing.address).await;
         let mut worker = Wire::connect(working.address).await;
-        // Writes and reads of `a` take turns, so a push that did not wait for them would be early.
+        // Writes and reads of `a` alternate, so a push that did not wait for them would arrive too
+        // early.
         let script = r#"
             SET a 1 => OK
             GET a => "1"
@@ -135,7 +136,7 @@ async fn del_does_not_join_an_mset_over_several_groups_that_a_full_disk_refuses(
     let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
-    // Only the last key is in the group of node 2.
+    // Only the last key is in the Raft group that node 2 leads.
     let [first, second, near, far] = [0, 1, 2, 4].map(key_in);
     assert_eq!(wire.ask(&format!("MSET {first} 0 {second} 0")).await, "OK");
     cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
@@ -173,18 +174,20 @@ async fn a_long_pipeline_is_answered_whole() {
         tokio::io::AsyncWriteExt::write_all(&mut writing, requests.as_bytes()).await.unwrap();
         writing
     });
+
     let mut reading = Wire::new(reading);
     for i in 0..5_000 {
         assert_eq!(shown(&reading.reply().await.unwrap()), "OK");
         assert_eq!(shown(&reading.reply().await.unwrap()), format!("\"{i}\""));
     }
+
     let writing = sending.await.unwrap();
     wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("DBSIZE").await, ":5000");
     drop(writing);
 }
 
-/// How many log entries 60 writes of 1 KB take if they arrive at once.
+/// Returns the number of log entries that 60 writes of 1 KB need when they arrive together.
 async fn entries_of_a_burst(memory: Arc<ClientMemory>) -> u64 {
     let (cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let entries = &cluster.node(1).metrics.entries_committed;
@@ -192,10 +195,12 @@ async fn entries_of_a_burst(memory: Arc<ClientMemory>) -> u64 {
     let mut wire = Wire::connect(port.address).await;
     wire.ask("PING").await;
     let idle_bytes = memory.reserved_bytes();
+
     wire.send(format!("SET a {}\r\n", "v".repeat(1_000)).repeat(60)).await;
     for _ in 0..60 {
         assert_eq!(wire.reply().await, Some(flin_resp::Value::OK));
     }
+
     wire.ask("PING").await;
     assert_eq!(memory.reserved_bytes(), idle_bytes);
     entries.get() - before

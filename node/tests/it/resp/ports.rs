@@ -17,7 +17,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::test_cluster::{Layout, TestCluster};
 
-/// A RESP port that ends with the test, and keeps its cluster running until then.
+/// A RESP port that shuts down when it is dropped, and keeps its cluster running until then.
 pub struct Port {
     pub address: SocketAddr,
     pub stats: Arc<Stats>,
@@ -35,7 +35,7 @@ pub async fn open(cluster: &Arc<TestCluster>, node: u64, mode: Mode) -> Port {
     open_with(cluster, node, mode, |_| {}).await
 }
 
-/// The same with other options.
+/// Opens a port on `node`, letting `configure` adjust its options.
 pub async fn open_with(
     cluster: &Arc<TestCluster>,
     node: u64,
@@ -70,33 +70,35 @@ pub async fn open_with(
     Port { address, stats, shutdown, serving, _stop, _cluster: cluster.clone() }
 }
 
-/// Port 6380 of a cluster of one node.
+/// Starts a single-node cluster and opens its equivalent of port 6380.
 pub async fn proxy() -> (Arc<TestCluster>, Port) {
     proxy_with(|_| {}).await
 }
 
-/// The same with other options.
+/// Starts a cluster and a port like `proxy`, letting `configure` adjust the port's options.
 pub async fn proxy_with(configure: impl FnOnce(&mut RespOptions)) -> (Arc<TestCluster>, Port) {
     let cluster = TestCluster::start(Layout::ONE_NODE).await;
     let port = open_with(&cluster, 1, Mode::Proxy, configure).await;
     (cluster, port)
 }
 
-/// The same, which disconnects stalled clients, and the memory that it reserves for them.
+/// Opens a port like `proxy`, but with a short timeout for stalled clients. Also returns the port's
+/// client memory.
 pub async fn proxy_with_stall_timeout() -> (Port, Arc<ClientMemory>) {
     let (cluster, port) = proxy_with(|options| options.stall = Duration::from_millis(50)).await;
     (port, cluster.node(1).memory.clone())
 }
 
-/// Port 6380 of node 2, whose requests cross the network to the leaders on node 1.
+/// Starts a cluster and opens the equivalent of port 6380 on node 2, whose requests cross the
+/// network to the leaders on node 1.
 pub async fn follower(layout: Layout) -> (Arc<TestCluster>, Port) {
     let cluster = TestCluster::start(layout).await;
     let port = open(&cluster, 2, Mode::Proxy).await;
     (cluster, port)
 }
 
-/// Port 6384 of three nodes, advertised where they really listen. Node `p % 3 + 1` leads partition
-/// `p`.
+/// Starts three nodes and opens the equivalent of port 6384 on each, advertised at its actual
+/// address. Node `p % 3 + 1` leads partition `p`.
 pub async fn cluster_ports() -> (Arc<TestCluster>, Vec<Port>) {
     let layout = Layout { leaders: [1, 2, 3, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
     let cluster = TestCluster::start(layout).await;

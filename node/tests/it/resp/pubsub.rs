@@ -1,4 +1,4 @@
-//! Publish and subscribe on one node.
+//! Tests publish/subscribe on a single node.
 
 use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, shown};

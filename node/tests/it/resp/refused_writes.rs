@@ -1,4 +1,5 @@
-//! A command that writes several partitions of a group has no effect if one of them refuses it.
+//! Tests that a command that writes to several partitions of a Raft group has no effect if one of
+//! the partitions rejects it.
 
 use super::ports::proxy;
 use super::wire::converse;
@@ -7,8 +8,8 @@ use crate::test_cluster::key_in;
 const REFUSED: &str = "-ERR a queue with several shards cannot expire or be replaced: remove it \
                        with Q.DELETE, or use PERSIST before you add shards";
 
-/// Holds the `conversation` about each command that the second of its three partitions refuses, and
-/// checks that the keys in the other two are as before.
+/// Runs `conversation` for several commands that each span three partitions and are rejected by the
+/// second. Checks that the keys in the other two partitions are unchanged.
 async fn assert_has_no_effect(conversation: impl Fn(&str) -> String) {
     let (_cluster, port) = proxy().await;
     // The partitions are visited in ascending order.

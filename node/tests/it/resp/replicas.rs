@@ -1,4 +1,4 @@
-//! READONLY: reads from replicas that do not lead.
+//! Tests `READONLY`, which allows reads from followers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use super::ports::{Port, cluster_ports, open};
 use super::wire::{Wire, converse, shown};
 use crate::test_cluster::{Layout, TestCluster, partition, wait_until};
 
-/// How long an answer may take on a machine that is busy with other tests.
+/// The response timeout. It allows for a host that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Ports of node 1, which leads the key `a`, and of node 2, whose replica knows that `a` is 1; and
-/// a connection to node 2.
+/// Starts a cluster in which node 1 leads the key `a` and node 2's replica knows that `a` is 1.
+/// Returns the cluster, a port on each of those nodes, and a connection to node 2.
 async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let ports = [open(&cluster, 1, Mode::Proxy).await, open(&cluster, 2, mode).await];
@@ -29,8 +29,8 @@ async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
     (cluster, ports, wire)
 }
 
-/// Waits until node 2 answers without asking its leader. The first read that it answers has only
-/// waited for the check of its freshness; a second one shows that this check has ended.
+/// Waits until node 2 answers reads without contacting its leader. The first successful read may
+/// only have waited for the freshness check, so a second read confirms that the check has finished.
 async fn wait_until_fresh(cluster: &TestCluster) {
     let route = Route { forward: false, stale_reads: true };
     let keyspace = Keyspace { route, ..Keyspace::new(&cluster.node(2).services) };
@@ -50,9 +50,11 @@ async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() 
     assert_eq!(wire.ask("EXISTS a").await, ":1");
     assert_eq!(wire.ask("SET a 2").await, moved, "only leaders write");
     assert_eq!(wire.ask("GET a").await, "\"1\"");
+
     cluster.network.hold_messages_to(2);
     cluster.clock.suspend_for(2 * STALENESS_MAX);
     assert_eq!(wire.ask("GET a").await, moved, "the replica may be too old");
+
     cluster.network.heal();
     wait_until_fresh(&cluster).await;
     for end in ["READWRITE", "RESET"] {
@@ -66,12 +68,13 @@ async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() 
 #[tokio::test]
 async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
     let (cluster, [leader, follower], mut wire) = follower_of_a(Mode::Proxy).await;
-    // The replica keeps the 1, so each reply tells who has answered.
+    // Keep the replica at the value 1, so that each reply shows which node answered.
     cluster.network.hold_messages_to(2);
     converse(leader.address, "SET a 2 => OK").await;
     assert_eq!(wire.ask("GET a").await, "\"2\"", "nobody has asked for the replica");
     wire.ask("READONLY").await;
     assert_eq!(wire.ask("GET a").await, "\"1\"");
+
     wire.send("INCR a\r\nGET a\r\n").await;
     for expected in [":3", "\"3\""] {
         assert_eq!(shown(&wire.reply().await.unwrap()), expected);
@@ -95,8 +98,10 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     let plain = format!("[[:0 :8191 {one}] [:8192 :16383 {two}]]");
     assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
     assert!(!wire.ask("CLUSTER SHARDS").await.contains("replica\""));
+
     wire.ask("READONLY").await;
-    // Whoever takes a node for what it is called first knows both leaders.
+    // Each leader is first listed alone, so that a client that assigns a node's role on first
+    // mention recognizes both leaders.
     let shown = format!(
         "[[:0 :0 {one}] [:8192 :8192 {two}] [:1 :8191 {one} {two} {three}] [:8193 :16383 {two} \
          {one} {three}]]"
@@ -105,6 +110,7 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     let shards = wire.ask("CLUSTER SHARDS").await;
     assert_eq!(shards.matches("\"master\"").count(), 4, "{shards}");
     assert_eq!(shards.matches("\"replica\"").count(), 4, "{shards}");
+
     wire.ask("READWRITE").await;
     assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
     let port = open(&cluster, 1, Mode::Redirect).await;
@@ -122,24 +128,28 @@ async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
     for i in 0..100 {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();
     }
-    // Only this key has been read so far, so a GET that another node than its leader has answered
-    // was one from a replica.
+
+    // Only this key is read at this point, so any `GET` that a node other than its leader answered
+    // must have been served by a replica.
     let leader = usize::from(partition("key:0").0 % 3);
-    let has_answered =
-        |port: &Port| port.stats.commands().any(|it| it.name == "get" && it.calls > it.errors);
+    let has_answered = |port: &Port| {
+        port.stats.commands().any(|counts| counts.name == "get" && counts.calls > counts.errors)
+    };
     wait_until(async || {
         let _: Option<i64> = connection.get("key:0").await.unwrap();
         (0..3).any(|node| node != leader && has_answered(&ports[node]))
     })
     .await;
+
     for i in 0..100_i64 {
-        // A replica may lack the latest writes.
+        // Retry, because a replica may not have the latest writes yet.
         wait_until(async || {
             let value: Option<i64> = connection.get(format!("key:{i}")).await.unwrap();
             value == Some(i)
         })
         .await;
     }
+
     let size: i64 = redis::cmd("DBSIZE").query_async(&mut connection).await.unwrap();
     assert_eq!(size, 100);
 }

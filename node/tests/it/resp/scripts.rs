@@ -1,4 +1,4 @@
-//! Scripts and functions, where a cluster differs from one Redis.
+//! Tests the aspects of scripts and functions in which a cluster differs from a single Redis.
 
 use flin_commands::Mode;
 use flin_resp::Value;
@@ -11,7 +11,8 @@ use crate::test_cluster::{Layout, TestCluster, all_partitions, partition};
 
 const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 
-/// Connections to the leader and to a follower.
+/// Starts a cluster and returns its ports, a connection to the leader and a connection to a
+/// follower.
 async fn two_nodes() -> ([Port; 2], Wire, Wire) {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
@@ -68,7 +69,7 @@ async fn a_call_with_one_key_writes_to_one_partition() {
         assert_eq!(wire.ask(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
         let after = cluster.applied_indexes().await;
         let written =
-            all_partitions().filter(|it| before[usize::from(it.0)] != after[usize::from(it.0)]);
+            all_partitions().filter(|id| before[usize::from(id.0)] != after[usize::from(id.0)]);
         assert_eq!(written.collect::<Vec<_>>(), [partition(key)]);
     }
 }
@@ -83,18 +84,20 @@ async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_tur
         GET job:1 => "11"
     "#;
     Wire::connect(port.address).await.check_pipeline(script).await;
-    // A leader replies early once a part has taken long. The follower has fetched no keys.
+    // A leader replies early once a batch has taken too long, so there may be several requests. A
+    // low count shows that the follower did not fetch any keys.
     let forwarded = cluster.network.forwarded_requests();
     assert!(forwarded < 10, "{forwarded}");
 }
 
-/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists. Its empty loop
-/// makes it leave its batch on any machine.
+/// A script that removes 4,000 old jobs the way BullMQ does. Each job has six keys, only one of
+/// which exists. The empty loop makes the script slow enough to leave its batch on any host.
 const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 do \
     local k = KEYS[1] .. n \
     sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end";
 
-/// Adds the jobs, and returns how often the leader has begun the script that removes them.
+/// Adds the jobs, removes them, and returns the number of times that the leader started the removal
+/// script.
 async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
     let mut wire = Wire::connect(port.address).await;
     let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
@@ -140,8 +143,8 @@ async fn script_that_fails_as_a_bulk_script_backs_off_and_writes_nothing() {
         runs.push(cluster.node(1).transaction_runs() - before);
     }
 
-    // It runs in the executor, in a batch, alone, as a bulk script, and once more for its error.
-    // After two failures in a row, one call leaves out both attempts in the executor.
+    // Each call runs in the executor, in a batch, alone, as a bulk script, and once more to produce
+    // its error. After two consecutive failures, one call skips both attempts in the executor.
     assert_eq!(runs, [5, 5, 3, 5]);
     assert_eq!(wire.ask("EXISTS job:1").await, ":1");
 }

@@ -1,4 +1,4 @@
-//! What administration tools ask: INFO, CONFIG, LATENCY and their kin.
+//! Tests the commands that administration tools use, such as `INFO`, `CONFIG` and `LATENCY`.
 
 use super::ports::proxy;
 use super::wire::{Wire, converse};
@@ -69,7 +69,7 @@ async fn setting_is_accepted_only_with_the_value_that_it_has() {
 async fn harmless_commands_are_answered() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    // Every request is slow here.
+    // This port counts every request as slow.
     for (request, beginning) in [
         ("LATENCY LATEST", "[]"),
         ("LATENCY LATEST", r#"[["command" :1700000000 :"#),

@@ -6,7 +6,7 @@ use crate::test_cluster::{Layout, TestCluster};
 
 #[tokio::test]
 async fn nothing_is_done_before_authentication() {
-    // Whatever a follower does with keys shows on the network.
+    // Use a follower, so that any key access is visible as a forwarded request.
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port =
         open_with(&cluster, 2, Mode::Proxy, |options| options.auth = password("secret")).await;
@@ -31,6 +31,7 @@ async fn nothing_is_done_before_authentication() {
     .await;
     assert_eq!(cluster.network.forwarded_requests(), 0);
     assert_eq!(port.stats.wrong_passwords.get(), 2);
+
     let mut wire = Wire::connect(port.address).await;
     assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
     assert!(wire.ask("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
@@ -49,7 +50,8 @@ async fn an_unauthenticated_client_may_not_send_much() {
         "-ERR Protocol error: request too big: it exceeds max_bulk_bytes (16384)"
     );
     assert_eq!(wire.reply().await, None);
-    // What follows a right password in the same packet counts as authenticated.
+
+    // Requests that follow a correct password in the same packet count as authenticated.
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(100_000);
     wire.send(format!("AUTH secret\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\n{value}\r\n")).await;
@@ -96,12 +98,14 @@ async fn connections_know_themselves_and_each_other() {
     assert_eq!(one.ask("CLIENT SETNAME worker-1").await, "OK");
     assert!(one.ask("CLIENT SETNAME \"a b\"").await.starts_with("-ERR Client names cannot"));
     assert_eq!(one.ask("CLIENT SETINFO LIB-NAME redis-py").await, "OK");
+
     let list = two.ask("CLIENT LIST").await;
     assert!(list.contains("id=1 ") && list.contains("id=2 "), "{list}");
     assert!(list.contains("name=worker-1 ") && list.contains("lib-name=redis-py"), "{list}");
     assert!(!two.ask("CLIENT LIST ID 1").await.contains("id=2 "));
     assert_eq!(two.ask("CLIENT KILL ID 1").await, ":1");
     assert_eq!(one.reply().await, None);
+
     assert_eq!(two.ask("CLIENT NO-EVICT on").await, "OK");
     assert!(
         two.ask("CLIENT FROB")
@@ -144,6 +148,7 @@ async fn the_node_describes_itself() {
         "#,
     )
     .await;
+
     let mut wire = Wire::connect(port.address).await;
     let info = wire.ask("INFO").await;
     for part in
@@ -156,6 +161,7 @@ async fn the_node_describes_itself() {
     assert!(
         wire.ask("CONFIG SET a b").await.starts_with("-ERR CONFIG SET is not supported: change")
     );
+
     let count = format!(":{}", flin_commands::Command::all().len());
     assert_eq!(wire.ask("COMMAND COUNT").await, count);
     assert!(wire.ask("COMMAND DOCS get").await.contains("Returns a value."));

@@ -1,5 +1,5 @@
-//! Topics and queues with shards in transactions, scripts and pipelines, wherever their Raft groups
-//! are.
+//! Tests topics and sharded queues in transactions, scripts and pipelines, with different
+//! placements of their Raft groups.
 
 use flin_commands::Mode;
 
@@ -9,27 +9,28 @@ use crate::test_cluster::{Layout, partition};
 
 const NO_MESSAGES: &str = r#"["ready" :0 "leased" :0 "delayed" :0 "dead" :0]"#;
 
-/// Ports at the leader, at a follower, and among several groups and leaders.
+/// Returns ports for three setups: on the leader, on a follower, and in a cluster with several Raft
+/// groups and leaders.
 async fn ports() -> [Port; 3] {
     let spread = Layout { leaders: [1, 2, 3, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
     [proxy().await.1, follower(Layout::ONE_GROUP).await.1, follower(spread).await.1]
 }
 
-/// A client of `port`, with the queue `jobs` and the topic `orders` of four shards each.
+/// Connects to `port` and creates the queue `jobs` and the topic `orders`, each with four shards.
 async fn client(port: &Port) -> Wire {
     let mut wire = Wire::connect(port.address).await;
     wire.check_pipeline("Q.CONFIG jobs shards 4 => OK \n T.CREATE orders 4 => :1").await;
     wire
 }
 
-/// The receipt and the payload of the next message.
+/// Takes the next message and returns its receipt and payload.
 async fn take(wire: &mut Wire) -> Option<(String, String)> {
     let taken = wire.ask("Q.TAKE jobs").await;
     let mut strings = taken.split('"').skip(1).step_by(2).map(str::to_owned);
     strings.next().zip(strings.next())
 }
 
-/// The values of the field `n` in each shard of `orders`.
+/// Returns the values of the field `n` in each shard of `orders`.
 async fn published(wire: &mut Wire) -> Vec<Vec<u32>> {
     let mut shards = Vec::new();
     for shard in 0..4 {
@@ -123,9 +124,10 @@ async fn pipeline_keeps_the_order_of_each_key_and_group() {
 
         let shards = published(&mut wire).await;
         assert!(
-            shards.concat().len() == 100 && shards.iter().all(|it| it.is_sorted()),
+            shards.concat().len() == 100 && shards.iter().all(|numbers| numbers.is_sorted()),
             "{shards:?}"
         );
+
         let mut next = [0, 1, 2, 3, 4];
         while let Some((receipt, payload)) = take(&mut wire).await {
             let number: usize = payload.parse().unwrap();

@@ -1,4 +1,4 @@
-//! Streams and their groups of consumers, as Redis clients meet them.
+//! Tests streams and their consumer groups from a Redis client's point of view.
 
 use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, shown};

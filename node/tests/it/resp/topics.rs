@@ -1,4 +1,4 @@
-//! Topics, as a client sees them.
+//! Tests topics from a client's point of view.
 
 use flin_batch::{Batch, Entry, Field};
 
@@ -28,7 +28,7 @@ async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
 async fn entries_without_a_key_take_turns_within_each_topic() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    // The turns are those of the process, so no other test uses these names.
+    // The round-robin state is shared by the whole process, so no other test may use these names.
     let topics = ["clicks-in-turn", "views-in-turn"];
     for topic in topics {
         assert_eq!(wire.ask(&format!("T.CREATE {topic} 4")).await, ":1");
@@ -60,7 +60,7 @@ async fn who_knows_the_shards_may_name_one() {
     assert_eq!(wire.ask("T.PUBLISH odd[1] ada total 70").await, place, "a topic of such a name");
 }
 
-/// Entries `n 0`, `n 1` and so on, as a word of a request.
+/// Returns a batch of the entries `n 0`, `n 1` and so on, quoted as a request argument.
 fn batch(count: usize) -> String {
     let entry = |number: usize| {
         let field = Field { name: "n".into(), value: number.to_string().into() };
@@ -93,14 +93,14 @@ async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
         format!(r#"[["1700000000000-1" ["n" "1"]] ["1700000000000-2" ["n" "2"]] {last}]"#);
     assert_eq!(wire.ask("XRANGE orders[1] (1700000000000-0 +").await, entries);
 
-    let whose =
+    let ambiguous =
         "-ERR a batch goes to one shard, and this topic has several: name the one, as in orders[0]";
-    assert_eq!(wire.ask(&format!("T.BATCH orders {three}")).await, whose);
+    assert_eq!(wire.ask(&format!("T.BATCH orders {three}")).await, ambiguous);
     let gone = "-ERR no such topic, create it first";
     assert_eq!(wire.ask(&format!("T.BATCH orders[2] {three}")).await, gone);
     assert_eq!(wire.ask(&format!("T.BATCH events {three}")).await, ends, "a stream is one");
-    let damaged = wire.ask("T.BATCH events hello").await;
-    assert!(damaged.starts_with("-ERR the batch is not a whole frame of LZ4 "), "{damaged}");
+    let corrupted = wire.ask("T.BATCH events hello").await;
+    assert!(corrupted.starts_with("-ERR the batch is not a whole frame of LZ4 "), "{corrupted}");
     assert_eq!(wire.ask("XLEN events").await, ":3");
 }
 
@@ -111,6 +111,7 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
     wire.ask("T.CREATE orders 2").await;
     wire.ask("XADD orders[0] 5-0 n 1").await;
     wire.ask("XADD orders[0] 6-0 n 2").await;
+
     let generation = |shares: &str, at: usize| {
         let rest = shares.split("\"generation\" :").nth(at + 1).expect("a generation");
         rest.split(' ').next().expect("a number").to_owned()
@@ -121,11 +122,13 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
              \"position\" \"{position}\" \"wanted\" :{wanted}]"
         )
     };
+
     let ada = wire.ask("T.JOIN orders billing ada SESSION 5000").await;
     let first = generation(&ada, 0);
     let second = generation(&ada, 1);
     let both = format!("[{} {}]", share(0, &first, "0-0", 0), share(1, &second, "0-0", 0));
     assert_eq!(ada, both);
+
     assert_eq!(wire.ask("T.JOIN orders billing bob").await, "[]", "it has to wait");
     let ada = wire.ask("T.JOIN orders billing ada SESSION 5000").await;
     assert!(ada.contains(&share(1, &second, "0-0", 1)), "{ada}");
@@ -133,14 +136,15 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
     assert_eq!(wire.ask(&format!("T.RELEASE orders billing 1 {second} 0-0")).await, "[:1]");
     assert_eq!(wire.ask(&format!("T.COMMIT orders billing 1 {second} 9-0")).await, "[:0]");
     assert!(wire.ask("T.JOIN orders billing bob").await.contains("\"orders[1]\""));
+
     let group = wire.ask("T.GROUP orders billing").await;
     let shard = r#"["shard" :0 "owner" "ada" "position" "5-0" "lag" :1]"#;
     assert!(group.contains(shard) && group.contains("\"owner\" \"bob\""), "{group}");
-    let refused =
+    let rejection =
         "-ERR the group has members, which would go on where they are: let them leave first";
-    assert_eq!(wire.ask("T.SEEK orders billing $").await, refused);
+    assert_eq!(wire.ask("T.SEEK orders billing $").await, rejection);
 
-    // Silence ends a membership.
+    // A member that stays silent for its whole session loses its membership.
     cluster.clock.pass_ms(5_000);
     let bob = wire.ask("T.JOIN orders billing bob").await;
     assert!(generation(&bob, 0).parse::<u64>().ok() > first.parse().ok(), "{bob}");
@@ -206,8 +210,8 @@ async fn topics_say_what_is_wrong() {
 async fn publishing_to_an_unknown_name_creates_a_stream_unless_it_names_a_shard() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let refused = wire.ask("T.PUBLISH odrers[0] key a b").await;
-    assert!(refused.starts_with('-'), "{refused}");
+    let rejection = wire.ask("T.PUBLISH odrers[0] key a b").await;
+    assert!(rejection.starts_with('-'), "{rejection}");
     assert_eq!(wire.ask("EXISTS odrers[0]").await, ":0");
     wire.ask("T.PUBLISH odrers key a b").await;
     assert_eq!(wire.ask("TYPE odrers").await, "stream");

@@ -1,4 +1,4 @@
-//! MULTI, EXEC, DISCARD and WATCH.
+//! Tests `MULTI`, `EXEC`, `DISCARD` and `WATCH`.
 
 use flin_commands::Mode;
 use flin_groups::clock::Clock;
@@ -114,6 +114,7 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
         let reply = one.ask("EXEC").await;
         assert_eq!(reply != "[nil]", done, "{change}: {reply}");
     }
+
     assert_eq!(one.ask("WATCH {t}a").await, "OK");
     other.ask("SET {t}a 7").await;
     assert_eq!(one.ask("UNWATCH").await, "OK");
@@ -172,7 +173,8 @@ async fn transaction_with_commands_of_the_connection_runs_on_the_leader() {
             "#
         );
         wire.check_pipeline(&script).await;
-        // A transaction on the follower would fetch its keys, and then commit.
+        // If the transaction ran on the follower, it would need separate requests to fetch its keys
+        // and to commit.
         assert_eq!(cluster.network.forwarded_requests() - before, 1);
     }
 }
@@ -188,8 +190,11 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
         assert_eq!(shown(&wire.reply().await.expect("a reply")), "QUEUED");
     }
 
-    let refused = wire.ask("EXEC").await;
-    assert!(refused.starts_with("-ERR ") && refused.contains("more than 64 MiB"), "{refused}");
+    let rejection = wire.ask("EXEC").await;
+    assert!(
+        rejection.starts_with("-ERR ") && rejection.contains("more than 64 MiB"),
+        "{rejection}"
+    );
     assert_eq!(wire.ask("DBSIZE").await, ":0");
 
     assert_eq!(wire.ask("MULTI").await, "OK");
@@ -217,7 +222,7 @@ async fn large_pop_that_is_late_returns_to_the_executor() {
         wire.send(encode(&push.split(' ').collect::<Vec<_>>())).await;
         assert_eq!(shown(&wire.reply().await.unwrap()), ":20000");
 
-        // The commit of the first request holds up the pop.
+        // Stall the commit of the first request, which delays the pop.
         [2, 3].into_iter().for_each(|node| cluster.network.hold_messages_to(node));
         let lines = ["SET a 1"].into_iter().chain(requests.iter().map(|(request, _)| *request));
         let pipeline = lines.flat_map(|line| encode(&line.split(' ').collect::<Vec<_>>()));

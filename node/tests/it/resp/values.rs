@@ -1,4 +1,4 @@
-//! What cannot be compared with Redis about strings, hashes and streams.
+//! Tests the behavior of strings, hashes and streams that cannot be compared against Redis.
 
 use super::ports::proxy;
 use super::wire::converse;

@@ -1,8 +1,8 @@
-//! The one raw RESP client of these tests; the other client is the `redis` crate.
+//! The only raw RESP client in these tests. All other tests use the `redis` crate.
 //!
-//! It is for what that crate cannot do: send inline, partial or malformed requests, leave replies
-//! unread, and see replies as they were sent. The crate merges the kinds of null, takes errors
-//! apart, and sets pushes aside.
+//! This client covers what that crate cannot do: sending inline, partial or malformed requests,
+//! leaving replies unread, and inspecting replies exactly as they were sent. The crate merges the
+//! different kinds of null, parses errors, and diverts push messages.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ impl<S: AsyncRead + Unpin> Wire<S> {
         Wire { stream, input: BytesMut::new() }
     }
 
-    /// The next reply; `None` when the other side closed.
+    /// Reads the next reply. Returns `None` if the server has closed the connection.
     pub async fn reply(&mut self) -> Option<Value> {
         match self.try_reply().await {
             Err(error) if error.kind() == ErrorKind::TimedOut => panic!("no reply in time"),
@@ -40,7 +40,7 @@ impl<S: AsyncRead + Unpin> Wire<S> {
         }
     }
 
-    /// The next reply, or why none came.
+    /// Reads the next reply, or returns the error that prevented it.
     pub async fn try_reply(&mut self) -> io::Result<Value> {
         loop {
             let decoder = ReplyDecoder::default();
@@ -59,14 +59,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.stream.write_all(bytes.as_ref()).await.unwrap();
     }
 
-    /// Sends an inline request and returns its reply, written as `redis-cli` would.
+    /// Sends an inline request and returns its reply, formatted on one line.
     pub async fn ask(&mut self, request: &str) -> String {
         self.send(format!("{request}\r\n")).await;
         shown(&self.reply().await.expect("a reply"))
     }
 
-    /// Sends the requests of `script` at once, and checks their replies. Its lines are those of
-    /// [`converse`], and a reply that ends in `*` is only the beginning.
+    /// Sends the requests in `script` as one pipeline and checks their replies. The lines have the
+    /// same format as in [`converse`], except that an expected reply that ends in `*` matches as a
+    /// prefix.
     pub async fn check_pipeline(&mut self, script: &str) {
         let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
         let lines = lines.map(|line| line.split_once(" => ").expect("a line has an arrow"));
@@ -82,10 +83,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Sends bytes, says that nothing follows, and returns all that comes back.
+    /// Sends `bytes`, closes the write side of the connection, and returns everything that the
+    /// server sends back.
     pub async fn answer_to(mut self, bytes: &[u8]) -> Vec<u8> {
         self.send(bytes).await;
-        // A server that has found the request malformed may have closed the connection already.
+        // A server that found the request malformed may already have closed the connection.
         let _ = self.stream.shutdown().await;
         let mut answer = Vec::new();
         let read = timeout(TIMEOUT, self.stream.read_to_end(&mut answer)).await;
@@ -94,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 }
 
-/// A request as an array of bulk strings.
+/// Encodes a request as an array of bulk strings.
 pub fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut command = redis::Cmd::new();
     for word in words {
@@ -103,7 +105,7 @@ pub fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     command.get_packed_command()
 }
 
-/// A reply on one line.
+/// Formats a reply on one line.
 pub fn shown(value: &Value) -> String {
     let list = |items: &[Value]| items.iter().map(shown).collect::<Vec<_>>().join(" ");
     match value {
@@ -129,7 +131,8 @@ pub fn shown(value: &Value) -> String {
     }
 }
 
-/// Holds a conversation: every line is a request, ` => ` and the reply.
+/// Runs a script on a new connection. Each line consists of a request, ` => ` and the expected
+/// reply.
 pub async fn converse(address: SocketAddr, script: &str) {
     let mut wire = Wire::connect(address).await;
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use flin_groups::clock::{Clock, Sleep};
 use flin_storage::ids::Timestamp;
 
-/// Three clocks that do not depend on each other. Only the monotonic one, of ticks and timeouts,
-/// runs by itself.
+/// Three independent clocks: wall time, boot time and monotonic time. Only the monotonic clock,
+/// which drives ticks and timeouts, advances on its own.
 pub struct TestClock {
     now_ms: AtomicU64,
-    /// Leases and the freshness of followers count on it. It stands still, so that neither ends on
-    /// a busy machine.
+    /// The clock that leases and follower freshness are based on. It does not advance on its own,
+    /// so that neither can expire on a busy host.
     boot_us: AtomicU64,
     started: Instant,
 }
@@ -20,7 +20,8 @@ impl TestClock {
     pub(super) fn start() -> Self {
         TestClock {
             now_ms: AtomicU64::new(1_700_000_000_000),
-            // A follower that was fresh at time zero counts as one that never was.
+            // Start above zero, because a follower that was last fresh at time zero counts as never
+            // having been fresh.
             boot_us: AtomicU64::new(1_000_000),
             started: Instant::now(),
         }
@@ -36,7 +37,8 @@ impl TestClock {
         self.now_ms.fetch_sub(ms, Ordering::SeqCst);
     }
 
-    /// Lets followers age, as they do while their machines are suspended.
+    /// Advances the boot clock, so that followers become stale as they would while their hosts are
+    /// suspended.
     pub fn suspend_for(&self, duration: Duration) {
         self.boot_us.fetch_add(duration.as_micros() as u64, Ordering::SeqCst);
     }

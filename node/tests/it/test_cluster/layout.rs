@@ -1,5 +1,5 @@
-//! The nodes, groups and leaders that a test cluster begins with. Its state is made by the state
-//! machine of the meta group.
+//! The nodes, Raft groups and leaders that a test cluster starts with. The initial state is built
+//! with the meta group's state machine.
 
 use flin_data::command::{Committed, Content};
 use flin_data::keys::GroupState;
@@ -11,22 +11,24 @@ use super::{PARTITIONS, all_partitions};
 
 pub const CLUSTER_ID: ClusterId = ClusterId(7);
 
-/// The id of the node that leads each partition. Partitions of one group need the same.
+/// The ID of the node that leads each partition. Partitions in the same Raft group must have the
+/// same leader.
 pub type Leaders = [u64; PARTITIONS as usize];
 
-/// What a cluster begins with.
+/// The initial layout of a test cluster.
 #[derive(Clone, Copy)]
 pub struct Layout {
-    /// From 1 to 3. Groups have three replicas if there are three nodes, and else one.
+    /// The number of nodes, from 1 to 3. Raft groups have three replicas if there are three nodes,
+    /// and one replica otherwise.
     pub nodes: u8,
-    /// Whether each partition is a group of its own, as in a cluster that was upgraded.
+    /// Whether each partition has its own Raft group, as in an upgraded cluster.
     pub has_group_per_partition: bool,
     pub leaders: Leaders,
     pub is_formed: bool,
 }
 
 impl Layout {
-    /// A new cluster of one node, with all partitions in one group.
+    /// A new single-node cluster with all partitions in one Raft group.
     pub const ONE_NODE: Layout = Layout {
         nodes: 1,
         has_group_per_partition: false,
@@ -34,15 +36,15 @@ impl Layout {
         is_formed: true,
     };
 
-    /// A new cluster of three nodes. Node 1 leads its only group.
+    /// A new three-node cluster. Node 1 leads its only Raft group.
     pub const ONE_GROUP: Layout = Layout { nodes: 3, ..Layout::ONE_NODE };
 
-    /// A new cluster of two nodes. Each has a group of four partitions to itself.
+    /// A new two-node cluster. Each node is the only replica of a Raft group with four partitions.
     pub const TWO_GROUPS: Layout =
         Layout { nodes: 2, leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::ONE_NODE };
 
-    /// Three nodes with a group for each partition, so that these can fail or move one by one. Node
-    /// 1 leads all.
+    /// A three-node cluster with one Raft group per partition, so that partitions can fail or move
+    /// individually. Node 1 leads all of them.
     pub const MANY_GROUPS: Layout = Layout { has_group_per_partition: true, ..Layout::ONE_GROUP };
 
     pub(super) fn first_state(self) -> ClusterState {
@@ -61,7 +63,8 @@ impl Layout {
         };
         let mut state = genesis.begin().expect("the genesis is valid");
 
-        // A cluster keeps the groups of its genesis if it is formed before its level rises.
+        // A cluster keeps the Raft groups from its genesis if it is formed before its feature level
+        // is raised.
         if self.has_group_per_partition {
             apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
         }

@@ -1,12 +1,12 @@
-//! A cluster in this process: the Raft store and the router that ship, with log, engine and network
-//! in memory.
+//! An in-process cluster that uses the production Raft store and router, with an in-memory log,
+//! storage engine and network.
 //!
-//! Leaders change only when a test asks for it. The preferred leader of a new group campaigns at
-//! once, and the election timeout is longer than any test. The test also stands in for the meta
-//! group: it applies changes to the state, and tells all nodes.
+//! Leaders only change when a test requests it. A new Raft group's preferred leader campaigns
+//! immediately, and the election timeout is longer than any test. The test also stands in for the
+//! meta group by applying changes to the cluster state and notifying all nodes.
 //!
-//! The nodes work on threads of their own, so tests must not pause tokio's time: it would jump to
-//! the next timeout while they wait.
+//! The nodes run on their own threads, so tests must not pause Tokio's clock. A paused clock would
+//! jump to the next timeout while a test waits for the nodes.
 
 mod clock;
 mod layout;
@@ -38,12 +38,12 @@ use node::TestNode;
 
 pub const PARTITIONS: u16 = 8;
 
-/// How long anything may take on a machine that is busy with other tests.
+/// The timeout for any step of a test. It allows for a host that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Dropping it ends the threads of its nodes.
+/// An in-process cluster. Dropping it stops its nodes' threads.
 pub struct TestCluster {
-    /// The clock of all nodes.
+    /// The clock that all nodes share.
     pub clock: Arc<TestClock>,
     pub network: Arc<Network>,
     nodes: Vec<TestNode>,
@@ -52,15 +52,17 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Returns when every partition has the leader that `layout` names, and all nodes know it.
+    /// Starts a cluster and waits until every partition has the leader that `layout` specifies and
+    /// all nodes know about it.
     pub async fn start(layout: Layout) -> Arc<TestCluster> {
         let state = Arc::new(layout.first_state());
         let mailboxes: Vec<_> = state.members.keys().map(|id| (*id, Mailbox::new(1))).collect();
-        // Every node creates its replicas before it gets a message for them, so no campaign has to
-        // wait for the next tick.
+        // Have every node create its replicas before it receives any message for them, so that no
+        // campaign has to wait for the next tick.
         for (_, mailbox) in &mailboxes {
             assert!(mailbox.groups.tell(Input::Cluster(state.clone())));
         }
+
         let handles = mailboxes.iter().map(|(id, mailbox)| (*id, mailbox.groups.clone()));
         let network = Arc::new(Network::new(handles.collect()));
         let clock = Arc::new(TestClock::start());
@@ -71,6 +73,7 @@ impl TestCluster {
             cluster_view.set_cluster(state.clone());
             nodes.push(TestNode::start(cluster_view, mailbox, clock.clone(), network.clone()));
         }
+
         let mut reports = JoinSet::new();
         for node in &nodes {
             let views = nodes.iter().map(|other| other.cluster_view.clone()).collect();
@@ -83,12 +86,12 @@ impl TestCluster {
         cluster
     }
 
-    /// The node with this id, from 1 on.
+    /// Returns the node with the given ID. IDs start at 1.
     pub fn node(&self, id: u64) -> &TestNode {
         &self.nodes[id as usize - 1]
     }
 
-    /// Changes the state of the cluster on all nodes.
+    /// Applies a change to the cluster state on all nodes.
     pub fn change(&self, change: Change) {
         let mut state = self.state.lock().unwrap();
         apply(&mut state, change);
@@ -99,24 +102,24 @@ impl TestCluster {
         }
     }
 
-    /// Transfers the leaderships. That takes up to a second, because a leader looks for its
-    /// preferred successor at every tenth tick.
+    /// Transfers leadership to `leaders`. This takes up to a second, because a leader only checks
+    /// for a preferred successor on every tenth tick.
     pub async fn lead(&self, leaders: Leaders) {
         self.change(prefer_leaders(&self.state(), leaders));
         self.wait_for_leaders().await;
     }
 
-    /// From now on `node` knows no leader of `partition`: it has heard of a later term, but not of
-    /// its leader.
+    /// Makes `node` forget the leader of `partition`, as if it had learned of a later term but not
+    /// of that term's leader.
     pub fn forget_leader(&self, node: u64, partition: PartitionId) {
         let group = self.state().group_of(partition);
         let view = &self.node(node).cluster_view;
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
     }
 
-    /// Returns once `node` has the lease for `key`, so that it answers reads without waiting.
+    /// Waits until `node` holds the lease for `key`, so that it can answer reads without waiting.
     pub async fn wait_for_lease(&self, node: u64, key: &'static str) {
-        // A leader renews its lease only after a read has asked for it.
+        // A leader only renews its lease after a read has needed it.
         let router = &self.node(node).router;
         wait_until(async || {
             let read = router.read(partition(key), vec![Read::Get { key: key.into() }]);
@@ -125,7 +128,8 @@ impl TestCluster {
         .await;
     }
 
-    /// The index of each partition, which grows with every entry that writes to it.
+    /// Returns each partition's applied index, which increases with every entry that writes to the
+    /// partition.
     pub async fn applied_indexes(&self) -> Vec<Reply> {
         let mut indexes = Vec::new();
         for partition in all_partitions() {
@@ -146,7 +150,9 @@ impl TestCluster {
             let knows =
                 |node: &TestNode| node.cluster_view.topology().leader_of(partition) == Some(leader);
             wait_until(async || self.nodes.iter().all(knows)).await;
-            // A leader answers a read only after its executor has applied an entry of its term.
+
+            // A leader only answers reads once its executor has applied an entry from the current
+            // term.
             let groups = &self.node(leader.0).groups;
             wait_until(async || groups.read(partition, vec![Read::Count]).await.is_ok()).await;
         }
@@ -167,14 +173,15 @@ pub fn partition(key: &str) -> PartitionId {
     Partitioner::new(PARTITIONS).partition_of(key.as_bytes())
 }
 
-/// A key of the partition with this `number`.
+/// Returns a key that belongs to partition `number`.
 pub fn key_in(number: u16) -> String {
     (0..).map(|i| format!("k{i}")).find(|key| partition(key).0 == number).unwrap()
 }
 
-/// Waits for a condition that nothing announces.
+/// Polls until a condition holds, for conditions that have no notification to wait on.
 pub async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
-    // The type of a closure names the function that has it, which tells the waits apart.
+    // A closure's type name includes its enclosing function, which identifies the wait that timed
+    // out.
     let condition = type_name_of_val(&holds);
     let polling = async {
         while !holds().await {

@@ -1,5 +1,5 @@
-//! The network of a test cluster, which can hold Raft messages back, and hold back or fail
-//! forwarded requests.
+//! The in-memory network of a test cluster. It can delay Raft messages, and delay or fail forwarded
+//! requests.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,21 +21,21 @@ use tokio::sync::watch;
 use super::clock::TestClock;
 use super::wait_until;
 
-/// Connects all nodes. It loses nothing unless a test asks for that.
+/// The network that connects all nodes. It is reliable unless a test injects a fault.
 pub struct Network {
-    /// The runtime of the test, which serves forwarded requests.
+    /// The test's runtime, which serves forwarded requests.
     runtime: Handle,
     mailboxes: BTreeMap<NodeId, Groups>,
     servers: Mutex<BTreeMap<NodeId, Arc<Services>>>,
-    /// The nodes that get no Raft messages now, each with those that wait.
+    /// The nodes whose incoming Raft messages are being held back, each with its queued messages.
     held_messages: Mutex<BTreeMap<NodeId, Vec<Message>>>,
     faults: watch::Sender<BTreeMap<PartitionId, Fault>>,
     forwarded_requests: AtomicUsize,
     held_requests: AtomicUsize,
 }
 
-/// What happens to the requests that are forwarded to the leader of a partition. A part has the
-/// fault of the partition of its first key.
+/// A fault that affects the requests forwarded to a partition's leader. For a request batch, the
+/// partition of its first key determines the fault.
 #[derive(Clone)]
 enum Fault {
     Hold,
@@ -61,48 +61,50 @@ impl Network {
         self.servers.lock().unwrap().insert(node, services);
     }
 
-    /// The routers hold the network, so neither would be freed without this.
+    /// Detaches all nodes. Their routers hold a reference to the network, so this breaks a
+    /// reference cycle that would leak both.
     pub(super) fn close(&self) {
         self.servers.lock().unwrap().clear();
     }
 
-    /// Until [`Network::heal`], forwarded requests of `partitions` get `answer`, and do not reach
-    /// their leader.
+    /// Makes forwarded requests for `partitions` fail with `answer` without reaching their leader,
+    /// until [`Network::heal`] is called.
     pub fn fail_requests(&self, partitions: impl IntoIterator<Item = PartitionId>, answer: Answer) {
         self.add_fault(partitions, Fault::Fail(answer));
     }
 
-    /// Until [`Network::heal`], forwarded requests of `partitions` wait.
+    /// Holds back forwarded requests for `partitions` until [`Network::heal`] is called.
     pub fn hold_requests(&self, partitions: impl IntoIterator<Item = PartitionId>) {
         self.add_fault(partitions, Fault::Hold);
     }
 
-    /// Until [`Network::heal`], forwarded requests of `partitions` run, and their replies are lost.
+    /// Lets forwarded requests for `partitions` execute but drops their replies, until
+    /// [`Network::heal`] is called.
     pub fn lose_replies(&self, partitions: impl IntoIterator<Item = PartitionId>) {
         self.add_fault(partitions, Fault::LoseReply);
     }
 
-    /// Until [`Network::heal`], Raft messages to `node` wait.
+    /// Holds back Raft messages to `node` until [`Network::heal`] is called.
     pub fn hold_messages_to(&self, node: u64) {
         self.held_messages.lock().unwrap().entry(NodeId(node)).or_default();
     }
 
-    /// Ends all faults, and delivers what has waited.
+    /// Clears all faults and delivers everything that was held back.
     pub fn heal(&self) {
         self.faults.send_replace(BTreeMap::new());
-        // The lock is held meanwhile, so that no later message overtakes these.
+        // Hold the lock while delivering, so that newer messages cannot overtake the queued ones.
         let mut held = self.held_messages.lock().unwrap();
         for (node, messages) in std::mem::take(&mut *held) {
             assert!(self.mailboxes[&node].tell(Input::Messages(messages)));
         }
     }
 
-    /// How often a node has asked another one anything on behalf of a client.
+    /// Returns the number of requests that nodes have sent to each other on behalf of clients.
     pub fn forwarded_requests(&self) -> usize {
         self.forwarded_requests.load(Ordering::SeqCst)
     }
 
-    /// Returns once a forwarded request has had to wait.
+    /// Waits until at least one forwarded request has been held back.
     pub async fn wait_for_held_request(&self) {
         wait_until(async || self.held_requests.load(Ordering::SeqCst) > 0).await;
     }
@@ -114,8 +116,8 @@ impl Network {
 
     fn fault_of(&self, request: &Forwarded) -> Option<Fault> {
         let faults = self.faults.borrow();
-        // A follower that learns its leader's position answers a read itself, which would evade the
-        // fault.
+        // A follower that learns its leader's log position serves the read locally, which would
+        // bypass the fault.
         if matches!(request.run, Run::Positions(_)) && !faults.is_empty() {
             return Some(Fault::Fail(Answer::TryLater("the network has a fault".into())));
         }
@@ -128,6 +130,7 @@ impl Forward for Network {
         let server = self.servers.lock().unwrap().get(&node).cloned();
         let Some(services) = server else { return Err(request) };
         self.forwarded_requests.fetch_add(1, Ordering::SeqCst);
+
         let fault = self.fault_of(&request);
         let is_reply_lost = matches!(fault, Some(Fault::LoseReply));
         let held_by = match fault {
@@ -144,7 +147,7 @@ impl Forward for Network {
 
         let groups = self.mailboxes[&node].clone();
         let Forwarded { group, run, answer } = request;
-        // The task ends with the runtime of the test at the latest.
+        // The task cannot outlive the test's runtime.
         self.runtime.spawn(async move {
             if let Some(mut faults) = held_by {
                 let _ = faults.wait_for(|faults| faults.is_empty()).await;
@@ -157,7 +160,7 @@ impl Forward for Network {
     }
 }
 
-/// The way of a node's Raft messages into the network.
+/// The outbox through which a node sends its Raft messages into the network.
 pub(super) struct NetworkOutbox(pub(super) Arc<Network>);
 
 impl Outbox for NetworkOutbox {
@@ -177,7 +180,7 @@ impl Outbox for NetworkOutbox {
     }
 }
 
-/// Brings each report of the node of `own` to the other nodes among `all`.
+/// Delivers each report that `own` publishes to the other nodes in `all`.
 pub(super) async fn send_reports(
     own: Arc<ClusterView>,
     all: Vec<Arc<ClusterView>>,

@@ -1,4 +1,4 @@
-//! One node of a test cluster, without its ports.
+//! A single node of a test cluster, without any network listeners.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,14 +30,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::network::{Network, NetworkOutbox};
 
-/// Ticks as in production, because several timeouts count them. An election timeout takes more than
-/// a day.
+/// The Raft timing. The tick is the same as in production, because several timeouts are measured in
+/// ticks. The election timeout is longer than a day.
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 1_000_000, heartbeat_ticks: 1 };
 
 const TABLE: TableOptions = TableOptions { dirty_bytes: 4 << 20, cache_bytes: 4 << 20 };
 
-/// What the ports of a node share. Dropping it ends its threads.
+/// The components that a node's listeners share. Dropping the node stops its threads.
 pub struct TestNode {
     pub router: Router,
     pub cluster_view: Arc<ClusterView>,
@@ -61,12 +61,15 @@ impl TestNode {
         let groups = mailbox.groups.clone();
         let broker = Arc::<Broker>::default();
         groups.set_event_sink(broker.clone());
+
         let deps = dependencies(cluster_view.clone(), clock.clone(), network.clone());
         let metrics = deps.metrics.clone();
         let store = RaftStore::open(deps, mailbox).expect("an empty disk");
         let Workers { raft, executors, installer } = store.workers();
         let mut threads = vec![thread::spawn(move || run_raft(raft)), thread::spawn(installer)];
-        threads.extend(executors.into_iter().map(|it| thread::spawn(move || run_executor(it))));
+        threads.extend(
+            executors.into_iter().map(|executor| thread::spawn(move || run_executor(executor))),
+        );
 
         let router =
             Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
@@ -81,6 +84,7 @@ impl TestNode {
             transactions: Transactions::start(router.clone(), clock.clone()),
         });
         network.attach(cluster_view.node(), services.clone());
+
         let mut tasks = JoinSet::new();
         tasks.spawn(resolve_abandoned(router.clone(), clock, CancellationToken::new()));
         TestNode {
@@ -97,7 +101,7 @@ impl TestNode {
         }
     }
 
-    /// How often it has begun a transaction, repeated runs included.
+    /// Returns the number of transaction runs that this node has started, including retries.
     pub fn transaction_runs(&self) -> u64 {
         let mut registry = Registry::default();
         let mut text = String::new();
@@ -108,15 +112,15 @@ impl TestNode {
     }
 }
 
-/// A thread that has failed, or a follower that has computed another result than its leader, fails
-/// the test.
+/// Fails the test if one of the node's threads failed, or if a follower computed a different result
+/// than its leader.
 impl Drop for TestNode {
     fn drop(&mut self) {
         self.groups.tell_blocking(Input::Stop);
-        let ends: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
+        let outcomes: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         if !thread::panicking() {
-            for end in ends {
-                end.expect("no thread of a node panics").expect("no thread of a node fails");
+            for outcome in outcomes {
+                outcome.expect("no thread of a node panics").expect("no thread of a node fails");
             }
             assert_eq!(self.metrics.digest_mismatches.get(), 0);
         }
@@ -128,7 +132,7 @@ fn dependencies(
     clock: Arc<dyn Clock>,
     network: Arc<Network>,
 ) -> Dependencies {
-    // A segment is filled with zeros when it is created, so a small one starts sooner.
+    // Segments are zero-filled when they are created, so small segments make startup faster.
     let options = LogOptions { segment_bytes: 256 << 10, prefill: false, ..LogOptions::default() };
     let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
     Dependencies {
@@ -149,14 +153,15 @@ fn dependencies(
         log_budget_bytes: LogOptions::default().budget_bytes,
         log_index_bytes_max: u64::MAX,
         eviction: None,
-        // Nothing waits for a disk, and `block_in_place` would panic on a runtime with one thread.
+        // Nothing blocks on disk I/O here, and `block_in_place` would panic on a single-threaded
+        // runtime.
         blocking: Blocking::DIRECT,
         build: Build::current(),
     }
 }
 
-/// The worker has a runtime of its own for its ticks, so that it also stops while the test's thread
-/// waits for that.
+/// Runs the Raft worker. The worker drives its ticks with its own runtime, so that it can stop even
+/// while the test's thread is blocked waiting for it.
 fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     while raft.turn()? {
@@ -165,7 +170,7 @@ fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// The same for an executor.
+/// Runs an executor on its own runtime, for the same reason as `run_raft`.
 fn run_executor(mut executor: ExecutorLoop) -> Result<(), Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     while executor.turn()? {

@@ -1,4 +1,4 @@
-//! The Deployment that archives the log.
+//! Manages the Deployment that archives the log.
 
 use flin_crds::{FlinBackupSchedule, LogArchive};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -16,14 +16,16 @@ use crate::observe::read;
 use crate::reconcile::Result;
 use crate::requests::namespace_of;
 
-/// The archive is behind if it has missed three rounds and this time.
+/// The grace period for the archive. It counts as behind once it lags by three rounds plus this
+/// many seconds.
 const GRACE_SECONDS: i64 = 120;
 
-/// What the archive of a schedule should do.
+/// The desired state of a schedule's log archive.
 pub(super) enum ArchiveGoal<'a> {
     Stop,
-    /// Stay as it is. With its old settings it protects new writes until there is a full backup
-    /// with the new ones, which it would otherwise make a second time.
+    /// Leaves the archive as it is. The archive keeps protecting new writes with its old settings
+    /// until a full backup with the new settings exists. Switching earlier would make the archive
+    /// take that full backup a second time.
     Keep,
     Run(LogArchive, PodSettings<'a>),
 }
@@ -31,7 +33,7 @@ pub(super) enum ArchiveGoal<'a> {
 pub(super) enum ArchiveHealth {
     Fine,
     Starting,
-    /// It does not keep up, for this reason.
+    /// The archive is not keeping up, for the given reason.
     Behind(String),
 }
 
@@ -40,7 +42,8 @@ struct Report {
     archived_until: Time,
 }
 
-/// Pursues `goal`, and advances `until` to what the archive reports.
+/// Brings the archive in line with `goal`, and advances `until` to the time that the archive
+/// reports.
 pub(super) async fn reconcile(
     applier: Applier<'_>,
     schedule: &FlinBackupSchedule,
@@ -52,6 +55,7 @@ pub(super) async fn reconcile(
     let namespace = namespace_of(schedule);
     let name = unique_name(schedule, "-archive");
     let observed = read::<Deployment>((client, namespace), name.clone()).await?;
+
     let (archive, settings) = match (goal, &observed) {
         (ArchiveGoal::Run(archive, settings), _) => (archive, settings),
         (ArchiveGoal::Stop, Some(deployment)) => {
@@ -60,17 +64,19 @@ pub(super) async fn reconcile(
         }
         (ArchiveGoal::Stop | ArchiveGoal::Keep, _) => return Ok(ArchiveHealth::Fine),
     };
+
     let arguments = vec!["archive".to_owned(), format!("--every={}s", archive.interval_seconds)];
     let desired = settings.deployment(schedule, &name, arguments)?;
     if let Err(error) = applier.apply(&desired, observed.as_ref()).await {
         return Ok(ArchiveHealth::Behind(error.refusal().ok_or(error)?));
     }
 
-    // What a pod with other settings has archived cannot be restored with these.
+    // Ignore pods with other settings, because their archive cannot be restored with the current
+    // settings.
     let pods = output::pods((client, namespace), &name).await?;
     let pod = current_pod(&pods, settings.fingerprint);
     if let Some(report) = output::last_report::<Report>(client, pod).await {
-        // The status stores whole seconds.
+        // Truncate to whole seconds, which is all that the status stores.
         *until = Timestamp::from_second(report.archived_until.0.as_second()).ok().map(Time);
     }
     if let Some(problem) = diagnose(client, observed.as_ref(), pod).await {

@@ -1,4 +1,4 @@
-//! Cron expressions with five fields, in UTC.
+//! Evaluates five-field cron expressions in UTC.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use k8s_openapi::jiff::civil::DateTime;
 use k8s_openapi::jiff::tz::Offset;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// The first time after `time` that matches `expression`.
+/// Returns the first time after `time` that matches `expression`.
 pub(super) fn next_after(expression: &str, time: Timestamp) -> Result<Timestamp, CronError> {
     let parser = CronParser::builder().seconds(Seconds::Disallowed).sloppy_ranges(true).build();
     let next = parser
@@ -17,7 +17,8 @@ pub(super) fn next_after(expression: &str, time: Timestamp) -> Result<Timestamp,
     Offset::UTC.to_timestamp(next.0).map_err(|_| CronError::InvalidTime)
 }
 
-/// croner's own adapter is for another version of jiff than that of Kubernetes' types.
+/// A UTC time for croner. Its built-in adapter needs a different version of jiff than the
+/// Kubernetes types use.
 #[derive(Clone)]
 struct Utc(DateTime);
 

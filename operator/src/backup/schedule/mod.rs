@@ -1,9 +1,9 @@
-//! Reconciles a FlinBackupSchedule: creates FlinBackups when they are due, and runs the log
+//! Reconciles a FlinBackupSchedule by creating FlinBackups when they are due and running the log
 //! archive.
 //!
-//! A schedule is ready only if a restore with its present settings would work. So each backup and
-//! each pod of the archive has a fingerprint of the settings, and counts only while that
-//! is the present one.
+//! A schedule is ready only if a restore with its current settings would work. Each backup and each
+//! log archive pod therefore carries a fingerprint of its settings, and counts only as long as that
+//! fingerprint matches the current one.
 
 mod archive;
 mod cron;
@@ -42,7 +42,8 @@ use archive::{ArchiveGoal, ArchiveHealth};
 use plan::{Occasion, Plan, PlanInput, plan};
 
 const REQUEUE_SECONDS_MIN: i64 = 3;
-/// Secrets are not watched, so a change of one is noticed within this time.
+/// The maximum delay between passes. Secrets are not watched, so this bounds how long it takes to
+/// notice a change to one.
 const REQUEUE_SECONDS_MAX: i64 = 10;
 
 /// A cluster that can be backed up.
@@ -51,7 +52,7 @@ struct Source {
     fingerprint: String,
 }
 
-/// What the pod of a schedule's Deployment is made from.
+/// The inputs for building the pod of one of a schedule's Deployments.
 #[derive(Clone, Copy)]
 struct PodSettings<'a> {
     pods: &'a PodBuilder,
@@ -73,10 +74,10 @@ impl PodSettings<'_> {
     }
 }
 
-/// One pass over a schedule. Returns when to do the next.
+/// Runs one pass over a FlinBackupSchedule and returns when to run the next pass.
 ///
 /// # Errors
-/// If the API server fails.
+/// Fails if a request to the API server fails.
 pub async fn reconcile(
     schedule: Arc<FlinBackupSchedule>,
     context: Arc<Context>,
@@ -90,7 +91,10 @@ pub async fn reconcile(
     let Plan { start, obsolete, mut status, mut not_ready } = plan(&PlanInput {
         schedule: &schedule,
         backups: &backups,
-        fingerprint: source.as_ref().map(|one| one.fingerprint.as_str()).map_err(String::as_str),
+        fingerprint: source
+            .as_ref()
+            .map(|found| found.fingerprint.as_str())
+            .map_err(String::as_str),
         invalid_template: patch.as_ref().err(),
         now,
     });
@@ -120,7 +124,8 @@ pub async fn reconcile(
     let health =
         archive::reconcile(applier, &schedule, goal, &mut status.archived_until, now).await?;
 
-    // Not beside a backup, whose pod may need the place in a quota.
+    // Do not run the watch pod during a backup, because the backup's pod may need its share of a
+    // resource quota.
     let is_idle = start.is_none() && backups.iter().all(FlinBackup::is_finished);
     let watches = is_idle && schedule.spec.log_archive.is_none() && !schedule.spec.suspend;
     let last = status.last_backup.as_ref().map(|backup| backup.name.as_str()).filter(|_| watches);
@@ -132,15 +137,17 @@ pub async fn reconcile(
 
     let delay = requeue_delay(&schedule, &status, now);
     report(&context, &schedule, status, readiness(not_ready, health), now).await?;
-    // Their results are in the status by now.
+
+    // Delete obsolete FlinBackups only after their results have been written to the status.
     for backup in obsolete {
         applier.delete_observed::<FlinBackup>(&backup.metadata).await?;
     }
     Ok(Action::requeue(delay))
 }
 
-/// The backups that a schedule has created, the newest first, and the others with its label. A
-/// cache could lack the one that was just created.
+/// Lists the FlinBackups with the schedule's label, newest first, split into those that the
+/// schedule created and all others. Reads from the API server, because a cache might not contain a
+/// backup that was just created.
 async fn backups(
     client: &Client,
     schedule: &FlinBackupSchedule,
@@ -151,6 +158,7 @@ async fn backups(
     let mut backups = listed
         .map_err(|source| observe::Error { kind: "FlinBackup", name: selector, source })?
         .items;
+
     backups.sort_by_key(|backup| Reverse((backup.creation_timestamp(), backup.name_any())));
     Ok(backups.into_iter().partition(|backup| {
         is_owned_by(backup, schedule)
@@ -159,7 +167,7 @@ async fn backups(
     }))
 }
 
-/// The cluster, or why it cannot be backed up.
+/// Returns the cluster to back up, or the reason why it cannot be backed up.
 async fn find_source(
     context: &Context,
     schedule: &FlinBackupSchedule,
@@ -175,7 +183,8 @@ async fn find_source(
     Ok(found.map(|fingerprint| Source { pods, fingerprint }).ok_or_else(missing))
 }
 
-/// The name has the minute, or the second if that is taken. There is no room for a longer one.
+/// Returns a name that includes the current time to the minute, or to the second if that name is
+/// taken. The second form shortens the year because the name cannot be any longer.
 fn backup_name<'a>(
     schedule: &FlinBackupSchedule,
     mut existing: impl Iterator<Item = &'a FlinBackup>,
@@ -186,35 +195,38 @@ fn backup_name<'a>(
     if existing.any(|backup| backup.name_any() == name) { named("%y%m%d-%H%M%S") } else { name }
 }
 
-/// Only a backup that is due has the retention: the others may follow an accident or a mistake.
+/// Builds a FlinBackup for the schedule. Only a backup that is due gets the retention policy,
+/// because the other occasions may follow an incident or a mistake.
 fn new_backup(
     schedule: &FlinBackupSchedule,
     name: &str,
     occasion: Occasion,
     fingerprint: &str,
 ) -> FlinBackup {
-    let of_schedule = schedule.spec.clone();
+    let schedule_spec = schedule.spec.clone();
     let spec = FlinBackupSpec {
-        cluster: of_schedule.cluster,
-        store: of_schedule.store,
-        retention: of_schedule.retention.filter(|_| occasion == Occasion::Due),
-        deadline_seconds: of_schedule.deadline_seconds,
-        pod_template: of_schedule.pod_template,
+        cluster: schedule_spec.cluster,
+        store: schedule_spec.store,
+        retention: schedule_spec.retention.filter(|_| occasion == Occasion::Due),
+        deadline_seconds: schedule_spec.deadline_seconds,
+        pod_template: schedule_spec.pod_template,
     };
+
     let mut backup = FlinBackup { metadata: owned_by(schedule, name), spec, status: None };
     backup.labels_mut().insert(names::LABEL_BACKUP_SCHEDULE.to_owned(), schedule.name_any());
     if let Some(class) = schedule.labels().get(names::LABEL_OPERATOR_CLASS) {
         backup.labels_mut().insert(names::LABEL_OPERATOR_CLASS.to_owned(), class.clone());
     }
+
     backup.annotations_mut().extend(string_map([(ANNOTATION_FINGERPRINT, fingerprint)]));
-    let has_count = of_schedule.retention.is_some_and(|retention| retention.count.is_some());
+    let has_count = schedule_spec.retention.is_some_and(|retention| retention.count.is_some());
     if occasion == Occasion::Extra && has_count {
         backup.annotations_mut().extend(string_map([(history::ANNOTATION_EXTRA, "true")]));
     }
     backup
 }
 
-/// The condition Ready, and whether it deserves a warning.
+/// Returns the Ready condition, and whether it warrants a warning event.
 fn readiness(not_ready: Option<NotReady>, archive: ArchiveHealth) -> (ConditionState, bool) {
     let behind = |message: String| False.because(reason::ARCHIVE_BEHIND, message);
     match (not_ready, archive) {
@@ -230,7 +242,7 @@ fn readiness(not_ready: Option<NotReady>, archive: ArchiveHealth) -> (ConditionS
     }
 }
 
-/// Writes the status if it has changed, and warns of a new problem.
+/// Writes the status if it has changed, and publishes a warning for a new problem.
 async fn report(
     context: &Context,
     schedule: &FlinBackupSchedule,
@@ -242,6 +254,7 @@ async fn report(
     let ready = conditions[0].clone();
     let is_new = status.conditions.iter().all(|prior| prior.message != ready.message);
     status.conditions = conditions;
+
     if schedule.status.as_ref() != Some(&status) {
         context.write_status(schedule, status).await?;
     }
@@ -251,8 +264,9 @@ async fn report(
     Ok(())
 }
 
-/// Until the next backup is due, or the archive has made three rounds. It ends a little late, so
-/// that the backup is not early by the clock of the API server.
+/// Returns the delay until the next backup is due or the archive has completed three rounds, within
+/// the requeue bounds. The delay ends slightly late, so that the backup does not appear early by
+/// the API server's clock.
 fn requeue_delay(
     schedule: &FlinBackupSchedule,
     status: &FlinBackupScheduleStatus,

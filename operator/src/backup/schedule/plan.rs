@@ -1,4 +1,4 @@
-//! Decides what a schedule does, as a pure function of its backups, its settings and the time.
+//! Decides what a schedule should do, as a pure function of its backups, its settings and the time.
 
 use flin_crds::{FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, TransferPhase, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -9,47 +9,50 @@ use super::cron;
 use crate::backup::fingerprint::ANNOTATION_FINGERPRINT;
 use crate::not_ready::NotReady;
 
-/// The most finished FlinBackups of a schedule. The store keeps what the retention says.
+/// The maximum number of finished FlinBackup objects that a schedule keeps. The backups in the
+/// store are governed by the retention policy instead.
 const HISTORY_MAX: usize = 3;
-/// The bounds of the time between attempts at a backup that a restore cannot do without.
+/// The bounds on the delay between retries of a backup without which no restore is possible.
 const RETRY_SECONDS_MIN: i64 = 30;
 const RETRY_SECONDS_MAX: i64 = 3600;
 
 pub(super) struct PlanInput<'a> {
     pub(super) schedule: &'a FlinBackupSchedule,
-    /// Its backups, from new to old.
+    /// The schedule's backups, newest first.
     pub(super) backups: &'a [FlinBackup],
-    /// The fingerprint of the present settings, or why the cluster is not available.
+    /// The fingerprint of the current settings, or the reason why the cluster is unavailable.
     pub(super) fingerprint: Result<&'a str, &'a str>,
-    /// What is wrong with `spec.podTemplate`.
+    /// The validation error for `spec.podTemplate`, if any.
     pub(super) invalid_template: Option<&'a String>,
     pub(super) now: Timestamp,
 }
 
-/// Why a backup starts.
+/// The reason for starting a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Occasion {
-    /// It is the first one. The schedule may have been created again after an accident.
+    /// This is the schedule's first backup. The schedule may have been recreated after an incident.
     First,
-    /// Its time has come.
+    /// The scheduled time has arrived.
     Due,
-    /// The settings have changed, or the last attempt with them has failed.
+    /// The settings have changed, or the last attempt with the current settings failed.
     Extra,
 }
 
 pub(super) struct Plan<'a> {
     pub(super) start: Option<Occasion>,
     pub(super) obsolete: Vec<&'a FlinBackup>,
-    /// The new status, except for conditions and the progress of the archive.
+    /// The new status, except for the conditions and the archive's progress.
     pub(super) status: FlinBackupScheduleStatus,
     pub(super) not_ready: Option<NotReady>,
 }
 
-/// Missed times lead to one backup.
+/// Plans one pass. Any number of missed scheduled times results in a single backup.
 pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     let PlanInput { schedule, backups, now, .. } = *input;
     let spec = &schedule.spec;
     let mut status = input.status_with_results();
+
+    // A schedule that has never run is due immediately, provided that its expression is valid.
     let due = match &status.last_schedule_time {
         Some(last) => cron::next_after(&spec.schedule, last.0),
         None => cron::next_after(&spec.schedule, now)
@@ -57,6 +60,7 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     };
     status.next_schedule_time = due.as_ref().ok().filter(|_| !spec.suspend).copied().map(Time);
     let is_due = status.next_schedule_time.as_ref().is_some_and(|due| due.0 <= now);
+
     let obstacle = match (due, input.invalid_template, input.fingerprint) {
         (Err(error), ..) => Some((
             reason::INVALID_SPEC,
@@ -82,6 +86,7 @@ impl<'a> PlanInput<'a> {
         status.observed_generation = self.schedule.metadata.generation;
         let created = self.backups.first().and_then(ResourceExt::creation_timestamp);
         status.last_schedule_time = status.last_schedule_time.max(created);
+
         let results = self
             .backups
             .iter()
@@ -94,8 +99,8 @@ impl<'a> PlanInput<'a> {
             if status.fingerprint.as_deref() != Some(fingerprint) {
                 (status.fingerprint, status.archived_until) = (None, None);
             }
-            // A restore takes the newest backup, so those from before a change that was undone do
-            // not count.
+            // A restore uses the newest backup, so ignore backups from before a change of settings,
+            // even if the change was later reverted.
             let mut current = self.backups.iter().take_while(|backup| self.is_current(backup));
             if !status.last_backup_missing
                 && current.any(|backup| backup.phase() == TransferPhase::Succeeded)
@@ -103,6 +108,7 @@ impl<'a> PlanInput<'a> {
                 status.fingerprint = Some(fingerprint.to_owned());
             }
         }
+
         status.archived_until = self.schedule.spec.log_archive.and(status.archived_until);
         status
     }
@@ -122,7 +128,8 @@ impl<'a> PlanInput<'a> {
         is_needed.then_some(Occasion::Extra)
     }
 
-    /// The pause is as long as the schedule had not been ready before, so it doubles each time.
+    /// Returns whether it is time to retry a failed backup. The delay equals how long the schedule
+    /// had already been not ready when the backup was created, so it doubles with each attempt.
     fn may_retry(&self, status: &FlinBackupScheduleStatus, failed: &FlinBackup) -> bool {
         let created = failed.creation_timestamp().map_or(self.now, |time| time.0).as_second();
         let since = status.conditions.first().map(|ready| ready.last_transition_time.0.as_second());
@@ -131,21 +138,23 @@ impl<'a> PlanInput<'a> {
         self.now.as_second() >= created + pause
     }
 
-    /// Whether a backup has the present fingerprint, as far as that is known.
+    /// Returns whether a backup has the current fingerprint. Assumes that it does if the current
+    /// fingerprint is unknown.
     fn is_current(&self, backup: &FlinBackup) -> bool {
         let own = backup.annotations().get(ANNOTATION_FINGERPRINT).map(String::as_str);
-        self.fingerprint.ok().is_none_or(|present| own == Some(present))
+        self.fingerprint.ok().is_none_or(|current| own == Some(current))
     }
 
-    /// A backup with a mistyped Secret or too few resources does not succeed, so a correction
-    /// replaces it.
+    /// Returns whether the schedule's settings have changed since a backup was created. A backup
+    /// with a mistyped Secret or insufficient resources will never succeed, so correcting the
+    /// schedule replaces it.
     fn is_outdated(&self, backup: &FlinBackup) -> bool {
         let own = &backup.spec;
-        let present = &self.schedule.spec;
+        let current = &self.schedule.spec;
         !self.is_current(backup)
-            || own.store != present.store
-            || own.pod_template != present.pod_template
-            || own.deadline_seconds != present.deadline_seconds
+            || own.store != current.store
+            || own.pod_template != current.pod_template
+            || own.deadline_seconds != current.deadline_seconds
     }
 
     fn obsolete(&self) -> Vec<&'a FlinBackup> {
@@ -154,7 +163,8 @@ impl<'a> PlanInput<'a> {
         let history = count.unwrap_or(HISTORY_MAX).clamp(1, HISTORY_MAX);
         let old = self.backups.iter().filter(|backup| backup.is_finished()).skip(history);
         let earlier = self.backups.iter().skip(1);
-        old.chain(earlier.filter(|one| !one.is_finished() && self.is_outdated(one))).collect()
+        old.chain(earlier.filter(|backup| !backup.is_finished() && self.is_outdated(backup)))
+            .collect()
     }
 }
 
@@ -169,6 +179,7 @@ fn backup_problem(
         let message = message.filter(|message| !message.is_empty()).unwrap_or("it is new");
         format!("FlinBackup {}: {message}", backup.name_any())
     };
+
     let finished = backups.iter().find(|backup| backup.is_finished());
     match (finished, backups.iter().find(|backup| !backup.is_finished())) {
         (Some(last), _) if last.phase() == TransferPhase::Failed => {

@@ -1,5 +1,6 @@
-//! The Deployment that watches whether the last backup is still in the store, which something else
-//! may empty. A log archive notices that by itself.
+//! Manages the Deployment that checks whether the last backup is still in the store, since
+//! something else may empty the store. A schedule with a log archive does not need it, because the
+//! archive notices that on its own.
 
 use flin_crds::FlinBackupSchedule;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -15,7 +16,7 @@ use crate::reconcile::Result;
 use crate::requests::namespace_of;
 use crate::version::Version;
 
-/// The first version with `flin backup watch`.
+/// The first version that supports `flin backup watch`.
 const FIRST_VERSION: &str = "0.4.0";
 
 #[derive(Deserialize)]
@@ -24,7 +25,8 @@ struct Report {
     exists: bool,
 }
 
-/// Watches the backup with the name in `goal`, or stops. Returns whether that backup is gone.
+/// Watches the backup that `goal` names, or stops watching if `goal` is `None`. Returns whether
+/// that backup has disappeared.
 pub(super) async fn reconcile(
     applier: Applier<'_>,
     schedule: &FlinBackupSchedule,

@@ -1,5 +1,5 @@
-//! Nodes that start for the first time. They do not count as missing until each has been ready
-//! once.
+//! Tracks nodes that are starting for the first time. A node does not count as missing until it has
+//! been ready once.
 
 use flin_proto::admin::member::State;
 
@@ -8,17 +8,19 @@ use crate::nodes::Report;
 use crate::observe::Pod;
 use crate::units::join_names;
 
-/// The names of the nodes that start for the first time, by ordinal.
+/// The names of the nodes that are starting for the first time, sorted by ordinal.
 pub(super) struct JoiningNodes {
-    /// Nodes that are not members yet.
+    /// The nodes that are not members yet.
     joining: Vec<String>,
-    /// Those, and new members that have not been ready and alive at the same time.
+    /// The nodes in `joining`, plus new members that have not yet been ready and alive at the same
+    /// time.
     all: Vec<String>,
 }
 
 impl JoiningNodes {
-    /// Finds them among the first `count` nodes. A member is one of them only if the status says
-    /// so: a node that has been healthy and is not any more is missing.
+    /// Finds the joining nodes among the first `count` nodes. An existing member counts as joining
+    /// only if the status says so, because a node that was once healthy and has become unhealthy is
+    /// missing instead.
     pub(super) fn find(input: &Input<'_>, report: &Report, count: u32) -> Self {
         let member = |name: &String| {
             let mut members = report.members.iter();
@@ -30,6 +32,7 @@ impl JoiningNodes {
         };
         let is_joining = |name: &String| member(name).is_none();
         let is_starting = |name: &String| input.prior.joining.contains(name) && !is_healthy(name);
+
         let joining = pod_names(input.cluster, count).filter(is_joining).collect();
         let all = pod_names(input.cluster, count)
             .filter(|name| is_joining(name) || is_starting(name))
@@ -37,7 +40,7 @@ impl JoiningNodes {
         Self { joining, all }
     }
 
-    /// Whether some are not members yet.
+    /// Returns whether any of the nodes are not members yet.
     pub(super) fn are_joining(&self) -> bool {
         !self.joining.is_empty()
     }
@@ -54,7 +57,7 @@ impl JoiningNodes {
         &self.all
     }
 
-    /// What the scale-up waits for, for a message.
+    /// Describes what the scale-up is waiting for.
     pub(super) fn waiting(&self, pods: &[Pod]) -> String {
         let (names, state) = match (self.are_joining(), self.is_empty()) {
             (true, _) => (&self.joining, "join"),

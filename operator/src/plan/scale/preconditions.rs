@@ -1,4 +1,4 @@
-//! What must hold before a change of the number of nodes or replicas starts.
+//! The preconditions for starting a change to the number of nodes or the replication factor.
 
 use flin_proto::admin::member::State;
 
@@ -8,17 +8,17 @@ use crate::plan::capacity::{self, Distribution};
 use crate::plan::rejection::Rejection;
 use crate::units::join_names;
 
-/// Why a change cannot start.
+/// The reason why a change cannot start.
 pub(super) enum UnmetPrecondition {
-    /// It starts later.
+    /// The change must wait and will start later.
     Wait(String),
-    /// It is rejected.
+    /// The change is rejected.
     Reject(Rejection),
 }
 
 impl Planner<'_> {
-    /// Checks what every change needs. More nodes need nothing else: they may have to make up for a
-    /// lost one.
+    /// Checks the preconditions that every change has. A scale-up has no others, because it may be
+    /// needed to make up for a lost node.
     pub(super) fn check_can_begin(&self) -> Result<(), UnmetPrecondition> {
         if let Some(rollout) = self.input.rollout.filter(|_| !is_under_way(self.input.prior)) {
             return Err(self.waiting_for(&format!("the rollout: {rollout}")));
@@ -29,15 +29,17 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Checks that as well, and that no remaining node is missing.
+    /// Checks the common preconditions, and also that none of the remaining nodes is missing.
     fn check_is_healthy(&self) -> Result<(), UnmetPrecondition> {
         self.check_can_begin()?;
+
         let is_ready = |name: &str| self.input.pods.iter().any(|pod| pod.name == name && pod.ready);
         let missing: Vec<&str> = self
             .remaining_members()
             .filter(|member| !member.alive || !is_ready(&member.name))
             .map(|member| member.name.as_str())
             .collect();
+
         if !missing.is_empty() {
             let missing = join_names(&missing);
             return Err(self.waiting_for(&format!("{missing}, which must be ready")));
@@ -82,7 +84,7 @@ impl Planner<'_> {
         checked.map_err(|shortage| UnmetPrecondition::Reject(rejection(shortage)))
     }
 
-    /// A wait whose message begins with the difference between spec and cluster.
+    /// Returns a `Wait` whose message starts by describing how the spec differs from the cluster.
     fn waiting_for(&self, what: &str) -> UnmetPrecondition {
         let spec_replicas = self.input.spec_replicas;
         let current = self.current();

@@ -1,4 +1,5 @@
-//! Backups, schedules and restores. The tests play the controller of Jobs and the kubelet.
+//! Tests for backups, schedules and restores. The tests simulate the Job controller and the
+//! kubelet.
 
 mod pods;
 mod recreated;
@@ -24,7 +25,7 @@ fn store() -> Value {
     json!({"volume": {"claimName": "backups"}})
 }
 
-/// What `flin backup` reports after a success.
+/// Returns the result that `flin backup` reports when it succeeds.
 fn result(time: &str) -> Value {
     json!({"name": "b", "cluster_id": "c", "time": time, "keys": 7, "stored_bytes": 99})
 }
@@ -38,16 +39,17 @@ fn container(workload: &Value) -> &Value {
 }
 
 fn variable<'a>(workload: &'a Value, name: &str) -> Option<&'a Value> {
-    container(workload)["env"].as_array()?.iter().find(|one| one["name"] == name)
+    container(workload)["env"].as_array()?.iter().find(|entry| entry["name"] == name)
 }
 
-/// Checks that the Job of a backup neither deletes nor displaces others.
+/// Checks that a backup Job neither deletes other backups nor pushes them out of the retention
+/// window.
 fn assert_is_extra(job: &Value) {
     assert_eq!(container(job)["args"], json!(["create", format!("--name=gap-{}", name(job))]));
 }
 
 impl TestCluster {
-    /// Starts nodes that can be backed up and restored.
+    /// Starts nodes that support backup and restore.
     async fn with_backups(self) -> Self {
         let test = self.started().await;
         test.run_versions(["0.2.0"; 3]);
@@ -101,7 +103,7 @@ impl TestCluster {
         self.set_job_condition(json!({"type": "Failed", "status": "True", "reason": reason}));
     }
 
-    /// Kubernetes warns about `object`.
+    /// Creates a Kubernetes warning event for `object`.
     fn put_warning(&self, object: &Value, message: &str) {
         let event =
             json!({"involvedObject": {"uid": object["metadata"]["uid"]}, "message": message});

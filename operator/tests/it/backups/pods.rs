@@ -1,4 +1,4 @@
-//! The login, the resources and `podTemplate` of the pods.
+//! Tests for the credentials, resources and `podTemplate` of backup pods.
 
 use flin_crds::TransferPhase::Failed;
 
@@ -28,11 +28,11 @@ async fn pod_logs_in_as_the_operator_and_gets_no_other_key_of_its_secret() {
 
 #[tokio::test]
 async fn pod_has_a_cpu_limit_if_the_nodes_have_one() {
-    for (of_nodes, expected) in
+    for (node_limit, expected) in
         [(None, None), (Some("500m"), Some("500m")), (Some("16"), Some("1000m"))]
     {
         let mut spec = json!({"storage": {"size": "2Gi"}});
-        if let Some(cpu) = of_nodes {
+        if let Some(cpu) = node_limit {
             spec["resources"] = json!({"limits": {"cpu": cpu, "memory": "2Gi"}});
         }
         let test = TestCluster::with_spec(spec).with_backups().await;

@@ -1,4 +1,4 @@
-//! FlinBackups and schedules that Velero, GitOps or a person creates again.
+//! Tests for FlinBackups and schedules that are recreated by Velero, GitOps or an administrator.
 
 use flin_crds::TransferPhase::{Running, Skipped, Succeeded};
 
@@ -9,7 +9,8 @@ use crate::test_cluster::DEMO;
 
 const HISTORY: &str = "/api/v1/namespaces/flin/configmaps/demo-backup-history";
 
-/// A FlinBackup with retention has succeeded, and its Job is gone.
+/// Returns a cluster in which a FlinBackup with a retention policy has succeeded and its Job is
+/// gone.
 async fn finished() -> TestCluster {
     let test = TestCluster::new().with_backups().await;
     create(&test, store());
@@ -21,7 +22,7 @@ async fn finished() -> TestCluster {
     test
 }
 
-/// What Velero keeps of an object.
+/// Returns the parts of an object that Velero saves.
 fn saved(object: &Value) -> Value {
     let labels = &object["metadata"]["labels"];
     let annotations = &object["metadata"]["annotations"];
@@ -107,6 +108,7 @@ async fn copy_of_a_scheduled_backup_does_not_run() {
     without_annotations["metadata"]["annotations"] = json!({});
     without_annotations["metadata"]["ownerReferences"] =
         original["metadata"]["ownerReferences"].clone();
+
     for copy in [saved(&original), without_annotations] {
         test.api.put(BACKUP, copy);
         assert_eq!(pass(&test).await.phase, Skipped);
@@ -132,7 +134,7 @@ async fn schedule_that_is_created_again_deletes_nothing_before_its_time() {
         .api
         .all(BACKUPS)
         .iter()
-        .map(|one| one["spec"]["retention"]["count"].as_i64())
+        .map(|backup| backup["spec"]["retention"]["count"].as_i64())
         .collect();
     assert_eq!(counts, [None, None, Some(1)]);
 }

@@ -32,12 +32,14 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
     assert_eq!(test.only(JOBS)["spec"]["template"]["spec"]["volumes"][0], scratch);
     assert_eq!(test.status().phase, Some(Phase::Restoring));
     test.assert_at_rest().await;
+
     test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
     test.api.fail(Some(Fault { after_writes: 0, takes_effect: false }));
     test.pass().await.unwrap_err();
     test.passes(1).await;
     assert!(!serves_clients(&test));
     assert_eq!(test.condition_summary("Ready"), "False Restoring");
+
     test.passes(1).await;
     assert!(serves_clients(&test));
     assert_eq!(test.condition("Ready").status, "True");

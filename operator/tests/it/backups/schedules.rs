@@ -6,7 +6,7 @@ pub(super) const SCHEDULE: &str =
     "/apis/flin.io/v1alpha1/namespaces/flin/flinbackupschedules/nightly";
 pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/flin/deployments";
 
-/// A schedule for 03:00, whose first backup has succeeded at noon of March 1.
+/// Returns a cluster with a schedule for 03:00, whose first backup succeeded at noon on March 1.
 pub(super) async fn scheduled() -> TestCluster {
     schedule_in(TestCluster::new().with_backups().await, json!({"store": store()})).await
 }
@@ -21,7 +21,8 @@ pub(super) async fn schedule_in(test: TestCluster, mut spec: Value) -> TestClust
     test
 }
 
-/// A pass on a day of March. Returns the reason of the condition Ready.
+/// Runs a reconcile pass at the given day and time in March, and returns the reason of the Ready
+/// condition.
 pub(super) async fn pass(test: &TestCluster, time: &str) -> Value {
     let now = format!("2026-03-{time}:00Z");
     let context = Context::new(&test.context);

@@ -1,4 +1,4 @@
-//! A schedule whose cluster, store or Secrets change.
+//! Tests for changes to a schedule's cluster, store or Secrets.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
@@ -36,7 +36,7 @@ fn report_archived(test: &TestCluster, time: &str) {
     test.print(&test.only(DEPLOYMENTS), json!({"archived_until": format!("2026-03-{time}:00Z")}));
 }
 
-/// A schedule with an archive that is ready at 12:02.
+/// Returns a cluster whose schedule has a log archive and is ready at 12:02.
 async fn ready(store: Value) -> TestCluster {
     let test = TestCluster::new().with_backups().await;
     test.api.put(CLAIM, json!({}));
@@ -63,6 +63,7 @@ async fn change_needs_a_new_backup_and_then_a_new_archive() {
             test.api.change(DEMO, |demo| demo["status"]["bootstrap"]["clusterId"] = json!("new"));
         }),
     ];
+
     for (what, store, change) in changes {
         let test = ready(store).await;
         let old_archive = test.only(DEPLOYMENTS);

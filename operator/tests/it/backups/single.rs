@@ -27,11 +27,14 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
     assert_eq!(pass(&test).await.phase, Pending);
     let test = test.with_backups().await;
     assert_eq!(pass(&test).await.phase, Running);
+
     test.print(&test.only(JOBS), json!({"partitions_done": 3, "partitions": 64, "bytes": 5}));
     assert_eq!(pass(&test).await.message, "3 of 64 partitions");
     test.assert_at_rest().await;
+
     test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
     assert_eq!(pass(&test).await.backup.unwrap().stored_bytes, Some(99));
+
     test.remove_job();
     test.api.writes();
     assert_eq!(pass(&test).await.phase, Succeeded);
@@ -81,6 +84,7 @@ async fn job_gets_retention_bucket_and_only_the_named_credentials() {
         json!({"bucket": "b", "endpoint": "http://s3.invalid", "credentialsSecretName": "keys"});
     create(&test, json!({"s3": s3, "path": "daily/", "encryptionSecretName": "phrase"}));
     pass(&test).await;
+
     let job = test.only(JOBS);
     let arguments =
         json!(["create", format!("--name={}", name(&job)), "--keep=2", "--keep-for=7d"]);

@@ -1,4 +1,4 @@
-//! Backups that get no pod, or do not end.
+//! Tests for backups that never get a pod or never finish.
 
 use flin_crds::TransferPhase::{Failed, Pending, Running, Succeeded};
 

@@ -48,7 +48,11 @@ impl TestCluster {
 
     fn demotions(&self) -> Vec<bool> {
         let commands = self.commands().into_iter();
-        commands.filter_map(|it| if let SetDemoted(is) = it { Some(is) } else { None }).collect()
+        commands
+            .filter_map(
+                |command| if let SetDemoted(demoted) = command { Some(demoted) } else { None },
+            )
+            .collect()
     }
 }
 

@@ -1,8 +1,9 @@
-//! Generates histories: many simulated clients use one store, and some histories are corrupted
+//! Generates histories in which many simulated clients use one store, and can corrupt them
 //! afterwards.
 //!
-//! The store is a map. Every operation takes effect at one time between its invocation and its
-//! completion; some never get a response, and of those some take effect much later and some never.
+//! The store is a map. Every operation takes effect at a single instant between its invocation and
+//! its completion. Some operations never get a response, and these either take effect much later or
+//! not at all.
 
 use std::collections::BTreeMap;
 
@@ -39,24 +40,26 @@ pub struct Workload {
     pub operations: usize,
     pub clients: u32,
     pub objects: u32,
-    /// The number of keys of the first object; the next ones have one less each, down to one, and
-    /// then start again.
+    /// The number of keys in the first object. Each subsequent object has one key fewer, down to
+    /// one key, and then the cycle repeats.
     pub keys_max: u8,
-    /// The share of operations without a response.
+    /// The percentage of operations that get no response.
     pub unknown_percent: u64,
-    /// The share of writes with a TTL.
+    /// The percentage of operations that are writes with a TTL.
     pub ttl_percent: u64,
-    /// The longest TTL.
+    /// The maximum TTL.
     pub ttl_us: u64,
-    /// How far the clocks of the store are from the true time.
+    /// The maximum difference between the store's clocks and the true time.
     pub clock_error_us: u64,
-    /// The share of operations that a client invokes before it has the previous response.
+    /// The percentage of operations that a client invokes before it has received the previous
+    /// response.
     pub pipelined_percent: u64,
-    /// Whether all values are different; otherwise they are small numbers that repeat.
+    /// Whether all values are distinct. Otherwise, they are small numbers that repeat.
     pub unique_values: bool,
-    /// The longest latency of an operation (to its effect, and from there to its completion), and
-    /// the longest pause of a client.
+    /// The maximum delay from an operation's invocation to its effect, and again from its effect to
+    /// its completion.
     pub latency_us: u64,
+    /// The maximum pause between a client's operations.
     pub pause_us: u64,
 }
 
@@ -66,6 +69,7 @@ pub fn record(workload: &Workload, prng: &mut Prng) -> Vec<Operation> {
     for client in 0..workload.clients {
         plan(workload, prng, client, &mut planned);
     }
+
     planned.sort_by_key(|(effect_us, _)| *effect_us);
     let mut store = Store::default();
     for (effect_us, operation) in &mut planned {
@@ -76,12 +80,13 @@ pub fn record(workload: &Workload, prng: &mut Prng) -> Vec<Operation> {
         let response = store.apply(operation.object, &operation.action, now_us);
         operation.response = operation.to_us.map(|_| response);
     }
+
     let mut history: Vec<Operation> = planned.into_iter().map(|(_, operation)| operation).collect();
     history.sort_by_key(|operation| operation.from_us);
     history
 }
 
-/// Plans the operations of one client, with the times of their effects.
+/// Plans the operations of one client, along with the times at which they take effect.
 fn plan(
     workload: &Workload,
     prng: &mut Prng,
@@ -90,7 +95,8 @@ fn plan(
 ) {
     let mut now_us = prng.below(workload.pause_us);
     let mut free_us = 0;
-    // The last effect of this client on each object: later operations take effect later.
+    // The time of this client's last effect on each object. Its later operations must not take
+    // effect earlier.
     let mut last = BTreeMap::<u32, u64>::new();
     for _ in 0..workload.operations / workload.clients as usize {
         if !prng.percent(workload.pipelined_percent) {
@@ -99,6 +105,7 @@ fn plan(
         let from_us = now_us;
         let object = prng.below(u64::from(workload.objects)) as u32;
         let action = action(workload, prng, object);
+
         let mut effect_us = from_us + prng.below(workload.latency_us);
         effect_us = effect_us.max(last.get(&object).copied().unwrap_or(0));
         let unknown = prng.percent(workload.unknown_percent);
@@ -112,6 +119,7 @@ fn plan(
             free_us = free_us.max(to_us);
             (Some(effect_us), Some(to_us))
         };
+
         let operation = Operation { client, object, from_us, to_us, action, response: None };
         planned.push((effect_us, operation));
     }
@@ -124,11 +132,13 @@ fn action(workload: &Workload, prng: &mut Prng, object: u32) -> Action {
         true => prng.below(1 << 40) as Value,
         false => prng.below(4) as Value,
     };
+
     if prng.percent(workload.ttl_percent) {
         let value = value(prng);
         let ttl_us = 1 + prng.below(workload.ttl_us);
         return Action::PutWithTtl { key, value, ttl_us };
     }
+
     let all = || (0..keys).collect::<Vec<Key>>();
     let some = |prng: &mut Prng| match prng.percent(50) {
         true => vec![key],
@@ -187,8 +197,8 @@ impl Store {
                 Response::Done
             }
             Action::Delete { keys } => {
-                let there = keys.iter().filter(|key| self.0.remove(&(object, **key)).is_some());
-                Response::Count(there.count() as u64)
+                let removed = keys.iter().filter(|key| self.0.remove(&(object, **key)).is_some());
+                Response::Count(removed.count() as u64)
             }
             Action::Swap { key, value } => {
                 let old = held(self, *key);
@@ -206,7 +216,7 @@ impl Store {
     }
 }
 
-/// Changes one thing in a history, which may make it non-linearizable.
+/// Applies one random change to a history, which may make it non-linearizable.
 pub fn corrupt(history: &mut Vec<Operation>, prng: &mut Prng) {
     let at = prng.below(history.len() as u64) as usize;
     let other = prng.below(history.len() as u64) as usize;

@@ -1,11 +1,11 @@
-//! A set of operation numbers.
+//! A bit set of operation indexes.
 
-/// A set of small numbers.
+/// A set of small integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BitSet(Vec<u64>);
 
 impl BitSet {
-    /// An empty set with capacity for the numbers below `count`.
+    /// Creates an empty set that can hold the numbers below `count`.
     pub fn with_room(count: usize) -> Self {
         Self(vec![0; count.div_ceil(64)])
     }
@@ -22,14 +22,14 @@ impl BitSet {
         self.0[number / 64] &= !(1 << (number % 64));
     }
 
-    /// Whether `self` is a subset of `other`, which has the same capacity.
+    /// Returns whether `self` is a subset of `other`, which must have the same capacity.
     pub fn is_within(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(a, b)| a & !b == 0)
     }
 
-    /// A compact key for the set, given that it contains every number below `first`: the words from
-    /// there to the last one that is not zero. In a long history these are few, however many
-    /// operations came before.
+    /// Returns a compact cache key for the set, which must contain every number below `first`. The
+    /// key consists of the words from `first` up to the last nonzero word, so it stays short no
+    /// matter how many operations came earlier in the history.
     pub fn window(&self, first: usize) -> Vec<u64> {
         let begin = (first / 64).min(self.0.len());
         let end = self.0.iter().rposition(|word| *word != 0).map_or(begin, |last| last + 1);

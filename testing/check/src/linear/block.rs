@@ -1,31 +1,35 @@
-//! Finds the pending operations that must take effect just before a completed one for it to be
-//! possible.
+//! Finds the pending operations that must take effect just before a completed operation in order to
+//! explain its response.
 //!
-//! Trying every subset of the pending operations in every order before each completed one would be
-//! exact and far too slow. Instead, of all linearizations of the rest of a history, consider the
-//! one with the fewest pending operations, each as late as possible, and then with the lowest
-//! numbers first. There the pending operations form blocks, each right before a completed
-//! operation, its *target*, and
-//! - every pending operation changes something, or it could be left out;
-//! - what a pending operation writes to a key is read by the next operation of block and target on
-//!   that key. If all of its keys were overwritten, it could be left out; if none were touched, it
-//!   could come after the target. A batch may also be overwritten in part and have the rest read
-//!   much later ([`Requirement::step_back`]);
-//! - of two neighbours on different keys, or two additions to one key, the one with the lower
-//!   number comes first; of two equal operations the first is used before the second;
-//! - a target that leaves the same state without the block has no block ([`BlockRule::Crossing`]).
+//! Trying every subset of the pending operations in every order before each completed operation
+//! would be exact, but far too slow. Instead, consider one canonical linearization of the rest of
+//! the history: the one that uses the fewest pending operations, places each as late as possible,
+//! and breaks ties by putting lower indexes first. In that linearization, the pending operations
+//! form blocks. Each block comes right before a completed operation, its *target*, and has these
+//! properties:
+//! - Every pending operation changes something. Otherwise, it could be left out.
+//! - Whatever a pending operation writes to a key is read by the next operation on that key in the
+//!   block or its target. If all of its keys were overwritten, it could be left out, and if none
+//!   were touched, it could come after the target. However, a batch may also be partly overwritten
+//!   and have its remaining keys read much later ([`Requirement::step_back`]).
+//! - If two adjacent operations touch different keys, or are both additions to the same key, the
+//!   one with the lower index comes first. If two operations are equal, the first is used before
+//!   the second.
+//! - A target that would leave the same state without a block has no block
+//!   ([`BlockRule::Crossing`]).
 //!
-//! So it is enough to build blocks backwards from their targets: what the target has read
-//! determines which operation can have been the last, and so on. The model then applies the block
-//! from its beginning.
+//! It is therefore enough to build blocks backwards from their targets: the values that the target
+//! read determine which operation can have come last, and so on. The model then applies the block
+//! from the start.
 //!
 //! This also holds for values with a TTL. A pending addition whose sum expires before it is read
-//! could be left out as well, so two additions still commute unless a sum could overflow. Of two
-//! equal operations the first can replace the second, since it was invoked earlier and reads
-//! everything that the other reads. The second can then replace the first at the later position:
-//! when it was invoked, no operation that is still to come had completed, so any value written from
-//! then on was not known to be written before; and what had been written already was visible at the
-//! earlier position, too. Writes with a TTL depend on their time and are never equal.
+//! could be left out as well, so two additions still commute unless a sum could overflow. If two
+//! operations are equal, the first can replace the second, since it was invoked earlier and can
+//! read everything that the second can. The second can in turn replace the first at the later
+//! position: when it was invoked, none of the remaining operations had completed, so no value
+//! written from then on is known to have been written before its invocation, and any value written
+//! earlier was also visible at the earlier position. Writes with a TTL depend on their timing and
+//! are never considered equal.
 
 use std::collections::VecDeque;
 
@@ -35,41 +39,41 @@ use super::object::{Object, View};
 use super::op::{Effect, ModelOp};
 use super::requirement::Requirement;
 
-/// One completed operation that comes next, after a block of pending ones.
+/// A step of the search: a block of pending operations followed by one completed operation.
 pub(super) struct Transition {
     pub block: Vec<usize>,
     pub completed: usize,
     pub state: State,
 }
 
-/// What a block needs to be useful before a target.
+/// The condition that a block must meet to be useful before a target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BlockRule {
-    /// Nothing: the target is impossible in the current state, or leaves another state after a
-    /// block.
+    /// Any block may be useful, because the target is impossible in the current state or would
+    /// leave a different state after a block.
     Any,
-    /// An operation that also touches keys outside of the target. The target is possible in the
-    /// current state, and without such an operation it leaves the same state: it overwrites all of
-    /// its keys, or has read the values that they hold.
+    /// The block must contain an operation that touches both the target's keys and other keys. The
+    /// target is possible in the current state, and any other block would not change the state that
+    /// it leaves, because it either overwrites all of its keys or has read their current values.
     Crossing,
 }
 
-/// The end of a block.
+/// The suffix of a block that is being built backwards.
 struct PartialBlock {
-    /// The completed operation that follows it.
+    /// The completed operation that follows the block.
     target: usize,
     rule: BlockRule,
-    /// Numbers of pending operations, in order.
+    /// The indexes of the block's pending operations, in order.
     block: Vec<usize>,
-    /// What the keys must hold before it.
+    /// The values that the keys must hold before the block.
     requirements: Vec<Requirement>,
 }
 
-/// Blocks that may be extended, short ones first.
+/// A queue of blocks that can still be extended, shortest first.
 #[derive(Default)]
 pub(super) struct PartialBlocks(VecDeque<PartialBlock>);
 
-/// Looks for blocks in one configuration.
+/// The search for blocks within one configuration.
 pub(super) struct Blocks<'s> {
     pub object: &'s Object<'s>,
     pub model: &'s Model,
@@ -78,7 +82,7 @@ pub(super) struct Blocks<'s> {
 }
 
 impl Blocks<'_> {
-    /// The empty blocks from which others grow.
+    /// Returns the empty blocks that longer blocks are built from.
     pub fn begin_all(&self) -> PartialBlocks {
         if self.view.available.is_empty() {
             return PartialBlocks::default();
@@ -88,9 +92,10 @@ impl Blocks<'_> {
         )
     }
 
-    /// The next transitions that begin with a block of pending operations; none if there are no
-    /// more. Short blocks come first, and longer ones are not built before those have been tried:
-    /// there can be very many, and a linearization that exists needs few.
+    /// Returns the next transitions that start with a block of pending operations, or an empty list
+    /// if none remain. Short blocks come first, and longer ones are built only after the short ones
+    /// have been tried, because there can be a huge number of blocks and a valid linearization
+    /// needs only a few.
     pub fn find(
         &self,
         partial_blocks: &mut PartialBlocks,
@@ -111,7 +116,8 @@ impl Blocks<'_> {
         Ok(transitions)
     }
 
-    /// The empty block before a completed operation, if a block can be useful there.
+    /// Returns the empty block before the completed operation `target`, if a block can be useful
+    /// there.
     fn begin(&self, target: usize) -> Option<PartialBlock> {
         let op = &self.object.completed[target];
         let requirements = Requirement::of(op, self.object.keys.len());
@@ -127,10 +133,11 @@ impl Blocks<'_> {
         if !self.model.step(self.state, target).iter().any(can_continue) {
             return Some(BlockRule::Any);
         }
+
         let leaves_same_state = match &target.effect {
             Effect::Writes(_) | Effect::WritesWithTtl { .. } | Effect::Replaces { .. } => true,
             Effect::Removes { .. } => true,
-            // An addition keeps the TTL of the value that it finds.
+            // An addition preserves the TTL of the existing value.
             Effect::Adds { key, .. } => {
                 let has_ttl = |pending: &ModelOp| {
                     matches!(pending.effect, Effect::WritesWithTtl { .. })
@@ -141,13 +148,15 @@ impl Blocks<'_> {
             }
             Effect::Reads(_) | Effect::Impossible => false,
         };
+
         if !leaves_same_state {
             return Some(BlockRule::Any);
         }
         available.any(|pending| crosses(pending, target)).then_some(BlockRule::Crossing)
     }
 
-    /// The block with another operation in front.
+    /// Returns the block with the pending operation `number` prepended, or `None` if that block can
+    /// be pruned.
     fn extend(&self, partial: &PartialBlock, number: usize) -> Option<PartialBlock> {
         let op = &self.object.pending[number];
         let out_of_order = |later: &usize| {
@@ -159,6 +168,7 @@ impl Blocks<'_> {
         if partial.block.first().is_some_and(|next| *next < number && self.commute(number, *next)) {
             return None;
         }
+
         let mut requirements = partial.requirements.clone();
         if !Requirement::step_back(&mut requirements, &op.effect) {
             return None;
@@ -176,7 +186,7 @@ impl Blocks<'_> {
         !first.keys.meets(second.keys) || (add && self.object.sums_fit)
     }
 
-    /// Whether the remaining pending operations can fulfil the requirements of the block.
+    /// Returns whether the remaining pending operations can satisfy the block's requirements.
     fn is_reachable(&self, partial: &PartialBlock) -> bool {
         let mut requirements = partial.requirements.iter().zip(&self.state.entries).enumerate();
         requirements.all(|(key, (requirement, entry))| {
@@ -208,6 +218,8 @@ impl Blocks<'_> {
         if !fits || is_useless || self.skips_equal_operation(&partial.block) {
             return Ok(());
         }
+
+        // Apply the block, discarding the outcomes in which an operation changes nothing.
         let mut states = vec![self.state.clone()];
         for op in partial.block.iter().map(pending) {
             budget.spend()?;
@@ -218,6 +230,7 @@ impl Blocks<'_> {
             };
             states = states.iter().flat_map(step).collect();
         }
+
         budget.spend()?;
         for state in states.iter().flat_map(|state| self.model.step(state, target)) {
             transitions.push(Transition {
@@ -229,7 +242,8 @@ impl Blocks<'_> {
         Ok(())
     }
 
-    /// Whether the block uses an operation although an equal one with a lower number is unused.
+    /// Returns whether the block uses an operation while an equal one with a lower index is still
+    /// unused.
     fn skips_equal_operation(&self, block: &[usize]) -> bool {
         let effect = |number: &usize| &self.object.pending[*number].effect;
         block.iter().any(|number| {
@@ -240,12 +254,12 @@ impl Blocks<'_> {
     }
 }
 
-/// Whether one operation can replace the other.
+/// Returns whether the two operations are interchangeable.
 fn are_equal(first: &Effect, second: &Effect) -> bool {
     first == second && !matches!(first, Effect::WritesWithTtl { .. })
 }
 
-/// Whether a pending operation touches both keys of the target and others.
+/// Returns whether a pending operation touches both the target's keys and other keys.
 fn crosses(pending: &ModelOp, target: &ModelOp) -> bool {
     pending.keys.meets(target.keys) && !pending.keys.is_within(target.keys)
 }

@@ -1,9 +1,9 @@
 //! The step budget of a search.
 
-/// The number of steps that are left.
+/// The number of remaining steps.
 pub(super) struct Budget(pub u64);
 
-/// No steps are left.
+/// The error that indicates that the step budget is used up.
 pub(super) struct Exhausted;
 
 impl Budget {

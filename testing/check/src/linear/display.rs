@@ -1,11 +1,11 @@
-//! Operations and failures as text, for the report of a failed run.
+//! Formats operations and failures for the report of a failed run.
 
 use std::fmt;
 
 use super::failure::{Failure, FailureKind};
 use super::operation::{Action, Operation, Response, Value};
 
-/// How many operations of the linearizable prefix are listed, counted from the last.
+/// The number of operations to print from the end of the linearizable prefix.
 const PREFIX_SHOWN: usize = 12;
 
 impl fmt::Display for Failure {
@@ -15,6 +15,7 @@ impl fmt::Display for Failure {
             FailureKind::NotLinearizable => write!(f, "object {object} is not linearizable")?,
             FailureKind::Undecided => write!(f, "object {object} is undecided: out of steps")?,
         }
+
         write!(
             f,
             "; the longest linearizable prefix has {} operations, the last of them",
@@ -23,10 +24,12 @@ impl fmt::Display for Failure {
         for operation in &prefix[prefix.len().saturating_sub(PREFIX_SHOWN)..] {
             write!(f, "\n  {operation}")?;
         }
+
         write!(f, "\nstate after them:")?;
         for (key, value) in state {
             write!(f, " k{key}={}", Shown(value))?;
         }
+
         write!(f, "\nnext has to come one of")?;
         for operation in candidates {
             write!(f, "\n  {operation}")?;
@@ -92,7 +95,7 @@ impl fmt::Display for Response {
     }
 }
 
-/// A value, or `absent`.
+/// Displays a value, or `absent` if there is none.
 struct Shown<'a>(&'a Option<Value>);
 
 impl fmt::Display for Shown<'_> {

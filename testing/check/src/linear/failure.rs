@@ -1,10 +1,10 @@
-//! The report about an object that is not linearizable, or could not be decided.
+//! The failure report for an object that is not linearizable or whose check was undecided.
 
 use super::object::Object;
 use super::operation::{Key, Operation, Value};
 use super::search::{OpRef, PartialLinearization};
 
-/// Why an object did not pass.
+/// The reason that an object failed the check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureKind {
     /// No linearization explains the responses.
@@ -13,20 +13,20 @@ pub enum FailureKind {
     Undecided,
 }
 
-/// An object that did not pass, with the longest partial linearization that was found.
+/// An object that failed the check, along with the longest partial linearization that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The object.
     pub object: u32,
-    /// Why it did not pass.
+    /// The reason that the object failed the check.
     pub kind: FailureKind,
-    /// The linearizable prefix, in order. It contains only those operations of unknown outcome that
-    /// were needed.
+    /// The linearizable prefix, in order. Operations with an unknown outcome are included only if
+    /// they were needed.
     pub prefix: Vec<Operation>,
-    /// What each key holds after the prefix, unless it has expired.
+    /// The value of each key after the prefix, unless it has expired.
     pub state: Vec<(Key, Option<Value>)>,
-    /// The operations of which one had to come next. If the object is not linearizable, each of
-    /// them contradicts the state or leads to a contradiction soon after.
+    /// The operations that could have come next, one of which had to. If the object is not
+    /// linearizable, each of them contradicts the state or leads to a contradiction soon after.
     pub candidates: Vec<Operation>,
 }
 

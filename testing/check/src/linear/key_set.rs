@@ -1,6 +1,6 @@
-//! A set of keys of one object, small enough to be `Copy`.
+//! A set of keys within one object, small enough to be `Copy`.
 
-/// Keys by their number within the object.
+/// A set of keys, identified by their index within the object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeySet([u64; 4]);
 

@@ -1,36 +1,38 @@
 //! An exact linearizability checker.
 //!
-//! [`register`](crate::register) checks millions of operations by rules about single reads. This
-//! module considers all operations on an object together (batches, counters, compare-and-set,
-//! deletes and values with a TTL) and searches for a linearization: one order in which
-//! - every completed operation has a position, and each pending one (of unknown outcome) has one or
-//!   none,
-//! - an operation that completed before another was invoked comes first (completing at the time of
-//!   the other's invocation counts as overlapping),
-//! - operations of one client are in the order of their invocation, even if it pipelined them,
-//! - every response is the one that the `model` gives at that position.
+//! [`register`](crate::register) checks millions of operations by applying rules to individual
+//! reads. This module instead considers all operations on an object together (batches, counters,
+//! compare-and-set, deletes and values with a TTL) and searches for a linearization, which is a
+//! total order in which:
+//! - every completed operation appears, and each pending operation (one with an unknown outcome)
+//!   may or may not appear,
+//! - an operation that completed before another was invoked comes first (if one completes at the
+//!   very time that the other is invoked, they count as overlapping),
+//! - each client's operations appear in invocation order, even if the client pipelined them,
+//! - every response matches the response that the `model` produces at that position.
 //!
-//! Objects are checked one by one: a history is linearizable exactly if its part for each object is
-//! (Herlihy and Wing). A key belongs to its object; equal numbers in two objects are two keys.
+//! Objects are checked independently, because a history is linearizable if and only if its
+//! subhistory for each object is (Herlihy and Wing). Keys are local to their object, so the same
+//! key number in two objects denotes two different keys.
 //!
 //! # Order within a client
 //!
-//! Flin promises that a read sees every earlier write of the same connection, also if the client
-//! pipelines. So a completed operation comes before everything that its client invoked later on the
-//! same object; for operations invoked at the same time, their order in the history counts. For a
-//! client that waits for responses this follows from the times, so there is no separate check of
-//! session guarantees. A pending operation does not constrain later ones: its client may have
-//! learnt that the outcome is unknown before it invoked the next, and the effect may still be on
-//! its way.
+//! Flin guarantees that a read sees every earlier write on the same connection, even if the client
+//! pipelines its requests. A completed operation therefore precedes everything that its client
+//! later invoked on the same object. Operations that were invoked at the same time are ordered by
+//! their position in the history. For a client that waits for each response, this already follows
+//! from the timestamps, so there is no separate check of session guarantees. A pending operation
+//! does not constrain later ones: the client may have learnt that the outcome is unknown and moved
+//! on while the operation was still in flight.
 //!
 //! # No false positives
 //!
 //! A history that a correct cluster can produce is never reported as
-//! [`FailureKind::NotLinearizable`], whatever the limits. Where clocks matter, the `model` accepts
-//! everything that clocks within their error could explain. The search prunes only what provably
-//! makes no difference. The proofs stand beside the pruning, in `search`, `block` and `relevance`;
-//! tests compare the results with those of a brute-force search and of Porcupine. Where the search
-//! would take too long the result is [`FailureKind::Undecided`].
+//! [`FailureKind::NotLinearizable`], regardless of the limits. Where clocks matter, the `model`
+//! accepts everything that clocks within the error bound could explain. The search prunes only
+//! branches that provably cannot change the result. The proofs are next to the pruning code in
+//! `search`, `block` and `relevance`, and tests compare the results with a brute-force search and
+//! with Porcupine. If the search would take too long, the result is [`FailureKind::Undecided`].
 
 mod bit_set;
 mod block;
@@ -59,17 +61,17 @@ use search::{Outcome, search};
 /// The assumptions and the budget of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How far each clock of the cluster may be from the true time, in either direction. Add the
-    /// resolution of a clock that is coarser than microseconds.
+    /// The maximum difference between any of the cluster's clocks and the true time, in either
+    /// direction. If a clock is coarser than a microsecond, add its resolution.
     pub clock_error_us: u64,
-    /// How many steps the search may take for each object; a step tries one operation in one state.
-    /// It costs about a microsecond and at most a few hundred bytes.
+    /// The maximum number of search steps per object. A step tries one operation in one state, and
+    /// costs about a microsecond and at most a few hundred bytes.
     pub steps_max: u64,
 }
 
-/// Returns the objects of `history` that have no linearization, ascending; an empty result means
-/// that the history is linearizable. The order of the operations in `history` only matters for
-/// those that one client invoked on one object at the same time.
+/// Returns the objects in `history` that have no linearization, in ascending order. An empty result
+/// means that the history is linearizable. The order of `history` only matters for operations that
+/// the same client invoked on the same object at the same time.
 ///
 /// # Errors
 /// [`InvalidOperation`] for the first operation that cannot be checked.
@@ -79,6 +81,7 @@ pub fn check(history: &[Operation], limits: &Limits) -> Result<Vec<Failure>, Inv
         operation.validate(at)?;
         objects.entry(operation.object).or_default().push((at, operation));
     }
+
     let model = Model::new(limits.clock_error_us);
     let failures = objects.into_iter().filter_map(|(id, operations)| {
         let object = Object::new(id, &operations);

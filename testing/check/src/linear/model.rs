@@ -2,39 +2,42 @@
 //!
 //! # Expiry and clocks
 //!
-//! Every operation takes effect at one true time `t` between its invocation and its completion, and
-//! these times increase with the order. The cluster applies it at a time `n` of its own: a leader
-//! stamps a command, or a reader looks at its clock, after the invocation and not after the
-//! operation took effect, with a clock that is wrong by at most `e`. So
-//! `invoked - e <= n <= t + e`. A value put for `ttl` has the deadline `n + ttl`; an operation that
-//! reads it has an `n` up to the deadline, one that finds it expired has an `n` from the deadline
-//! on, and an expired value does not come back. (At the exact deadline both are accepted.)
-//! Otherwise the times of different operations are independent here: that accepts more than a real
-//! cluster needs and keeps the model small.
+//! Every operation takes effect at a single true time `t` between its invocation and its
+//! completion, and these times increase along the linearization. The cluster applies the operation
+//! using its own timestamp `n`, which comes from the leader stamping a command or from a reader
+//! checking its clock. That happens after the invocation and no later than the effect, on a clock
+//! that is off by at most `e`. Hence `invoked - e <= n <= t + e`. A value written with a TTL of
+//! `ttl` has the deadline `n + ttl`. An operation that reads the value has an `n` at or before the
+//! deadline, an operation that finds it expired has an `n` at or after the deadline, and an expired
+//! value never reappears. (At the exact deadline, both outcomes are accepted.) Apart from that, the
+//! model treats the timestamps of different operations as independent. This is more permissive than
+//! a real cluster requires, but keeps the model small.
 //!
-//! Eliminating `n` leaves two inequalities between true times. Let P put the value:
-//! - R reads it: `invoked(R) <= t(P) + ttl + 2e`,
-//! - R finds it expired: `t(R) >= invoked(P) + ttl - 2e`.
+//! Eliminating `n` leaves two inequalities between true times. Let P be the operation that put the
+//! value:
+//! - If R reads the value: `invoked(R) <= t(P) + ttl + 2e`.
+//! - If R finds it expired: `t(R) >= invoked(P) + ttl - 2e`.
 //!
-//! `t(P)` is at most the completion of P and of everything ordered after it, R included;
-//! [`Expiry::latest_put_us`] is that minimum. `t(R)` is at most the completion of R and of
-//! everything ordered after R; none of these may be before [`State::min_completed_us`]. Given the
-//! order, both conditions together are exact: they only ask for times that are late enough, and
-//! every time may be as late as the completions allow.
+//! `t(P)` cannot be later than the completion of P or of any operation ordered after it, including
+//! R. [`Expiry::latest_put_us`] is the minimum of those completion times. Likewise, `t(R)` cannot
+//! be later than the completion of R or of any operation ordered after R, so none of those
+//! operations may complete before [`State::min_completed_us`]. For a given order, the two
+//! conditions together are exact, because they only require times to be late enough, and every time
+//! can be chosen as late as the completions allow.
 //!
-//! The error counts twice, once for the clock that set the deadline and once for the clock that is
-//! compared with it. The resolution of a clock that is coarser than microseconds has to be added to
-//! the error.
+//! The error counts twice: once for the clock that set the deadline, and once for the clock that is
+//! compared with the deadline. If a clock is coarser than a microsecond, its resolution must be
+//! added to the error.
 
 use super::op::{Effect, ModelOp};
 use super::operation::Value;
 
-/// The state of an object. Of two states with equal values, the one with a later `latest_put_us`
-/// and a lower `min_completed_us` allows more.
+/// The state of an object. If two states have equal values, the one with a later `latest_put_us`
+/// and a lower `min_completed_us` is more permissive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct State {
     pub entries: Vec<Entry>,
-    /// No operation that comes next can have completed before this time.
+    /// The lower bound on the completion time of all subsequent operations.
     pub min_completed_us: u64,
 }
 
@@ -43,38 +46,38 @@ pub(super) struct State {
 pub(super) enum Entry {
     Absent,
     Permanent(Value),
-    /// Present or expired: the next read decides.
+    /// A value that may be present or expired. The next read decides which.
     Expiring(Value, Expiry),
 }
 
-/// When a value with a TTL was put, as far as the order tells.
+/// The bounds that the order so far places on the time at which a value with a TTL was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Expiry {
-    /// It was put at this time or later.
+    /// The earliest time at which the value can have been written.
     pub earliest_put_us: u64,
-    /// It was put at this time or earlier.
+    /// The latest time at which the value can have been written.
     pub latest_put_us: u64,
     pub ttl_us: u64,
 }
 
 /// The transition rules for a given clock error.
 pub(super) struct Model {
-    /// The largest difference between two clocks.
+    /// The maximum difference between two clocks.
     slack_us: u64,
 }
 
 impl State {
-    /// The initial state: every key is absent.
+    /// Returns the initial state, in which every key is absent.
     pub fn empty(keys: usize) -> Self {
         Self { entries: vec![Entry::Absent; keys], min_completed_us: 0 }
     }
 
-    /// Whether any value has a TTL.
+    /// Returns whether any value has a TTL.
     pub fn has_expiring_values(&self) -> bool {
         self.entries.iter().any(|entry| entry.may_expire())
     }
 
-    /// Whether the same keys are known to be absent in both states.
+    /// Returns whether the same keys are known to be absent in both states.
     pub fn has_same_keys_present(&self, other: &Self) -> bool {
         let mut pairs = self.entries.iter().zip(&other.entries);
         pairs.all(|(a, b)| (*a == Entry::Absent) == (*b == Entry::Absent))
@@ -90,7 +93,7 @@ impl Entry {
         matches!(self, Self::Expiring(..))
     }
 
-    /// The value, if it has not expired.
+    /// Returns the value, assuming that it has not expired.
     pub fn value(self) -> Option<Value> {
         match self {
             Self::Absent => None,
@@ -104,12 +107,13 @@ impl Model {
         Self { slack_us: clock_error_us.saturating_mul(2) }
     }
 
-    /// The states that `op` can leave if it takes effect in `state`; none if it is impossible
-    /// there.
+    /// Returns the states that can result from applying `op` to `state`, or an empty list if `op`
+    /// is impossible in that state.
     pub fn step(&self, state: &State, op: &ModelOp) -> Vec<State> {
         if op.completed_us() < state.min_completed_us {
             return Vec::new();
         }
+
         let mut next = state.clone();
         let possible = match &op.effect {
             Effect::Reads(reads) => {
@@ -140,12 +144,13 @@ impl Model {
         if !possible {
             return Vec::new();
         }
+
         next.bound_put_times(op);
         vec![next]
     }
 
-    /// Whether `op` can read `value` from a key; a key that was found expired is absent from now
-    /// on.
+    /// Returns whether `op` can read `value` from `key`. If `op` finds the key expired, the key is
+    /// marked absent in `state`.
     fn read_value(
         &self,
         state: &mut State,
@@ -166,8 +171,8 @@ impl Model {
         }
     }
 
-    /// The only operation with two successor states: neither the old value nor its expiry may be
-    /// known.
+    /// Applies an addition. This is the only operation that can have two successor states, because
+    /// both the old value and whether it had expired may be unknown.
     fn add(
         &self,
         state: &State,
@@ -183,6 +188,7 @@ impl Model {
             if sum.is_some_and(|sum| sum != total) {
                 continue;
             }
+
             let mut next = state.clone();
             if self.read_value(&mut next, op, key, seen) {
                 next.entries[key] = match (held, seen) {
@@ -199,33 +205,35 @@ impl Model {
         found
     }
 
-    /// Whether exactly `count` of `keys` can have been present. All of them are absent afterwards,
-    /// so of all ways to choose the expired ones only that with the lowest `min_completed_us`
-    /// matters.
+    /// Removes `keys` and returns whether exactly `count` of them can have been present. All of
+    /// them are absent afterwards, so among all the ways to choose the expired keys, only the one
+    /// with the lowest `min_completed_us` matters.
     fn remove(&self, state: &mut State, op: &ModelOp, keys: &[usize], count: u64) -> bool {
-        let mut there = 0;
+        let mut present = 0;
         let mut min_completed_us = state.min_completed_us;
-        // For the keys that may be present or expired, the times from which on they can be expired.
+        // The earliest expiry time of each key that may be either present or expired.
         let mut open = Vec::new();
         for entry in keys.iter().map(|key| state.entries[*key]) {
             let Entry::Expiring(_, expiry) = entry else {
-                there += u64::from(entry != Entry::Absent);
+                present += u64::from(entry != Entry::Absent);
                 continue;
             };
             let absent_from = self.absent_from(expiry);
             match (self.can_be_visible(expiry, op), absent_from <= op.completed_us()) {
                 (true, true) => open.push(absent_from),
-                (true, false) => there += 1,
+                (true, false) => present += 1,
                 (false, true) => min_completed_us = min_completed_us.max(absent_from),
                 (false, false) => return false,
             }
         }
-        let Some(missing) = count.checked_sub(there).map(|missing| missing as usize) else {
+
+        let Some(missing) = count.checked_sub(present).map(|missing| missing as usize) else {
             return false;
         };
         if missing > open.len() {
             return false;
         }
+
         open.sort_unstable();
         let expired = open.len() - missing;
         state.min_completed_us =
@@ -240,19 +248,20 @@ impl Model {
         op.invoked_us() <= self.visible_until(expiry)
     }
 
-    /// The latest time at which a read that returns the value can have been invoked.
+    /// Returns the latest time at which a read that returns the value can have been invoked.
     pub fn visible_until(&self, expiry: Expiry) -> u64 {
         expiry.latest_put_us.saturating_add(expiry.ttl_us).saturating_add(self.slack_us)
     }
 
-    /// The earliest time at which the value can have been found expired.
+    /// Returns the earliest time at which an operation can have found the value expired.
     fn absent_from(&self, expiry: Expiry) -> u64 {
         expiry.earliest_put_us.saturating_add(expiry.ttl_us).saturating_sub(self.slack_us)
     }
 }
 
 impl State {
-    /// Every current value was put before `op` took effect, and so before it completed.
+    /// Tightens the bounds on when the expiring values were written. Every current value was
+    /// written before `op` took effect, and therefore before `op` completed.
     fn bound_put_times(&mut self, op: &ModelOp) {
         for entry in &mut self.entries {
             if let Entry::Expiring(_, expiry) = entry {

@@ -1,4 +1,4 @@
-//! The operations on one object, and which of them may come next.
+//! Collects the operations on one object and determines which of them may be linearized next.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,39 +11,41 @@ use super::relevance::remove_irrelevant;
 pub(super) struct Object<'a> {
     pub id: u32,
     pub keys: Vec<Key>,
-    /// With a response: each has a position in a linearization.
+    /// The operations that got a response. Each must appear in a linearization.
     pub completed: Vec<ModelOp<'a>>,
-    /// Of unknown outcome: any of them may be left out.
+    /// The operations with an unknown outcome. Any of them may be left out of a linearization.
     pub pending: Vec<ModelOp<'a>>,
-    /// For each key, when the operations were invoked that can tell whether a value has expired,
-    /// ascending.
+    /// For each key, the sorted invocation times of the operations that can observe whether its
+    /// value has expired.
     pub reads_us: Vec<Vec<u64>>,
-    /// Whether no sum can overflow, so that additions commute.
+    /// Whether overflow is impossible for all sums, in which case additions commute.
     pub sums_fit: bool,
 }
 
-/// What may come next in a configuration.
+/// The operations that may come next in a configuration.
 pub(super) struct View {
-    /// The first completed operation that is not linearized.
+    /// The first completed operation that has not been linearized yet.
     pub first: usize,
-    /// Completed operations that may come next, the first to complete first.
+    /// The completed operations that may come next, ordered by completion time.
     pub candidates: Vec<usize>,
-    /// Pending operations that may come next, in order.
+    /// The pending operations that may come next, in invocation order.
     pub available: Vec<usize>,
-    /// When the first of the completed operations that are not linearized completed.
+    /// The earliest completion time among the completed operations that have not been linearized
+    /// yet.
     pub next_completed_us: u64,
-    /// The same without the one that completed first, or a lower bound of it.
+    /// The second earliest of those completion times, or a lower bound on it.
     pub others_completed_us: u64,
 }
 
 impl<'a> Object<'a> {
-    /// `operations` are those on the object, with their positions in the history, all of them
-    /// valid.
+    /// Builds the object from its `operations`, each paired with its position in the history. All
+    /// operations must be valid.
     pub fn new(id: u32, operations: &[(usize, &'a Operation)]) -> Self {
         let used: BTreeSet<Key> =
             operations.iter().flat_map(|(_, operation)| keys_of(&operation.action)).collect();
         let keys: Vec<Key> = used.into_iter().collect();
         let numbers: BTreeMap<Key, usize> = keys.iter().copied().zip(0..).collect();
+
         let ops = operations
             .iter()
             .filter_map(|(position, operation)| ModelOp::new(operation, *position, &numbers));
@@ -52,29 +54,31 @@ impl<'a> Object<'a> {
         completed.sort_by_key(ModelOp::order);
         pending.sort_by_key(ModelOp::order);
         remove_irrelevant(&completed, &mut pending);
+
         let sums_fit = sums_fit(completed.iter().chain(&pending));
         let reads_us = (0..keys.len()).map(|key| reads_us(key, completed.iter().chain(&pending)));
         let reads_us = reads_us.collect();
         Self { id, keys, completed, pending, reads_us, sums_fit }
     }
 
-    /// What may come next after the completed operations `linearized` and the pending operations
-    /// `used`. All operations below `first` are linearized.
+    /// Determines which operations may come next after the completed operations in `linearized` and
+    /// the pending operations in `used`. All operations below `first` must already be linearized.
     ///
-    /// An operation may come next if it was invoked before any operation that is not linearized
-    /// completed, and if no completed operation that its client invoked earlier is still to come.
+    /// An operation may come next if it was invoked before any remaining operation completed, and
+    /// if all completed operations that its client invoked earlier have been linearized.
     pub fn view(&self, linearized: &BitSet, used: &BitSet, first: usize) -> View {
         let is_left = |number: &usize| !linearized.contains(*number);
         let first = (first..self.completed.len()).find(is_left).unwrap_or(self.completed.len());
+
         let mut next_completed_us = u64::MAX;
         let mut others_completed_us = u64::MAX;
         let mut candidates = Vec::new();
-        // For each client, its first operation that is not linearized.
+        // Each client's first operation that has not been linearized yet.
         let mut first_of_clients: Vec<&ModelOp> = Vec::new();
         for number in (first..self.completed.len()).filter(is_left) {
             let op = &self.completed[number];
             if op.invoked_us() > next_completed_us {
-                // It and all later ones complete after their invocation.
+                // This operation and all later ones cannot complete before this invocation time.
                 others_completed_us = others_completed_us.min(op.invoked_us());
                 break;
             }
@@ -87,6 +91,7 @@ impl<'a> Object<'a> {
             }
         }
         candidates.sort_by_key(|number| (self.completed[*number].completed_us(), *number));
+
         let available = (0..self.pending.len())
             .take_while(|number| self.pending[*number].invoked_us() <= next_completed_us)
             .filter(|number| !used.contains(*number))
@@ -103,14 +108,14 @@ impl<'a> Object<'a> {
 }
 
 impl ModelOp<'_> {
-    /// The order of invocation.
+    /// Returns the key that sorts operations into invocation order.
     fn order(&self) -> (u64, usize) {
         (self.invoked_us(), self.position)
     }
 }
 
 impl View {
-    /// When the first of the operations that are not linearized completed, apart from a candidate
+    /// Returns the earliest completion time among the remaining operations, ignoring one candidate
     /// that completed at `to_us`.
     pub fn next_completed_without(&self, to_us: u64) -> u64 {
         if to_us == self.next_completed_us {
@@ -134,12 +139,12 @@ fn keys_of(action: &Action) -> Vec<Key> {
 
 fn reads_us<'a>(key: usize, ops: impl Iterator<Item = &'a ModelOp<'a>>) -> Vec<u64> {
     let observed = ops.filter(|op| !op.effect.is_blind() && op.keys.contains(key));
-    let mut sent: Vec<u64> = observed.map(ModelOp::invoked_us).collect();
-    sent.sort_unstable();
-    sent
+    let mut times_us: Vec<u64> = observed.map(ModelOp::invoked_us).collect();
+    times_us.sort_unstable();
+    times_us
 }
 
-/// Whether the sum of all numbers fits in an `i64`.
+/// Returns whether the magnitudes of all numbers in `ops` add up to a value that fits in an `i64`.
 fn sums_fit<'a>(ops: impl Iterator<Item = &'a ModelOp<'a>>) -> bool {
     let magnitude = |value: Option<Value>| u128::from(value.unwrap_or(0).unsigned_abs());
     let mut sum = 0_u128;

@@ -1,5 +1,5 @@
-//! Operations as the model sees them: action and response combined into what was read and what was
-//! written.
+//! The model's representation of operations, which combines an action and its response into the
+//! values that were read and written.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,18 @@ use super::operation::{Action, Key, Operation, Response, Value};
 #[derive(Clone, Debug)]
 pub(super) struct ModelOp<'a> {
     pub source: &'a Operation,
-    /// Its position in the history, which orders the operations that a client invoked at the same
-    /// time.
+    /// The operation's position in the history, which breaks ties between operations that a client
+    /// invoked at the same time.
     pub position: usize,
     pub effect: Effect,
     pub keys: KeySet,
 }
 
-/// The effect of an operation, as far as its response shows it.
+/// The effect of an operation, to the extent that its response reveals it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
-    /// Reads without a change: a read, a failed compare-and-set, a delete of absent keys.
+    /// Reads without changing anything. This covers reads, failed compare-and-sets and deletes of
+    /// absent keys.
     Reads(Vec<(usize, Option<Value>)>),
     /// Writes without reading (a blind write).
     Writes(Vec<(usize, Option<Value>)>),
@@ -28,17 +29,17 @@ pub(super) enum Effect {
     WritesWithTtl { key: usize, value: Value, ttl_us: u64 },
     /// Reads `old` and writes `new`.
     Replaces { key: usize, old: Option<Value>, new: Option<Value> },
-    /// Adds to a number; the sum is unknown if the outcome is.
+    /// Adds to a number. The sum is `None` if the outcome is unknown.
     Adds { key: usize, by: i64, sum: Option<i64> },
     /// Deletes these keys, of which `count` were present.
     Removes { keys: Vec<usize>, count: u64 },
-    /// Has a response that is possible in no state.
+    /// An operation whose response is impossible in every state.
     Impossible,
 }
 
 impl<'a> ModelOp<'a> {
-    /// Translates a valid operation. `None` if it neither read anything nor can have changed
-    /// anything.
+    /// Converts a valid operation. Returns `None` if the operation read nothing and cannot have
+    /// changed anything.
     pub fn new(
         source: &'a Operation,
         position: usize,
@@ -49,7 +50,7 @@ impl<'a> ModelOp<'a> {
         Some(Self { source, position, effect, keys })
     }
 
-    /// When it completed; `u64::MAX` if it is pending.
+    /// Returns the completion time, or `u64::MAX` if the operation is pending.
     pub fn completed_us(&self) -> u64 {
         self.source.to_us.unwrap_or(u64::MAX)
     }
@@ -93,7 +94,8 @@ impl Effect {
             (Action::CompareAndSet { key, .. }, Some(Response::Found(found))) => {
                 Self::Reads(vec![(number(key), *found)])
             }
-            // If the outcome is unknown, it either succeeded or is as good as never invoked.
+            // A compare-and-set with an unknown outcome either succeeded or might as well never
+            // have been invoked.
             (Action::CompareAndSet { key, expected, value }, _) => {
                 Self::Replaces { key: number(key), old: *expected, new: *value }
             }
@@ -111,7 +113,7 @@ impl Effect {
         })
     }
 
-    /// Every key that it reads or writes.
+    /// Returns every key that the effect reads or writes.
     pub fn keys(&self) -> KeySet {
         match self {
             Self::Reads(reads) => reads.iter().map(|(key, _)| *key).collect(),
@@ -124,13 +126,13 @@ impl Effect {
         }
     }
 
-    /// Whether it leaves the same values whatever was there.
+    /// Returns whether the effect writes the same values regardless of the previous state.
     pub fn is_blind(&self) -> bool {
         matches!(self, Self::Writes(_) | Self::WritesWithTtl { .. })
     }
 }
 
-/// The pairs with each key once; the last one counts.
+/// Deduplicates the pairs by key, keeping the last value for each key.
 fn distinct(pairs: impl Iterator<Item = (usize, Option<Value>)>) -> Vec<(usize, Option<Value>)> {
     pairs.collect::<BTreeMap<_, _>>().into_iter().collect()
 }

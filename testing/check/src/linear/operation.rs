@@ -13,19 +13,21 @@ pub type Key = u8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation {
-    /// The client that invoked it; each connection is a client.
+    /// The client that invoked the operation. Each connection counts as a separate client.
     pub client: u32,
-    /// The object that it accessed: a group of keys that operations can access together (a hash
-    /// tag).
+    /// The object that the operation accessed. An object is a group of keys that can be accessed
+    /// together (a hash tag).
     pub object: u32,
-    /// When it was invoked.
+    /// When the operation was invoked.
     pub from_us: u64,
-    /// When it completed. `None`: no response, or the response that the outcome is unknown; it may
-    /// take effect at any later time, or never.
+    /// When the operation completed. This is `None` if there was no response, or if the response
+    /// said that the outcome is unknown. Such an operation may take effect at any later time, or
+    /// never.
     pub to_us: Option<u64>,
     /// The requested action.
     pub action: Action,
-    /// The response; `None` exactly when `to_us` is. Operations that failed are not recorded.
+    /// The response, which is `None` if and only if `to_us` is `None`. Failed operations are not
+    /// recorded.
     pub response: Option<Response>,
 }
 
@@ -37,28 +39,29 @@ pub enum Action {
     Get(Vec<Key>),
     /// One atomic write without a TTL (SET, MSET). Response: [`Response::Done`].
     Put {
-        /// Keys and their values; the last pair of a key counts.
+        /// The keys and their values. If a key appears more than once, its last value wins.
         pairs: Vec<(Key, Value)>,
     },
     /// A write with a TTL (SET PX). Response: [`Response::Done`].
     PutWithTtl {
         /// The key.
         key: Key,
-        /// Its value.
+        /// The value.
         value: Value,
-        /// The TTL, by the clocks of the cluster.
+        /// The TTL, as measured by the cluster's clocks.
         ttl_us: u64,
     },
-    /// INCRBY: an absent key counts as 0, and a TTL is kept. Response: [`Response::Sum`].
+    /// An increment (INCRBY), which treats an absent key as 0 and preserves any TTL. Response:
+    /// [`Response::Sum`].
     Add {
         /// The key.
         key: Key,
         /// The increment.
         by: i64,
     },
-    /// Writes `value` without a TTL if the key holds `expected`; `None` stands for an absent key on
-    /// both sides. Response: [`Response::Done`], or [`Response::Found`] if the key held something
-    /// else.
+    /// Writes `value` without a TTL if the key holds `expected`. In both fields, `None` stands for
+    /// an absent key. Response: [`Response::Done`], or [`Response::Found`] if the key held
+    /// something else.
     CompareAndSet {
         /// The key.
         key: Key,
@@ -67,13 +70,13 @@ pub enum Action {
         /// The new value.
         value: Option<Value>,
     },
-    /// DEL. Response: [`Response::Count`] of the keys that were present.
+    /// A delete (DEL). Response: [`Response::Count`] with the number of keys that were present.
     Delete {
         /// The keys.
         keys: Vec<Key>,
     },
-    /// SET with GET, or GETDEL; writes without a TTL. Response: [`Response::Values`] with the old
-    /// value.
+    /// A write without a TTL that returns the old value (SET with GET, or GETDEL). Response:
+    /// [`Response::Values`] with the old value.
     Swap {
         /// The key.
         key: Key,
@@ -86,41 +89,41 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
-    /// It succeeded.
+    /// The action succeeded.
     Done,
     /// The value after an [`Action::Add`].
     Sum(i64),
-    /// How many keys were present.
+    /// The number of keys that were present.
     Count(u64),
     /// The values, in the order of the requested keys.
     Values(Vec<Option<Value>>),
-    /// The value that differed from the expected one.
+    /// The actual value, which differed from the expected one.
     Found(Option<Value>),
 }
 
 /// Why a history cannot be checked. `at` is the index of the operation.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum InvalidOperation {
-    /// It completes before it is invoked.
+    /// The operation completes before it is invoked.
     #[error("operation {at} completes at {to_us}, before its invocation at {from_us}")]
     Backwards {
-        /// The operation.
+        /// The index of the operation.
         at: usize,
-        /// When it was invoked.
+        /// When the operation was invoked.
         from_us: u64,
-        /// When it completed.
+        /// When the operation completed.
         to_us: u64,
     },
-    /// It has a response but no completion time, or the reverse.
+    /// The operation has a response but no completion time, or vice versa.
     #[error("operation {at} has only one of a completion time and a response")]
     Incomplete {
-        /// The operation.
+        /// The index of the operation.
         at: usize,
     },
-    /// The response does not belong to the action.
+    /// The response does not match the action.
     #[error("operation {at} has the response {response:?}, which does not belong to its action")]
     Mismatched {
-        /// The operation.
+        /// The index of the operation.
         at: usize,
         /// The response.
         response: Response,
@@ -128,7 +131,7 @@ pub enum InvalidOperation {
 }
 
 impl Operation {
-    /// Checks that the operation is well-formed; `at` is its index in the history.
+    /// Checks that the operation is well-formed. `at` is its index in the history.
     pub(super) fn validate(&self, at: usize) -> Result<(), InvalidOperation> {
         match (self.to_us, &self.response) {
             (None, None) => Ok(()),

@@ -1,16 +1,17 @@
 //! Removes pending writes that no operation can have read.
 //!
-//! A pending write can be left out of every linearization if no operation reads any value that it
-//! writes: until the next blind write of the key (or the end) no operation touches the key, since
-//! it would have read the value. Without the write the key holds something else for that time,
-//! which is not read either. The argument can be repeated after each removal. It does not hold for
-//! a part of a batch: an operation that reads the rest of it must not read what the missing part
-//! would have replaced.
+//! If no operation reads any of the values that a pending write writes, the write can be left out
+//! of every linearization. No operation touches the key between that write and the next blind write
+//! to the key (or the end of the history), because it would have read the value. Without the write,
+//! the key holds a different value during that interval, which is not read either. The argument can
+//! be applied again after each removal. It does not apply to part of a batch, because an operation
+//! that reads the rest of the batch must not see the values that the omitted part would have
+//! replaced.
 //!
-//! Here "reads" means that the result depends on the value: a read, the old value of a swap or
-//! compare-and-set, the sum of an addition minus the increment. An addition of unknown sum and a
-//! delete that counts keys depend on any value. A value with a TTL can be read as itself and as
-//! absent.
+//! Here, an operation "reads" a value if its result depends on that value. This covers plain reads,
+//! the old value of a swap or compare-and-set, and the sum of an addition minus its increment. An
+//! addition with an unknown sum and a delete that counts keys may have read any value. A value with
+//! a TTL can be read either as itself or as absent.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ impl ObservedValues {
         self.any_value.contains(key) || self.values.contains(&(key, value))
     }
 
-    /// Whether an operation may have read what a pending one writes.
+    /// Returns whether any operation may have read a value that the pending `effect` writes.
     fn may_include(&self, effect: &Effect) -> bool {
         match effect {
             Effect::Writes(pairs) => pairs.iter().any(|(key, value)| self.contains(*key, *value)),

@@ -1,20 +1,21 @@
-//! What a key must hold at some point of a linearization for the following operations to be
-//! possible.
+//! Constraints on the value that a key must hold at some point in a linearization for the
+//! subsequent operations to be possible.
 
 use super::model::Entry;
 use super::op::{Effect, ModelOp};
 use super::operation::Value;
 
-/// What the following operations require of one key.
+/// The constraint that the subsequent operations place on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requirement {
-    /// None of them touches it.
+    /// No subsequent operation touches the key.
     Untouched,
-    /// The next one to touch it is a blind write.
+    /// The next operation on the key is a blind write.
     Overwritten,
-    /// The next one to touch it reads a value that is not known.
+    /// The next operation on the key reads an unknown value.
     UnknownRead,
-    /// The next one to touch it reads this value, or finds the key absent if `absent` is set.
+    /// The next operation on the key reads `value`. If `absent` is set, it may instead have found
+    /// the key absent.
     Holds { value: Option<Value>, absent: bool },
 }
 
@@ -23,7 +24,7 @@ impl Requirement {
         Self::Holds { value, absent: value.is_none() }
     }
 
-    /// What the keys must hold before the completed operation `op`.
+    /// Returns the requirements that the keys must meet before the completed operation `op`.
     pub fn of(op: &ModelOp, keys: usize) -> Vec<Self> {
         let mut requirements = vec![Self::Untouched; keys];
         match &op.effect {
@@ -47,8 +48,9 @@ impl Requirement {
         requirements
     }
 
-    /// Turns the requirements after the pending `effect` into those before it. Returns false if the
-    /// effect makes them impossible, or could just as well come later or be left out.
+    /// Converts the requirements that hold after the pending `effect` into the requirements that
+    /// must hold before it. Returns false if the effect makes them unsatisfiable, or if it could
+    /// just as well come later or be left out.
     pub fn step_back(requirements: &mut [Self], effect: &Effect) -> bool {
         match effect {
             Effect::Writes(pairs) => {
@@ -97,13 +99,14 @@ impl Requirement {
         }
     }
 
-    /// Whether a key in the state `entry` meets the requirement.
+    /// Returns whether a key in the state `entry` meets the requirement.
     pub fn fits(self, entry: Entry) -> bool {
         self.admits(entry.value()) || (entry.may_expire() && self.admits(None))
     }
 
-    /// Whether `key`, now in the state `entry`, can meet the requirement after some of the effects
-    /// `left`, judging by single values and the range of sums: true may be wrong, false is certain.
+    /// Returns whether `key`, currently in the state `entry`, can meet the requirement after some
+    /// of the effects in `left` are applied. The check only considers individual values and the
+    /// range of possible sums, so it can return false positives but no false negatives.
     pub fn can_be_met<'d>(
         self,
         key: usize,
@@ -113,10 +116,13 @@ impl Requirement {
         if self.fits(entry) {
             return true;
         }
+
+        // Collect the values that the key can be set to, and the range by which additions can shift
+        // them.
         let mut starts = vec![entry.value()];
         starts.extend(entry.may_expire().then_some(None));
-        let mut less = 0_i128;
-        let mut more = 0_i128;
+        let mut delta_min = 0_i128;
+        let mut delta_max = 0_i128;
         let mut adds = false;
         for effect in left {
             match effect {
@@ -130,16 +136,17 @@ impl Requirement {
                 Effect::Removes { keys, .. } if keys.contains(&key) => starts.push(None),
                 Effect::Adds { key: other, by, .. } if *other == key => {
                     adds = true;
-                    less += i128::from(*by).min(0);
-                    more += i128::from(*by).max(0);
+                    delta_min += i128::from(*by).min(0);
+                    delta_max += i128::from(*by).max(0);
                 }
                 _ => {}
             }
         }
+
         let reaches = |start: &Option<Value>| match self {
             Self::Holds { value: Some(value), .. } if adds => {
                 let distance = i128::from(value) - i128::from(start.unwrap_or(0));
-                (less..=more).contains(&distance)
+                (delta_min..=delta_max).contains(&distance)
             }
             _ => false,
         };

@@ -1,16 +1,17 @@
 //! The search for a linearization of the operations on one object.
 //!
-//! It is a depth-first search over the completed operations (Wing and Gong) with a cache of failed
-//! configurations (Lowe, "Testing for linearizability", 2017). What keeps it short:
-//! - An operation that only reads is taken as soon as it is possible, without an alternative: in
-//!   any linearization that continues from here it can be moved to this position without changing
-//!   anything on its way. Only finding a value expired changes the state, and is an alternative
-//!   like any other.
+//! This is a depth-first search over the completed operations (Wing and Gong) with a cache of
+//! failed configurations (Lowe, "Testing for linearizability", 2017). Several optimizations keep it
+//! fast:
+//! - A read-only operation is linearized as soon as it is possible, and no alternatives are tried.
+//!   In any linearization that continues from here, the read can be moved to this position without
+//!   affecting the operations in between. The exception is a read that finds a value expired, which
+//!   changes the state and is treated like any other alternative.
 //! - Pending operations are tried last, and only in [blocks](super::block) that are needed.
-//! - A long search looks ahead: if some candidate has read a value that neither is there nor can be
-//!   written before it, the configuration fails.
-//! - States are normalized, so that configurations that allow the same are equal: values that no
-//!   operation can read any more expire, and `min_completed_us` is reset once every remaining
+//! - A long search looks ahead: a configuration fails if some candidate read a value that is not
+//!   currently stored and that cannot be written before the candidate.
+//! - States are normalized, so that equivalent configurations compare equal. Values that no
+//!   remaining operation can read are expired, and `min_completed_us` is reset once every remaining
 //!   operation is known to complete later.
 
 use super::bit_set::BitSet;
@@ -22,16 +23,17 @@ use super::object::{Object, View};
 use super::op::{Effect, ModelOp};
 use super::requirement::Requirement;
 
-/// A search looks ahead after this many steps. Most end long before, and looking ahead is not free.
+/// The number of steps after which a search starts to look ahead. Looking ahead has a cost, and
+/// most searches finish long before this point.
 const LOOK_AHEAD_AFTER: u64 = 20_000;
 
 /// The result of a search.
 pub(super) enum Outcome {
-    /// There is a linearization.
+    /// A linearization exists.
     Linearizable,
-    /// There is none.
+    /// No linearization exists.
     NotLinearizable(PartialLinearization),
-    /// The steps ran out first.
+    /// The search ran out of steps before reaching a result.
     Undecided(PartialLinearization),
 }
 
@@ -39,31 +41,33 @@ pub(super) enum Outcome {
 #[derive(Default)]
 pub(super) struct PartialLinearization {
     pub order: Vec<OpRef>,
-    /// The state after it.
+    /// The state after the operations in `order`.
     pub entries: Vec<Entry>,
-    /// The completed operations that may come next by their times.
+    /// The completed operations whose timestamps allow them to come next.
     pub candidates: Vec<usize>,
 }
 
-/// A completed or a pending operation, by its number.
+/// A reference to a completed or pending operation, by index.
 #[derive(Clone, Copy)]
 pub(super) enum OpRef {
     Completed(usize),
     Pending(usize),
 }
 
-/// A configuration that is being searched.
+/// A configuration on the search stack.
 struct Frame {
     state: State,
     view: View,
-    /// The operations that led here; none for the initial configuration.
+    /// The operations that led to this configuration. The initial configuration has none.
     block: Vec<usize>,
     completed: Option<usize>,
-    /// Transitions that have not been tried; the last one is next.
+    /// The transitions that have not been tried yet, with the next one last.
     transitions: Vec<Transition>,
-    /// Blocks of pending operations that may be extended; `None` before the first are built.
+    /// The blocks of pending operations that can still be extended, or `None` until the first
+    /// blocks are built.
     partial_blocks: Option<PartialBlocks>,
-    /// Whether blocks of pending operations need not be tried, or all have been.
+    /// Whether there are no more blocks of pending operations to try, because none are needed or
+    /// all have been tried.
     is_closed: bool,
 }
 
@@ -80,6 +84,7 @@ pub(super) fn search(object: &Object, model: &Model, steps_max: u64) -> Outcome 
         failed: FailedConfigurations::default(),
         longest: None,
     };
+
     match search.run() {
         Ok(true) => Outcome::Linearizable,
         Ok(false) => Outcome::NotLinearizable(search.longest.unwrap_or_default().1),
@@ -94,13 +99,13 @@ struct Search<'s> {
     object: &'s Object<'s>,
     model: &'s Model,
     budget: Budget,
-    /// The search looks ahead once the budget is below this.
+    /// The remaining budget below which the search looks ahead.
     looks_ahead_below: u64,
     linearized: BitSet,
     used: BitSet,
     frames: Vec<Frame>,
     failed: FailedConfigurations,
-    /// The number of frames, and their partial linearization.
+    /// The longest partial linearization so far, along with its stack depth.
     longest: Option<(usize, PartialLinearization)>,
 }
 
@@ -110,6 +115,7 @@ impl Search<'_> {
         if self.advance(start, Vec::new(), None)? {
             return Ok(true);
         }
+
         while let Some(frame) = self.frames.last() {
             let starts_blocks =
                 frame.transitions.is_empty() && !frame.is_closed && frame.partial_blocks.is_none();
@@ -117,6 +123,7 @@ impl Search<'_> {
                 starts_blocks && self.is_unsatisfiable(&frame.state, &frame.view);
             let Some(frame) = self.frames.last_mut() else { break };
             frame.is_closed |= is_unsatisfiable;
+
             if let Some(Transition { block, completed, state }) = frame.transitions.pop() {
                 if self.advance(state, block, Some(completed))? {
                     return Ok(true);
@@ -137,8 +144,8 @@ impl Search<'_> {
         Ok(false)
     }
 
-    /// Linearizes `block` and `completed`. Returns true if every completed operation is linearized
-    /// now.
+    /// Linearizes `block` followed by `completed`. Returns true if all completed operations have
+    /// then been linearized.
     fn advance(
         &mut self,
         mut state: State,
@@ -152,10 +159,13 @@ impl Search<'_> {
         if view.first == self.object.completed.len() {
             return Ok(true);
         }
+
+        // Prune the configuration if the model's time bound rules out a remaining operation.
         if state.min_completed_us > view.next_completed_us {
             self.undo(&block, completed);
             return Ok(false);
         }
+
         self.normalize(&mut state, &view);
         let has_failed = self.failed.contains(&self.configuration(&state, &view), &self.used);
         let looks_ahead = self.budget.0 < self.looks_ahead_below;
@@ -163,6 +173,7 @@ impl Search<'_> {
             self.undo(&block, completed);
             return Ok(false);
         }
+
         let (transitions, is_closed) = self.transitions(&state, &view)?;
         self.frames.push(Frame {
             state,
@@ -176,7 +187,8 @@ impl Search<'_> {
         Ok(false)
     }
 
-    /// The transitions without pending operations, the best last, and whether there are no others.
+    /// Returns the transitions that use no pending operations, with the most promising one last,
+    /// and whether these are the only transitions worth trying.
     fn transitions(
         &mut self,
         state: &State,
@@ -199,8 +211,8 @@ impl Search<'_> {
         Ok((transitions, false))
     }
 
-    /// Whether some candidate can never come next, judging by single values: no remaining operation
-    /// can write the value that it has read.
+    /// Returns whether some candidate can never be linearized because no remaining operation can
+    /// write the value that it read. The check only considers individual values.
     fn is_unsatisfiable(&self, state: &State, view: &View) -> bool {
         view.candidates.iter().any(|target| {
             let op = &self.object.completed[*target];
@@ -214,6 +226,7 @@ impl Search<'_> {
                 (0..self.object.pending.len()).filter(|other| !self.used.contains(*other));
             let pending = pending.map(|other| &self.object.pending[other]).take_while(may_precede);
             let left: Vec<&ModelOp> = completed.chain(pending).collect();
+
             let requirements = Requirement::of(op, self.object.keys.len());
             let mut requirements = requirements.iter().zip(&state.entries).enumerate();
             !requirements.all(|(key, (requirement, entry))| {
@@ -222,20 +235,22 @@ impl Search<'_> {
         })
     }
 
-    /// Removes from a state what can make no difference any more, and differences in time that no
-    /// operation can observe.
+    /// Normalizes a state by discarding information that can no longer affect the result, including
+    /// time differences that no operation can observe.
     fn normalize(&self, state: &mut State, view: &View) {
-        // All remaining operations complete later than this, as the caller has checked.
+        // The caller has checked that no remaining operation completes before this bound.
         state.min_completed_us = 0;
         if !state.has_expiring_values() {
             return;
         }
+
         let pending = self.object.pending.iter().enumerate();
         let mut reads = pending
             .filter(|(number, op)| !self.used.contains(*number) && !op.effect.is_blind())
             .map(|(_, op)| op.invoked_us());
         let next_read_us =
             self.object.completed[view.first].invoked_us().min(reads.next().unwrap_or(u64::MAX));
+
         for (entry, reads_us) in state.entries.iter_mut().zip(&self.object.reads_us) {
             let Entry::Expiring(_, expiry) = entry else { continue };
             let visible_until = self.model.visible_until(*expiry);
@@ -243,6 +258,9 @@ impl Search<'_> {
                 *entry = Entry::Absent;
                 continue;
             }
+
+            // Move the bound as late as possible without making the value visible to another read,
+            // so that equivalent states compare equal.
             let next = reads_us.partition_point(|read_us| *read_us <= visible_until);
             let unobserved_us =
                 reads_us.get(next).map_or(u64::MAX, |read_us| read_us - 1 - visible_until);
@@ -254,7 +272,7 @@ impl Search<'_> {
         (self.linearized.window(view.first), state.clone())
     }
 
-    /// Gives up the last configuration.
+    /// Abandons the current configuration and records it as failed.
     fn backtrack(&mut self) {
         self.remember_longest();
         let Some(frame) = self.frames.pop() else { return };
@@ -274,6 +292,7 @@ impl Search<'_> {
         if self.longest.as_ref().is_some_and(|(longest, _)| *longest >= depth) {
             return;
         }
+
         let order = self.frames.iter().flat_map(|frame| {
             let block = frame.block.iter().copied().map(OpRef::Pending);
             block.chain(frame.completed.map(OpRef::Completed))
@@ -285,7 +304,7 @@ impl Search<'_> {
     }
 }
 
-/// Whether an operation only reads and has found no value expired.
+/// Returns whether an operation is read-only and found no value expired.
 fn is_plain_read(op: &ModelOp, before: &State, after: &State) -> bool {
     matches!(op.effect, Effect::Reads(_)) && after.has_same_keys_present(before)
 }

@@ -1,4 +1,5 @@
-//! What no strictly serializable history contains. G0 to G2 are the names in Adya's thesis (1999).
+//! The anomalies that violate strict serializability. The names G0 to G2 come from Adya's thesis
+//! (1999).
 
 use std::fmt;
 
@@ -7,49 +8,50 @@ use super::transaction::Transaction;
 /// An anomaly with its evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// What is wrong.
+    /// The kind of anomaly.
     pub kind: AnomalyKind,
-    /// The transactions that show it.
+    /// The transactions that demonstrate the anomaly.
     pub transactions: Vec<Transaction>,
 }
 
 /// The kinds of anomalies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AnomalyKind {
-    /// The history cannot be checked: two operations append the same value to a key.
+    /// Two operations append the same value to a key, so the history cannot be checked.
     ValueNotUnique,
-    /// A read does not end with exactly the earlier appends of its own transaction.
+    /// A read does not end with exactly the values that its own transaction appended earlier.
     InternalInconsistency,
-    /// Of two reads of a key neither is a prefix of the other.
+    /// Two reads of a key returned lists such that neither is a prefix of the other.
     IncompatibleOrder,
-    /// A read has a value that nobody appended.
+    /// A read contains a value that was never appended.
     GarbageRead,
-    /// A read has a value of a transaction that failed (G1a).
+    /// A read contains a value from a failed transaction (G1a).
     AbortedRead,
-    /// A read has only some of a transaction's appends to a key (G1b), or has them apart or out of
-    /// order.
+    /// A read contains only some of a transaction's appends to a key (G1b), or contains them
+    /// non-contiguously or out of order.
     IntermediateRead,
-    /// A read has a value twice.
+    /// A read contains the same value twice.
     DuplicatedAppend,
-    /// No read has an acknowledged value, although one began afterwards.
+    /// An acknowledged append appears in no read, although a read started after the
+    /// acknowledgement.
     LostAppend,
-    /// A transaction saw one append of another one and missed a second.
+    /// A transaction saw one of another transaction's appends but missed a second one.
     FracturedRead,
-    /// Each transaction precedes the next one for this reason, and the last one the first (G0, G1c,
-    /// G2).
+    /// A dependency cycle (G0, G1c, G2). Each transaction precedes the next one because of the
+    /// corresponding dependency, and the last transaction precedes the first.
     Cycle(Vec<Dependency>),
 }
 
-/// Why one transaction precedes another.
+/// The reason that one transaction precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependency {
-    /// The other appended after it.
+    /// The second transaction appended after the first.
     WriteWrite,
-    /// The other read its append.
+    /// The second transaction read the first one's append.
     WriteRead,
-    /// It did not see the other's append.
+    /// The first transaction did not see the second one's append.
     ReadWrite,
-    /// It was acknowledged before the other began.
+    /// The first transaction was acknowledged before the second one started.
     RealTime,
 }
 

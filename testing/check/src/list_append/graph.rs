@@ -13,18 +13,19 @@ pub(super) struct Graph {
 #[derive(Clone, Copy)]
 enum Visit {
     New,
-    /// On the current path, at this depth.
+    /// The node is on the current path, at the given depth.
     Open(usize),
     Done,
 }
 
 impl Graph {
-    /// The order in real time, without edges that follow from others.
+    /// Builds the graph of the real-time order, omitting edges that are implied by transitivity.
     pub fn of_real_time(history: &[Transaction]) -> Self {
         let mut graph = Graph { successors: vec![BTreeMap::new(); history.len()] };
         let mut ended: Vec<_> = history.iter().enumerate().collect();
         ended.retain(|(_, transaction)| transaction.outcome == Outcome::Acknowledged);
         ended.sort_by_key(|(_, transaction)| transaction.to_us);
+
         for (to, later) in history.iter().enumerate() {
             let count = ended.partition_point(|(_, earlier)| earlier.to_us < later.from_us);
             let mut latest_start_us = 0;
@@ -45,7 +46,8 @@ impl Graph {
         }
     }
 
-    /// A cycle, each node with its edge to the next one. The search is depth-first.
+    /// Searches depth-first for a cycle. Returns each node of the cycle along with its edge to the
+    /// next node.
     pub fn cycle(&self) -> Option<Vec<(usize, Dependency)>> {
         let mut visits = vec![Visit::New; self.successors.len()];
         for (root, successors) in self.successors.iter().enumerate() {

@@ -1,12 +1,12 @@
-//! Checks that transactions are strictly serializable, in the manner of Elle (Kingsbury and Alvaro,
-//! VLDB 2020).
+//! Checks that transactions are strictly serializable, using the same method as Elle (Kingsbury and
+//! Alvaro, VLDB 2020).
 //!
 //! Every key holds a list, and transactions append unique values and read whole lists. The longest
-//! read of a key thus shows the order of its versions, and that shows which transactions depend on
-//! which. A history is strictly serializable if every read is a committed version, and these
-//! dependencies and the order in real time have no cycle.
+//! read of a key therefore reveals the order of its versions, which in turn reveals the
+//! dependencies between transactions. A history is strictly serializable if every read returns a
+//! committed version, and if the dependencies combined with the real-time order contain no cycle.
 //!
-//! A transaction of unknown outcome counts as committed once a read returns one of its values.
+//! A transaction with an unknown outcome counts as committed once a read returns one of its values.
 
 mod anomaly;
 mod graph;
@@ -22,7 +22,7 @@ use versions::Versions;
 
 use crate::history::Outcome;
 
-/// Checks a history, which may be in any order.
+/// Checks a history. Its transactions may be in any order.
 ///
 /// # Errors
 /// The first anomaly that is found.
@@ -37,8 +37,10 @@ pub fn check(history: &[Transaction]) -> Result<(), Anomaly> {
             committed.insert(position);
         }
     }
+
     let orders: Vec<_> = keys.values().map(Versions::order).collect::<Result<_, _>>()?;
     committed.extend(orders.iter().flatten());
+
     let mut graph = Graph::of_real_time(history);
     for (versions, order) in keys.values().zip(&orders) {
         versions.add_dependencies(order, &committed, &mut graph)?;

@@ -7,15 +7,16 @@ use super::graph::Graph;
 use super::transaction::{Operation, Transaction};
 use crate::history::Outcome;
 
-/// What a history says about one key. Transactions are named by their positions in it.
+/// The appends and reads of one key in a history. Transactions are identified by their position in
+/// the history.
 pub(super) struct Versions<'a> {
     history: &'a [Transaction],
     key: u32,
     /// The transaction that appended each value.
     writers: BTreeMap<u64, usize>,
-    /// The values of each of these, in order.
+    /// The values that each transaction appended, in order.
     appends: BTreeMap<usize, Vec<u64>>,
-    /// What transactions have read, without their own appends.
+    /// The lists that transactions read, excluding their own appends.
     reads: Vec<(usize, &'a [u64])>,
 }
 
@@ -50,8 +51,8 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
-    /// The writer of each value of the longest read, if all reads are committed versions of one
-    /// list.
+    /// Returns the writer of each value in the longest read. Fails unless all reads are committed
+    /// versions of the same list.
     pub fn order(&self) -> Result<Vec<usize>, Anomaly> {
         let Some(&(last, longest)) = self.reads.iter().max_by_key(|(_, values)| values.len())
         else {
@@ -113,7 +114,8 @@ impl<'a> Versions<'a> {
             .try_for_each(|writer| self.add_unseen(*writer, graph))
     }
 
-    /// A committed append that nobody has read follows all reads, and so all that they saw.
+    /// Adds the edges for a committed append that no read saw. Such an append comes after all
+    /// reads, and therefore after everything that they saw.
     fn add_unseen(&self, writer: usize, graph: &mut Graph) -> Result<(), Anomaly> {
         let Transaction { outcome, to_us, .. } = self.history[writer];
         for &(reader, _) in &self.reads {

@@ -1,5 +1,6 @@
-//! The order of FIFO groups. A message is delivered only when the queue is done with all those of
-//! its group that have smaller ids. Nothing may be redriven.
+//! Checks the delivery order within FIFO groups. A message may only be delivered once the queue is
+//! done with all messages in its group that have smaller ids. The history must not contain
+//! redrives.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,11 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
 
     let mut found = Vec::new();
     for ((queue, group), messages) in groups {
-        // Among the earlier messages: the last sign that one was still in the queue.
+        // The latest evidence that one of the earlier messages was still in the queue.
         let mut last: Option<&Record> = None;
         for records in messages.values() {
-            let takes = records.iter().filter(|it| matches!(it.action, Action::Take { .. }));
+            let takes =
+                records.iter().filter(|record| matches!(record.action, Action::Take { .. }));
             if let Some((earlier, take)) = last.zip(takes.min_by_key(|take| take.to))
                 && take.to < earlier.from
             {
@@ -34,18 +36,20 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
                     records: vec![(*take).clone(), earlier.clone()],
                 });
             }
+
             last = records
                 .iter()
                 .copied()
-                .filter(|it| is_alive(it))
+                .filter(|record| is_alive(record))
                 .chain(last)
-                .max_by_key(|it| it.from);
+                .max_by_key(|record| record.from);
         }
     }
     found
 }
 
-/// Whether the message was ready or leased when the queue executed this operation.
+/// Returns whether the record proves that the message was ready or leased when the queue executed
+/// the operation.
 fn is_alive(record: &Record) -> bool {
     match record.action {
         Action::Push { .. } => false,

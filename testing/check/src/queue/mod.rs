@@ -1,18 +1,19 @@
-//! Checks histories of message queues: every pushed message is acknowledged once or ends as a dead
-//! letter, and is leased to one worker at a time.
+//! Checks message queue histories. Every pushed message must either be acknowledged once or become
+//! a dead letter, and must be leased to only one worker at a time.
 //!
-//! Producers and workers record what they requested and what the queue responded ([`Record`]). The
-//! history ends when no message is ready, leased or delayed any more, and includes the dead
-//! letters. Requests without a response are recorded as such; later records tell what became of
+//! Producers and workers record their requests and the queue's responses ([`Record`]). The history
+//! ends when no ready, leased or delayed messages remain, and it includes the dead letters.
+//! Requests that got no response are recorded as such, and later records reveal what happened to
 //! them:
-//! - a push is retried with the same deduplication id until there is a response, so the message
-//!   must exist once;
-//! - an acknowledgement took effect unless the message was delivered again;
-//! - a take may have leased messages that nobody received: for each queue, at most as many
-//!   deliveries may be missing from the history as such takes asked for.
+//! - A push is retried with the same deduplication id until it gets a response, so the message must
+//!   exist exactly once.
+//! - An acknowledgement took effect unless the message was delivered again.
+//! - A take may have leased messages that no worker received. For each queue, the number of
+//!   deliveries missing from the history must not exceed the number of messages that these takes
+//!   requested.
 //!
-//! The queue numbers the deliveries of a message, so most checks need no clock; only the one for
-//! the duration of leases does.
+//! The queue numbers the deliveries of each message, so most checks need no clock. Only the check
+//! of lease durations does.
 
 mod groups;
 mod record;
@@ -39,8 +40,9 @@ pub fn check(history: &History) -> Verdict {
             .dead_letters
             .push(dead_letter);
     }
+
     let mut verdict = Verdict::default();
-    // Deliveries that no worker recorded, by queue.
+    // The number of deliveries that no worker recorded, by queue.
     let mut missing = BTreeMap::<&str, u64>::new();
     for ((queue, message), mut timeline) in timelines {
         timeline.records.sort_by_key(|record| (record.from, record.to));
@@ -56,8 +58,11 @@ pub fn check(history: &History) -> Verdict {
             },
         ));
     }
+
     verdict.anomalies.extend(groups::anomalies(history));
     verdict.counts.unknown += history.unanswered_takes.len() as u64;
+
+    // Takes that got no response are the only valid explanation for missing deliveries.
     for (queue, missing) in missing {
         let requested = history.unanswered_takes.iter().filter(|(name, _)| name == queue);
         let most: u64 = requested.map(|(_, count)| count).sum();

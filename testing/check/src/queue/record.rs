@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 /// Everything that was recorded until the queues were drained.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
-    /// What clients did, in any order.
+    /// The clients' operations, in any order.
     pub records: Vec<Record>,
-    /// Takes without a response: the queue, and how many messages were requested.
+    /// The takes that got no response, each as the queue name and the number of messages requested.
     pub unanswered_takes: Vec<(String, u64)>,
-    /// The dead letters at the end.
+    /// The dead letters at the end of the run.
     pub dead: Vec<DeadLetter>,
-    /// The number of deliveries after which an unacknowledged message becomes a dead letter; 0
-    /// means never.
+    /// The number of deliveries after which an unacknowledged message becomes a dead letter, or 0
+    /// for no limit.
     pub deliveries_max: u32,
     /// The FIFO group of each message that has one.
     pub groups: BTreeMap<String, String>,
@@ -23,43 +23,43 @@ pub struct History {
 pub struct Record {
     /// The queue.
     pub queue: String,
-    /// Identifies the message among all that were ever pushed: its payload.
+    /// The message's payload, which identifies it among all messages that were ever pushed.
     pub message: String,
     /// When the operation was invoked.
     pub from: u64,
-    /// When it completed, or the client timed out; from the same clock.
+    /// When the operation completed or the client timed out, on the same clock as `from`.
     pub to: u64,
-    /// What was done, with the response.
+    /// The operation and its response.
     pub action: Action,
 }
 
 /// An operation and its response. Operations that failed are not recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Pushed the message, with a deduplication id.
+    /// The client pushed the message with a deduplication id.
     Push {
-        /// The id that the queue returned; `None` without a response.
+        /// The id that the queue returned, or `None` if there was no response.
         id: Option<u64>,
     },
-    /// Received the message.
+    /// The client received the message.
     Take {
-        /// Which delivery this is.
+        /// The delivery that the client received.
         delivery: Delivery,
-        /// The duration of the lease, counted from the invocation.
+        /// The duration of the lease, measured from the invocation.
         lease: u64,
     },
-    /// Acknowledged the message.
+    /// The client acknowledged the message.
     Acknowledge {
         /// The delivery that was acknowledged.
         delivery: Delivery,
-        /// Whether the receipt was still valid; `None` without a response.
+        /// Whether the receipt was still valid, or `None` if there was no response.
         accepted: Option<bool>,
     },
-    /// Returned the message to the queue.
+    /// The client returned the message to the queue.
     Return {
         /// The delivery that was returned.
         delivery: Delivery,
-        /// Whether the receipt was still valid; `None` without a response.
+        /// Whether the receipt was still valid, or `None` if there was no response.
         accepted: Option<bool>,
     },
 }
@@ -67,25 +67,25 @@ pub enum Action {
 /// One delivery of a message to a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Delivery {
-    /// The id that the queue gave to the message.
+    /// The id that the queue assigned to the message.
     pub id: u64,
-    /// The number of deliveries up to this one, itself included.
+    /// The number of deliveries so far, including this one.
     pub number: u32,
 }
 
-/// A dead letter: a message that was delivered as often as it may be and never acknowledged.
+/// A message that reached the maximum number of deliveries without being acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {
     /// The queue.
     pub queue: String,
-    /// As in [`Record::message`].
+    /// The message's payload, as in [`Record::message`].
     pub message: String,
-    /// Its id, and its last delivery.
+    /// The message's id and its last delivery.
     pub delivery: Delivery,
 }
 
 impl Action {
-    /// The delivery that the operation refers to.
+    /// Returns the delivery that the operation refers to.
     pub(super) fn delivery(&self) -> Option<Delivery> {
         match self {
             Action::Push { .. } => None,
@@ -95,7 +95,7 @@ impl Action {
         }
     }
 
-    /// The id of the message, if the operation shows it.
+    /// Returns the message id, if the operation reveals it.
     pub(super) fn id(&self) -> Option<u64> {
         match self {
             Action::Push { id } => *id,
@@ -103,7 +103,7 @@ impl Action {
         }
     }
 
-    /// Whether there was no response.
+    /// Returns whether the operation got no response.
     pub(super) fn is_unknown(&self) -> bool {
         match self {
             Action::Push { id } => id.is_none(),

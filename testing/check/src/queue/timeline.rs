@@ -1,4 +1,4 @@
-//! The operations on one message, and the checks on them.
+//! The timeline of operations on one message, and the checks that apply to it.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ type Evidence = (AnomalyKind, String);
 #[derive(Default)]
 pub(super) struct Timeline<'a> {
     pub(super) records: Vec<&'a Record>,
-    /// At most one in a correct history.
+    /// The message's dead letters. A correct history has at most one.
     pub(super) dead_letters: Vec<&'a DeadLetter>,
 }
 
@@ -32,7 +32,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// The number of deliveries that no worker recorded.
+    /// Returns the number of deliveries that no worker recorded.
     pub(super) fn missing(&self) -> u64 {
         let seen: BTreeSet<_> = self.takes().map(|(_, delivery, _)| delivery.number).collect();
         let dead = self.dead_letters.iter().map(|dead_letter| dead_letter.delivery.number);
@@ -40,7 +40,7 @@ impl<'a> Timeline<'a> {
         u64::from(last).saturating_sub(seen.len() as u64)
     }
 
-    /// Everything that no correct queue does.
+    /// Runs all checks on the message and returns the anomalies that they find.
     pub(super) fn anomalies(&self, deliveries_max: u32) -> Vec<Evidence> {
         let found = [
             self.unexpected(),
@@ -53,7 +53,8 @@ impl<'a> Timeline<'a> {
         found.into_iter().flatten().collect()
     }
 
-    /// It was delivered before it was pushed, or in a queue to which it was never pushed.
+    /// Detects a message that was delivered before it was pushed, or from a queue that it was never
+    /// pushed to.
     fn unexpected(&self) -> Option<Evidence> {
         let seen = self.takes().map(|(take, ..)| take.to).min();
         let Some(pushed) = self.pushes().map(|push| push.from).min() else {
@@ -66,13 +67,15 @@ impl<'a> Timeline<'a> {
         ))
     }
 
-    /// It is in the queue twice, was delivered to two workers at once, or was acknowledged twice.
+    /// Detects a message that is in the queue twice, was delivered to two workers concurrently, or
+    /// was acknowledged twice.
     fn duplicated(&self) -> Option<Evidence> {
         let ids = self.records.iter().filter_map(|record| record.action.id());
         let ids: BTreeSet<_> = ids.chain(self.dead_letters.iter().map(|l| l.delivery.id)).collect();
         if ids.len() > 1 {
             return Some((AnomalyKind::Duplicated, format!("it has several ids: {ids:?}")));
         }
+
         let mut seen = BTreeSet::new();
         if let Some((_, twice, _)) = self.takes().find(|(_, delivery, _)| !seen.insert(*delivery)) {
             return Some((
@@ -80,11 +83,12 @@ impl<'a> Timeline<'a> {
                 format!("delivery {twice} went to two workers"),
             ));
         }
+
         let done = self.acknowledged().count();
         (done > 1).then(|| (AnomalyKind::Duplicated, format!("it was acknowledged {done} times")))
     }
 
-    /// It was delivered again after it had been acknowledged.
+    /// Detects a message that was delivered again after it had been acknowledged.
     fn redelivered(&self) -> Option<Evidence> {
         let (done, last) = self.acknowledged().next()?;
         let is_redelivery = |take: &Record, delivery: Delivery| {
@@ -98,6 +102,7 @@ impl<'a> Timeline<'a> {
                 format!("delivery {again} after the acknowledgement of {last}"),
             ));
         }
+
         let is_dead = !self.dead_letters.is_empty();
         is_dead.then(|| {
             (
@@ -107,19 +112,21 @@ impl<'a> Timeline<'a> {
         })
     }
 
-    /// A lease ended too early.
+    /// Detects a lease that ended too early.
     fn lease_cut_short(&self) -> Option<Evidence> {
         for (take, delivery, lease) in self.takes() {
             let end = take.from.saturating_add(lease);
-            // What may have ended the lease before its time: the invocation of an accepted
-            // acknowledgement or return.
+            // Only an acknowledgement or return that may have been accepted can end the lease
+            // early, and not before it was invoked.
             let ends = |record: &&&Record| {
-                let about = record.action.delivery() == Some(delivery);
-                about
+                let is_same_delivery = record.action.delivery() == Some(delivery);
+                is_same_delivery
                     && matches!(record.action, Action::Acknowledge { accepted, .. } | Action::Return { accepted, .. } if accepted != Some(false))
             };
             let ended = self.records.iter().filter(ends).map(|record| record.from).min();
             let is_allowed = |at: u64| at >= end || ended.is_some_and(|ended| ended <= at);
+
+            // The message must not be redelivered while the lease is active.
             let next = self
                 .takes()
                 .find(|(next, other, _)| other.number > delivery.number && !is_allowed(next.to));
@@ -130,14 +137,16 @@ impl<'a> Timeline<'a> {
                 );
                 return Some((AnomalyKind::LeaseCutShort, reason));
             }
+
+            // The receipt must stay valid while the lease is active.
             let is_invalid = |record: &&&Record| {
-                let about = record.action.delivery() == Some(delivery);
+                let is_same_delivery = record.action.delivery() == Some(delivery);
                 let invalid = matches!(
                     record.action,
                     Action::Acknowledge { accepted: Some(false), .. }
                         | Action::Return { accepted: Some(false), .. }
                 );
-                about && invalid && !is_allowed(record.to)
+                is_same_delivery && invalid && !is_allowed(record.to)
             };
             if let Some(invalid) = self.records.iter().find(is_invalid) {
                 let reason = format!(
@@ -150,8 +159,8 @@ impl<'a> Timeline<'a> {
         None
     }
 
-    /// It was delivered too often, or became a dead letter after another number of deliveries than
-    /// configured.
+    /// Detects a message that was delivered too many times, or that became a dead letter after a
+    /// different number of deliveries than configured.
     fn wrong_delivery_count(&self, most: u32) -> Option<Evidence> {
         let last = self.takes().map(|(_, delivery, _)| delivery.number).max().unwrap_or(0);
         let reason = match &self.dead_letters[..] {
@@ -168,18 +177,20 @@ impl<'a> Timeline<'a> {
         Some((AnomalyKind::WrongDeliveryCount, reason))
     }
 
-    /// It was in the queue, and no acknowledgement or dead letter explains its end.
+    /// Detects a message that was in the queue and disappeared without being acknowledged or
+    /// becoming a dead letter.
     fn lost(&self) -> Option<Evidence> {
         let last = self.takes().map(|(_, delivery, _)| delivery).max();
         let may_be_acknowledged = |record: &&Record| match record.action {
             Action::Acknowledge { accepted: Some(true), .. } => true,
-            // A later delivery proves that this acknowledgement had no effect.
+            // If there was a later delivery, this acknowledgement had no effect.
             Action::Acknowledge { accepted: None, delivery } => Some(delivery) == last,
             _ => false,
         };
         let is_lost = self.existed()
             && self.dead_letters.is_empty()
             && !self.records.iter().copied().any(|record| may_be_acknowledged(&record));
+
         let last = last.map_or("it was never delivered".to_owned(), |last| {
             format!("the last delivery is {last}")
         });
@@ -187,7 +198,7 @@ impl<'a> Timeline<'a> {
             .then(|| (AnomalyKind::Lost, format!("neither acknowledged nor a dead letter; {last}")))
     }
 
-    /// Whether it certainly was in the queue.
+    /// Returns whether the message is known to have been in the queue.
     fn existed(&self) -> bool {
         let acknowledged = |push: &Record| matches!(push.action, Action::Push { id: Some(_) });
         self.pushes().any(acknowledged) || self.takes().next().is_some()
@@ -204,7 +215,7 @@ impl<'a> Timeline<'a> {
         })
     }
 
-    /// The acknowledgements that the queue accepted.
+    /// Returns the acknowledgements that the queue accepted.
     fn acknowledged(&self) -> impl Iterator<Item = (&'a Record, Delivery)> {
         self.records.iter().filter_map(|record| match record.action {
             Action::Acknowledge { delivery, accepted: Some(true) } => Some((*record, delivery)),

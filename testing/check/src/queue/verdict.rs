@@ -5,33 +5,34 @@ use std::fmt;
 use super::record::{Action, Delivery, Record};
 use crate::verdict::ANOMALIES_SHOWN;
 
-/// What is wrong with a message.
+/// The kinds of anomaly that a message can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
-    /// A message of a FIFO group was delivered while an earlier one was not done.
+    /// A message in a FIFO group was delivered while an earlier message was still outstanding.
     GroupOutOfOrder,
-    /// It was pushed, and is neither acknowledged nor a dead letter.
+    /// The message was pushed, but was neither acknowledged nor turned into a dead letter.
     Lost,
-    /// It is in the queue twice, was delivered to two workers at once, or was acknowledged twice.
+    /// The message is in the queue twice, was delivered to two workers concurrently, or was
+    /// acknowledged twice.
     Duplicated,
-    /// It was delivered again after it had been acknowledged.
+    /// The message was delivered again after it had been acknowledged.
     Redelivered,
-    /// Its lease ended too early.
+    /// The message's lease ended too early.
     LeaseCutShort,
-    /// It was delivered without having been pushed.
+    /// The message was delivered without having been pushed.
     Unexpected,
     /// The number of deliveries or of dead letters is wrong.
     WrongDeliveryCount,
 }
 
-/// One anomaly.
+/// An anomaly found in a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Anomaly {
     /// The queue.
     pub queue: String,
-    /// The message; `None` when the anomaly concerns the whole queue.
+    /// The message, or `None` if the anomaly concerns the whole queue.
     pub message: Option<String>,
-    /// What is wrong.
+    /// The kind of anomaly.
     pub kind: AnomalyKind,
     /// The evidence.
     pub reason: String,
@@ -39,18 +40,18 @@ pub struct Anomaly {
     pub records: Vec<Record>,
 }
 
-/// How much was checked.
+/// Statistics about the checked history.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Messages that were in a queue.
+    /// The number of messages that are known to have been in a queue.
     pub messages: u64,
-    /// Deliveries to workers.
+    /// The number of deliveries to workers.
     pub deliveries: u64,
-    /// Deliveries that were not the first of their message.
+    /// The number of deliveries that were not a message's first.
     pub redeliveries: u64,
-    /// Dead letters.
+    /// The number of dead letters.
     pub dead: u64,
-    /// Requests without a response.
+    /// The number of requests that got no response.
     pub unknown: u64,
     /// The longest time from the first attempt to push a message until its first delivery.
     pub longest_wait: u64,
@@ -59,14 +60,14 @@ pub struct Counts {
 /// The result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// How much was checked.
+    /// Statistics about the checked history.
     pub counts: Counts,
     /// Every anomaly, ordered by queue and message.
     pub anomalies: Vec<Anomaly>,
 }
 
 impl Verdict {
-    /// Whether there is no anomaly.
+    /// Returns whether the check found no anomalies.
     pub fn is_clean(&self) -> bool {
         self.anomalies.is_empty()
     }
@@ -137,6 +138,7 @@ impl fmt::Display for Verdict {
         if self.is_clean() {
             return f.write_str("no anomalies");
         }
+
         write!(f, "{} ANOMALIES", self.anomalies.len())?;
         self.anomalies
             .iter()

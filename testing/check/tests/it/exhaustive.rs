@@ -4,27 +4,30 @@
 use flin_check::{History, Outcome, Read, Write, check};
 use proptest::prelude::*;
 
-/// Whether some order of the writes explains `read`: the definition itself, exponential but easy to
-/// trust.
+/// Returns whether some order of the writes explains `read`. This follows the definition directly,
+/// so it takes exponential time but is easy to trust.
 fn has_linearization(writes: &[Write], read: &Read) -> bool {
-    let can: Vec<&Write> = writes.iter().filter(|w| w.outcome != Outcome::Failed).collect();
-    extends(&can, &mut Vec::new(), read)
+    let possible: Vec<&Write> = writes.iter().filter(|w| w.outcome != Outcome::Failed).collect();
+    extends(&possible, &mut Vec::new(), read)
 }
 
-/// Extends the sequence `done` of writes that took effect before the read, in every permitted way.
+/// Tries every valid way to extend `done`, the sequence of writes that took effect before the read.
+/// Returns whether any of them explains the read.
 fn extends<'a>(all: &[&'a Write], done: &mut Vec<&'a Write>, read: &Read) -> bool {
     let seen = done.last().and_then(|w| w.value.as_ref());
     let missing = all.iter().filter(|w| !done.iter().any(|d| std::ptr::eq(*d, **w)));
     let missing: Vec<_> = missing.copied().collect();
-    // The read may come now unless a write that was acknowledged before its invocation is still
-    // missing.
+
+    // The read may come next, unless a write that was acknowledged before the read's invocation is
+    // still missing.
     let due = |w: &&Write| w.outcome == Outcome::Acknowledged && w.to < read.from;
     if !missing.iter().any(due) && seen == read.value.as_ref() {
         return true;
     }
+
     missing.iter().any(|next| {
-        // No missing write may have completed before this one was invoked, and neither may the
-        // read.
+        // This write may come next only if neither the read nor any missing write completed before
+        // it was invoked.
         let ended = |w: &&Write| w.outcome == Outcome::Acknowledged && w.to < next.from;
         if missing.iter().any(ended) || read.to < next.from {
             return false;
@@ -45,8 +48,8 @@ fn outcome() -> impl Strategy<Value = Outcome> {
 }
 
 fn writes() -> impl Strategy<Value = Vec<Write>> {
-    let one = (any::<bool>(), 0_u64..12, 0_u64..6, outcome());
-    proptest::collection::vec(one, 0..5).prop_map(|parts| {
+    let write_parts = (any::<bool>(), 0_u64..12, 0_u64..6, outcome());
+    proptest::collection::vec(write_parts, 0..5).prop_map(|parts| {
         let named = parts.into_iter().enumerate();
         named
             .map(|(i, (removes, from, length, outcome))| Write {

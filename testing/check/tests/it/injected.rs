@@ -1,12 +1,13 @@
-//! Histories of a correct register have no anomalies, and every injected one is reported.
+//! Tests that histories of a correct register have no anomalies, and that every injected anomaly is
+//! reported.
 
 use std::collections::BTreeMap;
 
 use flin_check::{AnomalyKind, History, Outcome, Read, Record, Write, check};
 use proptest::prelude::*;
 
-/// An operation of a simulated client; its invocation and completion are drawn around the time of
-/// its effect.
+/// An operation of a simulated client. Its invocation and completion are at random offsets before
+/// and after the time at which it takes effect.
 #[derive(Debug, Clone)]
 enum Step {
     Put { key: u8, outcome: Outcome, applied: bool, before: u64, after: u64 },
@@ -68,6 +69,7 @@ fn simulate(steps: &[Step]) -> History {
             }
         }
     }
+
     let end = 200 + 10 * steps.len() as u64;
     for key in (0..5).map(|key| format!("k{key}")) {
         let value = state.get(&key).cloned();
@@ -76,8 +78,8 @@ fn simulate(steps: &[Step]) -> History {
     history
 }
 
-/// Sequential acknowledged writes to each key, then a read of every key: only one result is correct
-/// for each.
+/// Builds a history of sequential acknowledged writes to each key, followed by a read of every key.
+/// Each read has exactly one correct result.
 fn sequential(keys: usize, writes_per_key: usize) -> History {
     let mut history = History::default();
     for key in 0..keys {
@@ -131,6 +133,7 @@ proptest! {
             expected.push((format!("k{key}"), kind));
         }
         expected.sort();
+
         let verdict = check(&history).expect("values are unique");
         let mut found: Vec<_> =
             verdict.anomalies.into_iter().map(|f| (f.key, f.kind)).collect();

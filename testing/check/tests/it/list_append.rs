@@ -1,4 +1,4 @@
-//! The checker of strict serializability against planted anomalies, serial histories and a
+//! Tests the strict serializability checker with injected anomalies, serial histories and a
 //! brute-force search.
 
 use flin_check::Outcome::{self, Acknowledged, Failed, Unknown};
@@ -96,7 +96,7 @@ fn stale_read_is_rejected() {
     assert_finds(AnomalyKind::Cycle(vec![RealTime, ReadWrite]), &history);
 }
 
-/// Executes operations, and returns them with what they have read.
+/// Executes `operations` on `lists` and returns them with their read results filled in.
 fn execute(lists: &mut Lists, operations: &[Operation]) -> Vec<Operation> {
     let mut operations = operations.to_vec();
     for operation in &mut operations {
@@ -108,8 +108,8 @@ fn execute(lists: &mut Lists, operations: &[Operation]) -> Vec<Operation> {
     operations
 }
 
-/// Shuffled histories in which each transaction reads a snapshot that lacks up to `lag_max` of
-/// those before it.
+/// Generates shuffled histories in which each transaction reads from a snapshot that is missing up
+/// to `lag_max` of the preceding transactions.
 fn histories(length: usize, lag_max: usize) -> impl Strategy<Value = Vec<Transaction>> {
     let transaction = (vec((X..=Y, any::<bool>()), 1..4), 0..8_u8, 0..=lag_max, 0..3_u64, 0..3_u64);
     let histories = vec(transaction, 1..length).prop_map(|planned| {
@@ -122,6 +122,7 @@ fn histories(length: usize, lag_max: usize) -> impl Strategy<Value = Vec<Transac
             let operations: Vec<_> = steps.into_iter().zip(4 * at_us..).map(operation).collect();
             let operations =
                 execute(&mut snapshots[position.saturating_sub(lag)].clone(), &operations);
+
             let (outcome, commits) = match fate {
                 0 => (Failed, false),
                 1 | 2 => (Unknown, fate == 2),
@@ -131,6 +132,7 @@ fn histories(length: usize, lag_max: usize) -> impl Strategy<Value = Vec<Transac
             if commits {
                 execute(&mut snapshots[position + 1], &operations);
             }
+
             history.push(Transaction {
                 from_us: at_us - before_us,
                 to_us: at_us + after_us,

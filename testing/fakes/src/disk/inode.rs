@@ -1,15 +1,15 @@
-//! The content of a file, and which of its sectors survive a power failure.
+//! The contents of a file, and the model of which sectors survive a power failure.
 
-/// The unit that is written atomically.
+/// The size of a sector, which is the unit that the disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
-    /// What a reader gets.
+    /// The contents that a reader sees, including unsynced writes.
     pub bytes: Vec<u8>,
-    /// What the disk has.
+    /// The contents that are durable on the disk.
     pub durable: Vec<u8>,
-    /// Whether it was evicted from the page cache, and not used since.
+    /// Whether the file has been evicted from the page cache and has not been used since.
     pub is_evicted: bool,
     pending: Vec<Pending>,
 }
@@ -27,7 +27,7 @@ impl Inode {
         self.pending.push(Pending::Write { offset, bytes: bytes.to_vec() });
     }
 
-    /// Fills the file with zeros up to `len`, if it is shorter.
+    /// Extends the file with zeros to `len` bytes if it is shorter than that.
     pub fn grow(&mut self, len: usize) {
         if self.bytes.len() < len {
             self.bytes.resize(len, 0);
@@ -35,8 +35,8 @@ impl Inode {
         }
     }
 
-    /// The kernel marks the unsynced pages clean: they stay in the page cache, and are never
-    /// written.
+    /// Simulates a failed sync. The kernel marks the unsynced pages as clean, so they stay in the
+    /// page cache but are never written.
     pub fn fail_sync(&mut self) {
         self.pending.clear();
     }
@@ -90,7 +90,7 @@ fn write_into(target: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     target[offset..end].copy_from_slice(bytes);
 }
 
-/// A random number generator, good enough to choose sectors.
+/// A simple random number generator that is good enough for choosing sectors.
 #[derive(Debug)]
 pub(super) struct SplitMix64(pub u64);
 

@@ -1,9 +1,10 @@
-//! A disk in memory that can lose power: what was not synced is lost, wholly or in part.
+//! An in-memory disk that can simulate a power failure, which loses some or all of the unsynced
+//! data.
 //!
-//! It does the worst that `fsync(2)` allows. The bytes and the name of a file become durable
-//! separately. Unsynced writes reach the disk in any order, sector by sector. After a failed sync
-//! the page cache still has bytes that will never be on the disk. Only directories themselves are
-//! durable at once.
+//! The disk models the worst behavior that `fsync(2)` allows. A file's contents and its name become
+//! durable separately. Unsynced writes reach the disk in any order, sector by sector. After a
+//! failed sync, the page cache still holds bytes that will never reach the disk. Only the creation
+//! of a directory is durable immediately.
 
 mod inode;
 
@@ -16,14 +17,14 @@ use flin_storage::disk::{Disk, DiskFile};
 
 use self::inode::{Inode, SplitMix64};
 
-/// A [`Disk`] in memory. Clones are handles to the same disk.
+/// An in-memory [`Disk`]. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk(Arc<Mutex<State>>);
 
-/// The error number of a failed read.
+/// The errno that a failed read returns.
 const EIO: i32 = 5;
 
-/// A file of a [`MemoryDisk`]. All calls fail after a crash.
+/// An open file on a [`MemoryDisk`]. All calls on it fail after a crash.
 #[derive(Debug)]
 pub struct MemoryFile {
     disk: MemoryDisk,
@@ -34,14 +35,14 @@ pub struct MemoryFile {
 /// The kinds of crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process is killed. The page cache survives, but is not synced.
+    /// The process is killed. The page cache survives but remains unsynced.
     Kill,
     /// The power fails, and everything that was not synced is lost.
     LoseUnsynced,
-    /// The power fails, and a random part of what was not synced is lost: any sectors, and the last
-    /// changes of names.
+    /// The power fails, and a random part of the unsynced data is lost: arbitrary sectors, and the
+    /// most recent changes to file names.
     Torn {
-        /// The seed; the same seed loses the same parts.
+        /// The random seed. The same seed always loses the same parts.
         seed: u64,
     },
 }
@@ -49,7 +50,8 @@ pub enum Crash {
 #[derive(Debug, Default)]
 struct State {
     epoch: u64,
-    /// How many more operations can change something before the power fails; `None` is no limit.
+    /// The number of mutating operations that may still succeed before the power fails, or `None`
+    /// for no limit.
     operations_left: Option<u64>,
     operations: u64,
     is_off: bool,
@@ -73,18 +75,18 @@ struct NameChange {
 }
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Crashes the machine and starts it again. Open files stop working, and the disk has what
-    /// survived.
+    /// Simulates a crash followed by a restart. Open files stop working, and the disk contains only
+    /// the data that survived.
     pub fn crash(&self, how: Crash) {
         self.state().crash(how);
     }
 
-    /// Another disk with the durable content of this one, as a snapshot of a volume has it.
+    /// Returns an independent disk with a copy of this disk's durable data, like a volume snapshot.
     pub fn image(&self) -> Self {
         let state = self.state();
         let mut image = State {
@@ -97,49 +99,51 @@ impl MemoryDisk {
         Self(Arc::new(Mutex::new(image)))
     }
 
-    /// Fails the power after `operations` more changes: from then on every operation returns an
-    /// error, until [`Self::crash`].
+    /// Cuts the power after `operations` more mutating operations. From then on, every operation
+    /// returns an error until [`Self::crash`] is called.
     pub fn power_off_after(&self, operations: u64) {
         self.state().operations_left = Some(operations);
     }
 
-    /// Whether [`Self::power_off_after`] is still to take effect.
+    /// Returns whether a power failure has been scheduled with [`Self::power_off_after`].
     pub fn will_power_off(&self) -> bool {
         self.state().operations_left.is_some()
     }
 
-    /// Whether the power failed, as asked by [`Self::power_off_after`].
+    /// Returns whether the power failure scheduled with [`Self::power_off_after`] has happened.
     pub fn is_powered_off(&self) -> bool {
         self.state().is_off
     }
 
-    /// The number of operations that changed something so far.
+    /// Returns the number of mutating operations so far.
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    /// Fails the next sync of a file or directory. What it should have written never reaches the
-    /// disk.
+    /// Makes the next sync of a file or directory fail. The data that it should have written never
+    /// reaches the disk.
     pub fn fail_next_sync(&self) {
         self.state().sync_fails = true;
     }
 
-    /// Fails the next write with an input/output error.
+    /// Makes the next write fail with an I/O error.
     pub fn fail_next_write(&self) {
         self.state().write_fails = true;
     }
 
-    /// While the disk is full, creating, allocating and extending files return `StorageFull`.
+    /// Sets whether the disk is full. While it is, creating, allocating or extending a file fails
+    /// with `StorageFull`.
     pub fn set_full(&self, full: bool) {
         self.state().full = full;
     }
 
-    /// While the disk is unreadable, every read of a file returns `EIO`. No byte changes.
+    /// Sets whether the disk is unreadable. While it is, every file read fails with `EIO`. The
+    /// stored data is not affected.
     pub fn set_unreadable(&self, is_unreadable: bool) {
         self.state().is_unreadable = is_unreadable;
     }
 
-    /// Ends all faults, including those that have not happened yet.
+    /// Clears all faults, including those that have not been triggered yet.
     pub fn clear_faults(&self) {
         let mut state = self.state();
         state.operations_left = None;
@@ -148,19 +152,21 @@ impl MemoryDisk {
             (false, false, false, false);
     }
 
-    /// The content of a file, synced or not; `None` if it does not exist.
+    /// Returns the contents of a file, including unsynced data, or `None` if the file does not
+    /// exist.
     pub fn contents(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
         state.names.get(path).map(|inode| state.inodes[*inode].bytes.clone())
     }
 
-    /// Whether a file was evicted from the page cache, and not read or written since.
+    /// Returns whether a file has been evicted from the page cache and has not been read or written
+    /// since.
     pub fn is_evicted(&self, path: &Path) -> bool {
         let state = self.state();
         state.names.get(path).is_some_and(|inode| state.inodes[*inode].is_evicted)
     }
 
-    /// Changes the bytes of a file on the disk, as silent corruption does.
+    /// Modifies a file's bytes on the disk to simulate silent corruption.
     ///
     /// # Panics
     /// If the file does not exist.
@@ -177,7 +183,7 @@ impl MemoryDisk {
 }
 
 impl State {
-    /// Counts an operation that changes something. Returns an error if the power is off.
+    /// Counts a mutating operation. Returns an error if the power is off.
     fn change(&mut self) -> io::Result<()> {
         self.check()?;
         match &mut self.operations_left {
@@ -220,13 +226,15 @@ impl State {
         self.is_off = false;
         self.sync_fails = false;
         self.write_fails = false;
+
         let mut random = match how {
             // The page cache outlives the process; only the open files are gone.
             Crash::Kill => return,
             Crash::LoseUnsynced => None,
             Crash::Torn { seed } => Some(SplitMix64(seed)),
         };
-        // File systems journal changes of names in order, so a prefix of them survives.
+
+        // File systems journal name changes in order, so a prefix of the changes survives.
         let kept = random.as_mut().map_or(0, |random| random.below(self.pending_names.len() + 1));
         for change in self.pending_names.drain(..).take(kept) {
             change.apply(&mut self.durable_names);
@@ -235,7 +243,8 @@ impl State {
         for inode in &mut self.inodes {
             inode.crash(random.as_mut());
         }
-        // Inodes without a name are free, as no file is open any more.
+
+        // No files are open after a crash, so inodes without a name can be freed.
         let named: BTreeSet<usize> = self.names.values().copied().collect();
         for (number, inode) in self.inodes.iter_mut().enumerate() {
             if !named.contains(&number) {
@@ -291,6 +300,7 @@ impl Disk for MemoryDisk {
         if !path.parent().is_some_and(|dir| state.directories.contains(dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
+
         let inode = state.inodes.len();
         state.inodes.push(Inode::default());
         state.rename(NameChange { removed: None, added: Some((path.to_path_buf(), inode)) });
@@ -325,6 +335,7 @@ impl Disk for MemoryDisk {
         let mut state = self.state();
         state.change()?;
         state.sync_result()?;
+
         let pending = std::mem::take(&mut state.pending_names);
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             pending.into_iter().partition(|change| change.is_in(dir));
@@ -367,6 +378,7 @@ impl DiskFile for MemoryFile {
         if std::mem::take(&mut state.write_fails) {
             return Err(io::Error::other("failpoint: write"));
         }
+
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let full = state.full;
         let inode = &mut state.inodes[self.inode];

@@ -5,17 +5,18 @@ use flin_check::list_append;
 
 use super::{Outcome, Run};
 
-/// The budget of the linearizability checker for one object.
+/// The linearizability checker's step budget for one object.
 const STEPS_MAX: u64 = 5_000_000;
 
 impl Run<'_> {
-    /// Checks the histories.
+    /// Checks the histories and returns the run's outcome.
     pub(super) fn finish(mut self) -> Outcome {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
         self.check_serializability();
         self.check_order();
         self.count_deliveries();
+
         let anomalies = [
             self.key_history.unexpected_replies(),
             self.stream_history.anomalies(),
@@ -23,22 +24,25 @@ impl Run<'_> {
             self.sorted_set_history.anomalies(),
             self.pop_history.anomalies(),
         ];
-        // The histories of the queues and the hashes are only complete once they are drained.
+        // The queue and hash histories are only complete after the final drain.
         let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
         let drained =
             is_drained.then(|| [self.queue_history.anomalies(), self.field_history.anomalies()]);
         for anomaly in anomalies.into_iter().chain(drained.into_iter().flatten()).flatten() {
             self.report_violation(anomaly);
         }
+
         let now_us = self.simulator.time.now_us();
         for operation in &history {
             let text = format!("{operation:?}");
             self.simulator.trace.mix(now_us, u64::from(crc32fast::hash(text.as_bytes())));
         }
+
         let violations = self.simulator.invariants.violations().to_vec();
         for violation in &violations {
             self.simulator.log(format!("VIOLATION: {violation}"));
         }
+
         Outcome {
             plan: self.plan.clone(),
             violations,
@@ -74,6 +78,7 @@ impl Run<'_> {
         if let Err(anomaly) = list_append::check(&history) {
             self.report_violation(anomaly.to_string());
         }
+
         self.simulator.invariants.counts.flushes = self.flush_history.flushes();
         self.simulator.invariants.counts.renames = self.rename_history.renames();
         if let Some(anomaly) = self.flush_history.anomaly().or(self.rename_history.anomaly()) {
@@ -98,7 +103,7 @@ impl Run<'_> {
         for failure in failures {
             match failure.kind {
                 FailureKind::NotLinearizable => self.report_violation(failure.to_string()),
-                // Not a violation, but reported.
+                // An undecided check is counted in the report, but is not a violation.
                 FailureKind::Undecided => self.simulator.invariants.counts.undecided += 1,
             }
         }

@@ -1,5 +1,5 @@
-//! Creates the clients of a run, each with random numbers of its own and the shared history of its
-//! workload.
+//! Creates a run's clients. Each client has its own random number generator and shares its
+//! workload's history.
 
 use super::Run;
 use crate::workload::blocking_pops::PopClient;

@@ -1,5 +1,5 @@
-//! One run of a plan: forms a cluster, runs the workloads under faults, heals the cluster, and
-//! checks everything.
+//! Runs one plan: forms a cluster, runs the workloads under faults, heals the cluster, and checks
+//! the results.
 
 mod checks;
 mod clients;
@@ -35,54 +35,54 @@ use crate::workload::transactions::TransactionHistory;
 
 /// How long a new cluster may take to form.
 const FORM_US: u64 = 30_000_000;
-/// How long a new cluster may balance its leaders before the workloads start.
+/// How long a new cluster is given to balance its leaders before the workloads start.
 const BALANCE_US: u64 = 3_000_000;
 /// How long the workloads may continue after the last fault, and how long they may take to stop.
 const WORKLOAD_US: u64 = 120_000_000;
 /// How long the cluster may take to converge after all faults have ended.
 const CONVERGE_US: u64 = 180_000_000;
-/// The pause between two checks for convergence, which are expensive.
+/// The interval between convergence checks, which are expensive.
 const CONVERGENCE_CHECK_US: u64 = 200_000;
 /// How long one step of the final checks may take.
 const FINAL_CHECK_US: u64 = 30_000_000;
-/// The longest pause of a client between two reads from replicas. The more of them overlap, the
-/// longer the checker takes.
+/// A client's maximum pause between replica reads. The more these reads overlap, the longer the
+/// checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
 
 /// The outcome of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The plan.
+    /// The plan that was run.
     pub plan: Plan,
-    /// The violations that were found; empty if the run passed.
+    /// The violations that were found. The list is empty if the run passed.
     pub violations: Vec<String>,
-    /// The totals of the run.
+    /// The run's counters.
     pub counts: Counts,
-    /// The elections before the workloads started.
+    /// The number of elections before the workloads started.
     pub initial_elections: u64,
     /// The injected faults.
     pub coverage: Coverage,
-    /// The faults that were injected into messages of coordinators.
+    /// The faults that were injected into coordinators' messages.
     pub commit_coverage: CommitCoverage,
     /// The history of the key workload.
     pub history: Vec<Operation>,
     /// The virtual duration, in microseconds.
     pub duration_us: u64,
-    /// The trace.
+    /// The run's trace.
     pub trace: Trace,
 }
 
 impl Outcome {
-    /// The number of operations with an unknown outcome.
+    /// Returns the number of operations with an unknown outcome.
     pub fn unknown(&self) -> usize {
         self.history.iter().filter(|operation| operation.to_us.is_none()).count()
     }
 }
 
-/// Runs a plan; the trace has lines only if `traced`.
+/// Runs a plan. The trace only keeps its lines if `traced` is set.
 pub fn run(plan: &Plan, traced: bool) -> Outcome {
     let mut run = Run::new(plan, traced);
-    // A failed assertion of the product is a violation, too.
+    // A failed assertion in Flin's own code also counts as a violation.
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run.execute())) {
         let message = panic.downcast_ref::<String>().map(String::as_str);
         let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
@@ -125,6 +125,7 @@ impl<'a> Run<'a> {
         for machine_id in (0..plan.machines).map(MachineId) {
             simulator.add_machine(machine_id, plan.sync_us);
         }
+
         let initial_members = (0..plan.initial_members).map(MachineId).collect();
         simulator.control_plane.set_desired_members(initial_members);
         let keyspace = Keyspace {
@@ -132,6 +133,7 @@ impl<'a> Run<'a> {
             partitioner: plan.partitioner(),
             clock_error_us: plan.clock_error_us(),
         };
+
         let operator = Operator {
             cluster_id,
             has_old_groups: plan.has_old_groups,
@@ -143,6 +145,7 @@ impl<'a> Run<'a> {
             prng: prng.fork(),
         };
         simulator.spawner().spawn(Owner::External, operator.run());
+
         Run {
             plan,
             simulator,
@@ -168,6 +171,7 @@ impl<'a> Run<'a> {
         if !self.form_cluster() {
             return;
         }
+
         if self.has_queues() {
             self.run_to_end("create queues, a stream and a topic", |run| {
                 let worker = run.worker();
@@ -180,10 +184,12 @@ impl<'a> Run<'a> {
                 }
             });
         }
+
         self.run_workloads();
         if self.simulator.invariants.is_violated() {
             return;
         }
+
         self.simulator.compare_replicas();
         self.simulator.heal();
         self.await_convergence();
@@ -209,6 +215,7 @@ impl<'a> Run<'a> {
             self.report_violation(format!("no cluster after {} s", FORM_US / 1_000_000));
             return false;
         }
+
         self.simulator.log("the cluster serves requests");
         let end_us = self.simulator.time.now_us() + BALANCE_US;
         self.simulator.run_until(end_us, |_| false);
@@ -216,13 +223,13 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Whether the run has queues, a stream and a topic. Leases cannot be checked if clocks may
-    /// have any error.
+    /// Returns whether the run has queues, a stream and a topic. Leases cannot be checked if the
+    /// clock error is unbounded.
     fn has_queues(&self) -> bool {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
-    /// Whether the run has a sorted set, expiring fields and blocking pops.
+    /// Returns whether the run has a sorted set, expiring fields and blocking pops.
     fn has_new_types(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
     }
@@ -249,6 +256,7 @@ impl<'a> Run<'a> {
             let client = self.key_client(reader * FIRST_REPLICA_READER, REPLICA_PAUSE_US);
             spawner.spawn(Owner::External, client.run_replica_reads());
         }
+
         let workers = if self.has_queues() { self.plan.workers } else { 0 };
         for number in 0..u32::from(workers) {
             let worker = self.worker();
@@ -261,11 +269,12 @@ impl<'a> Run<'a> {
                 spawner.spawn(Owner::External, self.sorted_set_client().run());
                 spawner.spawn(Owner::External, self.field_client().run());
                 spawner.spawn(Owner::External, self.pop_client().produce());
-                // Two consumers, so that they take turns in the wait queue of a key.
+                // Start two consumers, so that they take turns in a key's wait queue.
                 spawner.spawn(Owner::External, self.pop_client().consume());
                 spawner.spawn(Owner::External, self.pop_client().consume());
             }
         }
+
         spawner.spawn(Owner::External, self.transaction_client().run());
         if self.has_flushes() {
             spawner.spawn(Owner::External, self.flush_client().run());
@@ -274,6 +283,7 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, self.rename_client().run());
         }
         spawner.spawn(Owner::External, self.order_client().run());
+
         self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
         let history = self.key_history.clone();
@@ -284,14 +294,15 @@ impl<'a> Run<'a> {
             history.ended() >= operations && simulator.time.now_us() > faults_end_us
         });
         self.simulator.control_plane.set_regroups(false);
-        // Clients finish their last operation, since it may take effect and has to be recorded.
+
+        // Let clients finish their last operation, because it may take effect and must be recorded.
         let activity = self.activity.clone();
         activity.stop();
         self.simulator.run_until(end_us + WORKLOAD_US, |_| activity.is_idle());
     }
 
-    /// Waits until the cluster has converged and all transactions have ended, and compares its
-    /// replicas.
+    /// Waits until the cluster has converged and all transactions have finished, and then compares
+    /// the replicas.
     fn await_convergence(&mut self) {
         let start_us = self.simulator.time.now_us();
         let running = self.coordinators.running.clone();
@@ -302,6 +313,7 @@ impl<'a> Run<'a> {
                 .or_else(|| simulator.convergence_error())
                 .or_else(|| simulator.transaction_leftover(stalls))
         };
+
         let mut next_check_us = start_us;
         let has_converged = self.simulator.run_until(start_us + CONVERGE_US, |simulator| {
             let now_us = simulator.time.now_us();
@@ -316,11 +328,12 @@ impl<'a> Run<'a> {
             let seconds = CONVERGE_US / 1_000_000;
             return self.report_violation(format!("not converged after {seconds} s: {error}"));
         }
+
         self.simulator.log("the cluster has converged");
         self.simulator.compare_replicas();
     }
 
-    /// Reads all keys, so that lost writes are found, and drains queues, stream and topic.
+    /// Reads all keys to detect lost writes, and drains the queues, the stream and the topic.
     fn drain(&mut self) {
         self.run_to_end("read all keys", |run| {
             run.key_client(u32::from(run.plan.clients), 0).read_all()
@@ -346,7 +359,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs a task of a client in a healthy cluster.
+    /// Runs a client task to completion on a healthy cluster, and reports a violation if it times
+    /// out.
     fn run_to_end<F: Future<Output = ()> + 'static>(
         &mut self,
         what: &str,

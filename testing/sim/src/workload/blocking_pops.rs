@@ -1,6 +1,6 @@
-//! The workload of blocking pops: producers push unique values to two lists and a sorted set, and
-//! consumers wait for them with `BLPOP` and `BZPOPMIN`. No value may be invented or delivered
-//! twice, and only a pop with an unknown outcome may lose one.
+//! The blocking pop workload: producers push unique values to two lists and a sorted set, and
+//! consumers wait for them with `BLPOP` and `BZPOPMIN`. No value may appear from nowhere or be
+//! delivered twice, and only a pop with an unknown outcome may lose a value.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,34 +16,37 @@ use crate::runtime::Owner;
 
 const LISTS: [&str; 2] = ["inbox:a", "inbox:b"];
 const SORTED_SET: &str = "inbox:sorted";
-/// The share of pushes and pops that use the sorted set.
+/// The percentage of pushes and pops that use the sorted set.
 const SORTED_PERCENT: u64 = 25;
-/// The longest pauses. Producers are slower than consumers, so that most pops block.
+/// The maximum pauses. Producers are slower than consumers, so that most pops block.
 const PRODUCER_PAUSE_US: u64 = 300_000;
 const CONSUMER_PAUSE_US: u64 = 100_000;
-/// The timeouts of pops, in seconds. The last one is longer than a leader is asked to wait at a
-/// time.
+/// The pop timeouts, in seconds. The last one is longer than a leader is asked to wait in a single
+/// request.
 const TIMEOUTS: [&str; 4] = ["0.05", "0.3", "0.8", "2.5"];
-/// After this time a pop in a healthy cluster has found nothing, and waits.
+/// The time after which a pop in a healthy cluster can be assumed to have found nothing and
+/// blocked.
 const BLOCKED_US: u64 = 100_000;
-/// How soon after a push a blocked pop has to return. One that is not woken looks again after two
-/// seconds.
+/// How soon after a push a blocked pop must return. A pop that is not woken only checks again after
+/// two seconds.
 const WAKEUP_US: u64 = 1_000_000;
-/// A wakeup may be late if the leadership moves just then, so it is tried several times.
+/// How many times the wakeup check is tried. A wakeup can be late if leadership moves at that
+/// moment.
 const WAKEUP_ATTEMPTS: u32 = 3;
 
 type CommandResult = Result<Value, RequestError>;
 
-/// What all clients have observed of the values, each known by its position. Clones share it.
+/// What all clients have observed about the values, which are identified by their index. Clones
+/// share the same history.
 #[derive(Clone, Default)]
 pub(crate) struct PopHistory(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
     pushes: Vec<Push>,
-    /// Pops that have not returned yet.
+    /// The number of pops that have not returned yet.
     pending_pops: usize,
-    /// Pops that may have taken a value without delivering it.
+    /// The number of pops that may have removed a value without delivering it.
     unknown_pops: usize,
     deliveries: u64,
     woken: u64,
@@ -53,7 +56,7 @@ struct State {
 struct Push {
     sent_us: u64,
     outcome: PushOutcome,
-    /// How often its value was delivered, or found in its key at the end.
+    /// How many times the value was delivered or found in its key at the end.
     found: u32,
 }
 
@@ -65,24 +68,24 @@ enum PushOutcome {
 }
 
 impl PopHistory {
-    /// The anomalies that clients have found.
+    /// Returns the anomalies that clients have found.
     pub fn anomalies(&self) -> Vec<String> {
         self.0.borrow().anomalies.clone()
     }
 
-    /// The number of pops that returned a value.
+    /// Returns the number of pops that returned a value.
     pub fn deliveries(&self) -> u64 {
         self.0.borrow().deliveries
     }
 
-    /// The number of pops whose value was pushed while they waited.
+    /// Returns the number of pops whose value was pushed while they were blocked.
     pub fn woken(&self) -> u64 {
         self.0.borrow().woken
     }
 }
 
 impl State {
-    /// Records a value from a reply, and returns when its push was sent.
+    /// Records a value from a reply, and returns the time at which its push was sent.
     fn observe(&mut self, value: &Value) -> Option<u64> {
         let Some(push) = number_of(value).and_then(|number| self.pushes.get_mut(number)) else {
             self.anomalies.push(format!("{value:?} was never pushed"));
@@ -107,7 +110,7 @@ impl State {
         }
     }
 
-    /// Checks all values, once those that are left in the keys have been observed.
+    /// Checks all values. The values that remain in the keys must have been observed first.
     fn check(&mut self) {
         let mut lost = Vec::new();
         for (number, push) in self.pushes.iter().enumerate() {
@@ -120,6 +123,7 @@ impl State {
                 _ => {}
             }
         }
+
         let unknown = self.unknown_pops;
         if lost.len() > unknown {
             self.anomalies.push(format!(
@@ -134,14 +138,14 @@ impl State {
 
 /// A producer or a consumer.
 pub(crate) struct PopClient {
-    /// Sends its commands.
+    /// The client that sends the commands.
     pub client: Client,
-    /// Records what it observes.
+    /// The history that observations are recorded in.
     pub history: PopHistory,
 }
 
 impl PopClient {
-    /// Pushes values until it is stopped.
+    /// Pushes values until the workload is stopped.
     pub async fn produce(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -150,7 +154,7 @@ impl PopClient {
         }
     }
 
-    /// Pops values until it is stopped.
+    /// Pops values until the workload is stopped.
     pub async fn consume(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -159,7 +163,7 @@ impl PopClient {
         }
     }
 
-    /// Reads the values that are left, and checks the history.
+    /// Reads the remaining values and checks the history.
     pub async fn drain(mut self) {
         for (command, key) in [("lrange", LISTS[0]), ("lrange", LISTS[1]), ("zrange", SORTED_SET)] {
             let left = loop {
@@ -175,7 +179,7 @@ impl PopClient {
         self.history.0.borrow_mut().check();
     }
 
-    /// Checks in a healthy cluster that a push wakes a blocked pop.
+    /// Checks that a push wakes a blocked pop in a healthy cluster.
     pub async fn check_wakeup(mut self) {
         for attempt in 0..WAKEUP_ATTEMPTS {
             if self.is_woken(&format!("inbox:wakeup:{attempt}")).await {
@@ -189,7 +193,7 @@ impl PopClient {
     async fn is_woken(&mut self, key: &str) -> bool {
         let pop = self.send(&["blpop", key, "5"]);
         self.client.time.sleep(BLOCKED_US).await;
-        // The reply of the pop shows whether the push took effect.
+        // Ignore the result, because the pop's reply shows whether the push took effect.
         let _ = self.send(&["rpush", key, "0"]).await;
         let pushed_us = self.client.time.now_us();
         let has_value = matches!(pop.await, Ok(Value::Array(_)));
@@ -235,9 +239,9 @@ impl PopClient {
         state.record_pop(from_us, result);
     }
 
-    /// Sends a command through a random node at once, and returns its future result.
+    /// Immediately sends a command through a random node, and returns a future for its result.
     ///
-    /// The client has no timeout of its own, because each pop that it abandoned would excuse a lost
+    /// The client has no timeout of its own, because every abandoned pop would excuse one lost
     /// value.
     fn send(&mut self, words: &[&str]) -> impl Future<Output = CommandResult> + use<> {
         let arguments = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes()));
@@ -266,8 +270,8 @@ fn number_of(value: &Value) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// The anomalies after these pops, if the pushes of 0 and 1 were acknowledged, that of 2
-    /// refused, and that of 3 unanswered.
+    /// Returns the anomalies after the given pops, assuming that the pushes of 0 and 1 were
+    /// acknowledged, the push of 2 was rejected, and the push of 3 got no reply.
     fn anomalies(popped: &[usize], unknown_pops: usize) -> String {
         use PushOutcome::{Acknowledged, Refused, Unknown};
         let push = |outcome| Push { sent_us: 0, outcome, found: 0 };

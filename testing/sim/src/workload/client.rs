@@ -1,4 +1,5 @@
-//! The client that all workloads but that of keys use, and the signal that stops all workloads.
+//! The client that every workload except the key workload uses, and the signal that stops all
+//! workloads.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -21,15 +22,15 @@ const RETRY_US: u64 = 50_000;
 pub struct Client {
     /// The simulated time.
     pub time: Time,
-    /// The nodes that it can connect to.
+    /// The nodes that the client can connect to.
     pub endpoints: Endpoints,
-    /// Spawns the requests on the nodes.
+    /// The spawner that runs requests on the nodes.
     pub spawner: Spawner,
-    /// Makes the random choices of the workload.
+    /// The source of the workload's random choices.
     pub prng: Prng,
-    /// How the cluster assigns keys to partitions.
+    /// The cluster's mapping from keys to partitions.
     pub partitioner: Partitioner,
-    /// Stops the workload.
+    /// The signal that stops the workload.
     pub activity: Activity,
 }
 
@@ -40,7 +41,7 @@ pub struct Activity {
     is_stopped: Rc<Cell<bool>>,
 }
 
-/// An active client, until this is dropped.
+/// A guard that counts a client as active until it is dropped.
 pub(super) struct ActiveGuard(Rc<Cell<u32>>);
 
 impl Activity {
@@ -49,17 +50,17 @@ impl Activity {
         self.is_stopped.set(true);
     }
 
-    /// Whether clients have been told to stop.
+    /// Returns whether clients have been told to stop.
     pub fn is_stopped(&self) -> bool {
         self.is_stopped.get()
     }
 
-    /// Whether no client is active.
+    /// Returns whether no client is active.
     pub fn is_idle(&self) -> bool {
         self.active.get() == 0
     }
 
-    /// Counts a client as active.
+    /// Counts a client as active until the returned guard is dropped.
     pub(super) fn start(&self) -> ActiveGuard {
         self.active.set(self.active.get() + 1);
         ActiveGuard(Rc::clone(&self.active))
@@ -74,16 +75,17 @@ impl Drop for ActiveGuard {
 
 /// The outcome of a request.
 pub(super) enum Outcome {
-    /// It succeeded.
+    /// The request succeeded.
     Ok(Reply),
-    /// Nothing is known: it may have taken effect, may do so later, or never.
+    /// The outcome is unknown. The request may have taken effect, may do so later, or may never do
+    /// so.
     Unknown,
-    /// It had no effect.
+    /// The request had no effect.
     Failed,
 }
 
 impl Client {
-    /// One of the running nodes.
+    /// Picks a random running node.
     pub(super) fn random_node(&mut self) -> Option<(MachineId, Endpoint)> {
         self.prng.pick(&self.endpoints.all()).cloned()
     }
@@ -105,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Repeats a write until it succeeds.
+    /// Retries a write until it succeeds.
     pub(super) async fn write_until_ok(&mut self, key: &Bytes, write: &Write) -> Reply {
         loop {
             if let Outcome::Ok(reply) = self.request(key, Request::Write(write.clone())).await {
@@ -122,7 +124,7 @@ impl Client {
     }
 }
 
-/// The entries of a stream in a reply: the id and the single value of each.
+/// Parses the stream entries in a reply into their ids and their single values.
 pub(super) fn entries(reply: Reply) -> Vec<(EntryId, String)> {
     let Reply::Array(entries) = reply else { return Vec::new() };
     let entry = |entry: Reply| {

@@ -1,6 +1,6 @@
-//! Faults for single messages between a coordinator of transactions and its participants.
+//! Injects faults into individual messages between a transaction coordinator and its participants.
 //!
-//! A commit takes milliseconds, so the faults of a plan seldom hit a certain step of it.
+//! A commit only takes milliseconds, so a plan's faults rarely hit a particular step of it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,35 +20,36 @@ use tokio_util::sync::CancellationToken;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
 
-/// Longer than partitions keep the outcome of a transaction.
+/// The duration of a stall. It is longer than partitions remember a transaction's outcome.
 const STALL_US: u64 = 35_000_000;
 
-/// The number of injected faults, by step of the protocol and kind.
+/// The number of injected faults, by protocol step and kind.
 pub type CommitCoverage = BTreeMap<(&'static str, CommitFault), u64>;
 
-/// What happens to one message of a coordinator.
+/// A fault that affects one of a coordinator's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CommitFault {
-    /// The coordinator dies instead of sending it. Its messages to other partitions arrive.
+    /// The coordinator dies instead of sending the message. Its messages to other partitions still
+    /// arrive.
     KillBefore,
-    /// The coordinator dies when it has been executed.
+    /// The coordinator dies after the message has been executed.
     KillAfter,
-    /// It is refused.
+    /// The message is rejected.
     Refuse,
-    /// It is lost, and the connection breaks.
+    /// The message is lost, and the connection breaks.
     LoseRequest,
-    /// Its reply is lost, and the connection breaks after a while.
+    /// The reply is lost, and the connection breaks after a delay.
     LoseReply,
-    /// The connection breaks, and it arrives afterwards.
+    /// The connection breaks, and the message arrives afterwards.
     ArriveLate,
-    /// It is delayed.
+    /// The message is delayed.
     DelayRequest,
-    /// Its reply is delayed.
+    /// The reply is delayed.
     DelayReply,
 }
 
 impl CommitFault {
-    /// The number of kinds.
+    /// The number of fault kinds.
     pub const KINDS: usize = 8;
 
     fn random(prng: &mut Prng) -> Self {
@@ -79,7 +80,8 @@ impl Requests for FaultyRouter {
         operations: Operations,
         route: Route,
     ) -> BatchResult {
-        // A read that a follower on this node may answer is no message to a participant.
+        // A read that a local follower may serve is not a message to a participant, so it gets no
+        // faults.
         if route.stale_reads {
             return self.router.run(partition, operations, route).await;
         }
@@ -94,21 +96,22 @@ impl Requests for FaultyRouter {
     }
 }
 
-/// Delivers the messages of one coordinator.
+/// Delivers one coordinator's messages, and injects faults into them.
 #[derive(Clone)]
 pub(super) struct FaultInjector {
     pub router: Router,
     pub time: Time,
     pub prng: Prng,
-    /// Whether one delay is still to outlast the outcomes of transactions.
+    /// Whether a stall is still to be injected: one delay that outlasts the retention of
+    /// transaction outcomes.
     pub stalls: Rc<Cell<bool>>,
-    /// Cancelled when the coordinator dies, alone or with its node.
+    /// A token that is cancelled when the coordinator dies, either alone or with its node.
     pub killed: CancellationToken,
     pub coverage: Rc<RefCell<CommitCoverage>>,
 }
 
 impl FaultInjector {
-    /// Starts to deliver messages, with tasks of `owner`.
+    /// Starts delivering messages, in tasks that belong to `owner`.
     pub fn start(mut self, spawner: &Spawner, owner: Owner) -> FaultyRouter {
         let (messages, mut sent) = mpsc::channel(64);
         let router = FaultyRouter { router: self.router.clone(), messages };
@@ -124,7 +127,7 @@ impl FaultInjector {
         router
     }
 
-    /// Dropping `reply` breaks the connection.
+    /// Delivers one message, possibly with a fault. Dropping `reply` simulates a broken connection.
     async fn deliver(mut self, batch: Batch, reply: oneshot::Sender<BatchResult>) {
         match self.choose_fault(&batch.operations) {
             None => drop(reply.send(self.send(batch).await)),
@@ -169,7 +172,7 @@ impl FaultInjector {
         self.router.run_all(vec![batch]).await.remove(0)
     }
 
-    /// Waits until other messages, or resolvers, have probably overtaken this one.
+    /// Waits long enough that other messages or resolvers have probably overtaken this message.
     async fn delay(&mut self) {
         let delay_us = match self.prng.below(10) {
             0 if self.stalls.replace(false) => STALL_US,
@@ -181,8 +184,8 @@ impl FaultInjector {
     }
 }
 
-/// The step of the protocol, and the percentage of its messages that get a fault. `Forget` travels
-/// with the other writes.
+/// Returns a message's protocol step, and the percentage of that step's messages that get a fault.
+/// `Forget` has no step of its own, because it is sent along with other writes.
 fn step_of(operations: &Operations) -> (&'static str, u64) {
     match operations {
         Operations::Reads(reads) if matches!(reads[..], [Read::Mark { .. }, ..]) => {

@@ -1,7 +1,7 @@
-//! How clients reach the cluster.
+//! Connects simulated clients to the cluster.
 //!
-//! As for a Redis client, a task on the node that it is connected to handles the request, and ends
-//! with that node.
+//! As with a real Redis client, a request is handled by a task on the node that the client is
+//! connected to, and that task dies with the node.
 
 use flin_data::operation::{Read, Reply, Write};
 use flin_dispatch::keyspace::{Keyspace, OperationError};
@@ -17,7 +17,7 @@ use crate::runtime::{Owner, Spawner, Time};
 
 /// How long a client waits for a response.
 pub(super) const TIMEOUT_US: u64 = 4_000_000;
-/// The longest latency between a client and a node, in each direction.
+/// The maximum one-way latency between a client and a node.
 const LATENCY_US: u64 = 2_000;
 
 /// A request to a partition.
@@ -26,15 +26,15 @@ pub(crate) enum Request {
     Read(Read),
 }
 
-/// The way of a request on its node.
+/// The path that a request takes through its node.
 #[derive(Clone, Copy)]
 struct Way {
-    /// Whether its operation may be forwarded to the leader.
+    /// Whether the operation may be forwarded to the leader.
     route: Route,
-    /// Whether the request goes into a part. Otherwise it goes straight to its partition, like the
-    /// steps of a commit.
+    /// Whether the request is sent in a request batch. Otherwise it goes directly to its partition,
+    /// as commit steps do.
     in_part: bool,
-    /// Whether a leader gives a read to its executor, as it does a script.
+    /// Whether a leader runs a read in its executor, as it does with scripts.
     as_script: bool,
 }
 
@@ -57,7 +57,8 @@ impl Request {
         self.send_by(endpoint, partition, way.route, way.in_part).await
     }
 
-    /// Sends it by `route`, `in_part` if it names keys.
+    /// Sends the request via `route`. It goes in a request batch if `in_part` is set and the
+    /// request names keys.
     pub async fn send_by(
         self,
         endpoint: &Endpoint,
@@ -90,7 +91,8 @@ pub(super) struct Connection<'a> {
 }
 
 impl Connection<'_> {
-    /// Sends a request and waits for its result; `None` if it timed out or the node stopped.
+    /// Sends a request and waits for its result. Returns `None` if the request timed out or the
+    /// node stopped.
     pub async fn request(
         self,
         prng: &mut Prng,
@@ -104,6 +106,7 @@ impl Connection<'_> {
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
             let _ = reply.send(request.send(&endpoint, partition, way).await);
         });
+
         let result = tokio::select! {
             biased;
             result = result => result.ok(),

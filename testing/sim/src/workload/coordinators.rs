@@ -1,4 +1,5 @@
-//! The coordinators that workloads use: one on each node, with faults in its messages.
+//! The transaction coordinators that workloads use. There is one on each node, and faults are
+//! injected into its messages.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,32 +17,33 @@ use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::runtime::Owner;
 
-/// Values with more elements are copied in pages.
+/// The page size for copying values. Values with more elements than this are copied in pages.
 pub(super) const PAGE_ELEMENTS: u32 = 2;
 
-/// What all coordinators have met. Clones share it.
+/// The faults and running transactions of all coordinators. Clones share the same state.
 #[derive(Clone, Default)]
 pub(crate) struct CoordinatorActivity {
     pub coverage: Rc<RefCell<CommitCoverage>>,
-    /// Counts the transactions whose coordinators still work.
+    /// The count of transactions whose coordinators are still running.
     pub running: Activity,
 }
 
-/// The coordinators of one client.
+/// One client's coordinators.
 pub(crate) struct Coordinators {
     activity: CoordinatorActivity,
     stalls: bool,
-    /// The coordinator on each machine, and whether it was killed.
+    /// The coordinator on each machine, and a token that is cancelled when it is killed.
     started: BTreeMap<MachineId, (Rc<Coordinator<FaultyRouter>>, CancellationToken)>,
 }
 
 impl Coordinators {
-    /// With `stalls` some of their messages take more than half a minute.
+    /// Creates a client's coordinators. If `stalls` is set, some of their messages are delayed by
+    /// more than 30 seconds.
     pub fn new(activity: CoordinatorActivity, stalls: bool) -> Self {
         Coordinators { activity, stalls, started: BTreeMap::new() }
     }
 
-    /// Lets the coordinator on a node do `work`, until that ends or the coordinator is killed.
+    /// Runs `work` on a node's coordinator, until it finishes or the coordinator is killed.
     pub(super) fn spawn(
         &mut self,
         client: &mut Client,
@@ -51,6 +53,7 @@ impl Coordinators {
         if self.started.get(&machine_id).is_none_or(|(_, killed)| killed.is_cancelled()) {
             self.start(client, machine_id, endpoint);
         }
+
         let (coordinator, killed) = self.started[&machine_id].clone();
         let running = self.activity.running.start();
         client.spawner.spawn(Owner::Process(machine_id), async move {
@@ -81,7 +84,7 @@ impl Coordinators {
     }
 }
 
-/// Runs a transaction as a node does: the client has its reply before the locks are released.
+/// Runs a transaction as a node does, replying to the client before the locks are released.
 pub(super) async fn coordinate(
     coordinator: &Coordinator<FaultyRouter>,
     writes: Vec<Write>,
@@ -99,7 +102,7 @@ pub(super) async fn coordinate(
     }
 }
 
-/// What the client of a transaction knows after `result`.
+/// Returns what a client can conclude about a transaction from its `result`.
 pub(super) fn outcome_of<T>(result: &Result<T, RequestError>) -> Outcome {
     match result {
         Ok(_) => Outcome::Acknowledged,

@@ -1,6 +1,5 @@
-//! The workload of hashes with expiring fields: clients add fields, give them a time to live and
-//! take it away again, as a session store does. No field may end early, outlive its time, or come
-//! back.
+//! The field expiry workload: clients add hash fields, give them a TTL and remove the TTL again, as
+//! a session store does. No field may expire early, outlive its TTL, or reappear.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -13,27 +12,29 @@ use flin_data::operation::{
 use super::client::{Client, Outcome};
 use super::connection::Request;
 
-/// With several hashes, some have only fields that expire, and end with the last one.
+/// The number of hashes. With several hashes, some contain only expiring fields and disappear with
+/// their last field.
 const HASHES: usize = 3;
-/// The longest pause of a client.
+/// A client's maximum pause.
 const PAUSE_US: u64 = 300_000;
 const TTL_MS_MAX: u64 = 2_000;
 const NEVER: u64 = u64::MAX;
 
-/// What all clients have observed of the fields, each known by its position. Clones share it.
+/// What all clients have observed about the fields, which are identified by their index. Clones
+/// share the same history.
 #[derive(Clone, Default)]
 pub struct FieldHistory(Rc<RefCell<Vec<Field>>>);
 
-/// The life of a field, in microseconds of the true time.
+/// A field's lifetime, in microseconds of true time.
 #[derive(Clone, Copy)]
 struct Field {
-    /// From when on it is known to have been added.
+    /// The time by which the field is known to have been added.
     added_us: u64,
     earliest_end_us: u64,
     latest_end_us: u64,
-    /// When the last request began that found it.
+    /// The start of the last request that found the field.
     last_seen_us: u64,
-    /// When the first request ended that did not find it, of those that began after it was added.
+    /// The end of the first request that started after the field was added and did not find it.
     first_missed_us: u64,
 }
 
@@ -67,7 +68,7 @@ impl Field {
 }
 
 impl FieldHistory {
-    /// The anomalies of all fields. No request may be in flight.
+    /// Returns the anomalies of all fields. No request may be in flight.
     pub fn anomalies(&self) -> Vec<String> {
         let describe = |(number, field): (usize, &Field)| {
             Some(format!("field {number} of a hash {}", field.anomaly()?))
@@ -75,7 +76,7 @@ impl FieldHistory {
         self.0.borrow().iter().enumerate().filter_map(describe).collect()
     }
 
-    /// The number of fields that were seen to have ended.
+    /// Returns the number of fields that were observed to have disappeared.
     pub fn ended(&self) -> usize {
         self.0.borrow().iter().filter(|field| field.first_missed_us < NEVER).count()
     }
@@ -87,16 +88,16 @@ impl FieldHistory {
 
 /// A client of the hashes.
 pub struct FieldClient {
-    /// Sends its requests.
+    /// The client that sends the requests.
     pub client: Client,
-    /// Records what it observes.
+    /// The history that observations are recorded in.
     pub history: FieldHistory,
-    /// The largest error of a clock.
+    /// The maximum clock error.
     pub clock_error_us: u64,
 }
 
 impl FieldClient {
-    /// Adds one field after the other, until it is stopped.
+    /// Adds fields one after another until the workload is stopped.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -111,14 +112,14 @@ impl FieldClient {
         }
     }
 
-    /// Reads all hashes, so that lost fields are found.
+    /// Reads all hashes to detect lost fields.
     pub async fn drain(mut self) {
         for hash in 0..HASHES {
             while !self.read(hash).await {}
         }
     }
 
-    /// Returns the number of the new field, if it was acknowledged.
+    /// Adds a field, and returns its index if the write was acknowledged.
     async fn add(&mut self) -> Option<usize> {
         let number = self.history.0.borrow().len();
         self.history.0.borrow_mut().push(Field::SENT);
@@ -130,14 +131,16 @@ impl FieldClient {
         Some(number)
     }
 
-    /// Returns whether the field is known to have got a time to live.
+    /// Sets a field's TTL, and returns whether it is known to have been set.
     async fn expire(&mut self, number: usize) -> bool {
         let ttl_ms = self.client.prng.range(1, TTL_MS_MAX);
         let members = vec![name(number)];
         let at = ExpireTime::In(ttl_ms.cast_signed());
         let write = MembersWrite::Expire { members, at, condition: ExpireCondition::Always };
         let (outcome, (from_us, to_us)) = self.write(number, write).await;
-        // One clock sets the expiry, and another one may judge it.
+
+        // One clock sets the expiry time and another may evaluate it, so allow for the error of
+        // both.
         let ttl_us = ttl_ms * 1_000;
         let slack_us = 2 * self.clock_error_us;
         let is_set = is_found(&outcome);
@@ -186,7 +189,7 @@ impl FieldClient {
         self.read(number % HASHES).await;
     }
 
-    /// Returns whether it got a reply.
+    /// Reads a hash, and returns whether there was a reply.
     async fn read(&mut self, hash: usize) -> bool {
         let key = key(hash);
         let read = MembersRead::All { part: MemberPart::Member };
@@ -207,7 +210,7 @@ impl FieldClient {
         self.request(hash, Request::Write(write)).await
     }
 
-    /// The outcome of a request, with the times of its begin and its end.
+    /// Sends a request, and returns its outcome with its start and end times.
     async fn request(&mut self, hash: usize, request: Request) -> (Outcome, (u64, u64)) {
         let from_us = self.client.time.now_us();
         let outcome = self.client.request(&key(hash), request).await;
@@ -223,7 +226,8 @@ fn name(number: usize) -> Bytes {
     number.to_string().into()
 }
 
-/// Whether a change of one field's expiry found that field; `None` if it had no such reply.
+/// Returns whether a change to a field's expiry found the field, or `None` if there was no such
+/// reply.
 fn is_found(outcome: &Outcome) -> Option<bool> {
     let Outcome::Ok(Reply::Array(replies)) = outcome else { return None };
     Some(replies[..] != [Reply::Int(-2)])
@@ -233,8 +237,8 @@ fn is_found(outcome: &Outcome) -> Option<bool> {
 mod tests {
     use super::*;
 
-    /// The anomaly of a field that ends between 100 and 200, after reads that began at these times
-    /// did or did not find it.
+    /// Returns the anomaly of a field that expires between 100 and 200, given the start time of
+    /// each read and whether it found the field.
     fn anomaly(reads: &[(u64, bool)]) -> Option<&'static str> {
         let mut field =
             Field { added_us: 10, earliest_end_us: 100, latest_end_us: 200, ..Field::SENT };

@@ -1,7 +1,7 @@
-//! The flush workload: `FLUSHDB` races with transactions that create keys. Each transaction has to
-//! keep all its keys or none.
+//! The flush workload: `FLUSHDB` races with transactions that create keys. Either all of a
+//! transaction's keys must survive, or none.
 //!
-//! Each race has a database of its own, so that no later flush removes the evidence.
+//! Each race uses its own database, so that a later flush cannot remove the evidence.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,38 +16,38 @@ use super::client::{self, Client};
 use super::connection::Request;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
 
-/// The transactions of a race, and the keys of each.
+/// The number of transactions per race, and of keys per transaction.
 const TRANSACTIONS: u64 = 8;
 const KEYS: u64 = 3;
-/// The longest pauses between two races, and between two requests of one.
+/// The maximum pauses between races, and between the requests of a race.
 const RACE_PAUSE_US: u64 = 1_000_000;
 const REQUEST_PAUSE_US: u64 = 8_000;
 
-/// What the workload has done. Clones share it.
+/// The workload's history. Clones share the same history.
 #[derive(Clone, Default)]
 pub(crate) struct FlushHistory(Rc<RefCell<Vec<Sent>>>);
 
-/// A flush, or a transaction.
+/// A flush or a transaction that was sent.
 #[derive(Clone, Debug)]
 struct Sent {
     database: Database,
-    /// The keys that it creates; none for a flush.
+    /// The keys that the transaction creates. The list is empty for a flush.
     keys: Vec<Bytes>,
     from_us: u64,
     to_us: u64,
     outcome: Outcome,
-    /// How many of the keys exist in the end; `None` before they are read.
+    /// How many of the keys exist at the end, or `None` until they have been read.
     found: Option<usize>,
 }
 
 impl FlushHistory {
-    /// The number of flushes that were acknowledged.
+    /// Returns the number of acknowledged flushes.
     pub fn flushes(&self) -> u64 {
         let is_done = |sent: &&Sent| sent.keys.is_empty() && sent.outcome == Outcome::Acknowledged;
         self.0.borrow().iter().filter(is_done).count() as u64
     }
 
-    /// A transaction whose keys are wrong in the end.
+    /// Describes a transaction whose keys are in an invalid final state, if there is one.
     pub fn anomaly(&self) -> Option<String> {
         let history = self.0.borrow();
         history.iter().find_map(|sent| {
@@ -84,12 +84,13 @@ pub(crate) struct FlushClient {
     pub client: Client,
     pub history: FlushHistory,
     pub writers: Coordinators,
-    /// Separate, or most flushes would die with a coordinator of the many transactions.
+    /// The coordinators for flushes. If flushes shared the writers' coordinators, most would be
+    /// killed by a fault in one of the many transactions.
     pub flushers: Coordinators,
 }
 
 impl FlushClient {
-    /// Runs races until it is stopped, or has used all databases.
+    /// Runs races until the workload is stopped or all databases have been used.
     pub async fn run(mut self) {
         for database in Database::selected(None).into_iter().skip(1) {
             self.client.pause(RACE_PAUSE_US).await;
@@ -149,7 +150,7 @@ impl FlushClient {
         });
     }
 
-    /// Records a request, whose outcome is unknown until the returned function is called.
+    /// Records a request. Its outcome stays unknown until the returned function is called.
     fn invoke(
         &self,
         database: Database,

@@ -1,8 +1,9 @@
-//! The key workload: clients read, write and compare a few keys. Their history has to be
+//! The key workload: clients read, write and compare-and-set a few keys. The history must be
 //! linearizable.
 //!
-//! A client has one request at a time. Operations that failed are not recorded. An operation
-//! without a response is recorded as pending, since it may take effect at any later time, or never.
+//! A client has one request in flight at a time. Failed operations are not recorded. An operation
+//! without a response is recorded as pending, because it may take effect at any later time, or
+//! never.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,43 +26,43 @@ use crate::runtime::{Owner, Spawner, Time};
 
 /// The number of keys in an object.
 const KEYS_PER_OBJECT: u8 = 3;
-/// The resolution of the cluster's clocks, for the one that sets a deadline and the one that is
-/// compared with it: stamps are whole milliseconds.
+/// The combined resolution of the clock that sets a deadline and the clock that is compared with
+/// it. Timestamps are in whole milliseconds.
 const CLOCK_RESOLUTION_US: u64 = 2_000;
 
-/// The number of the first client that reads from replicas which need not lead.
+/// The number of the first client that reads from any replica, not just the leader.
 pub const FIRST_REPLICA_READER: u32 = 1 << 16;
 
-/// The history of all clients. Clones share it.
+/// The history of all clients. Clones share the same history.
 #[derive(Clone, Default)]
 pub struct KeyHistory(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
     operations: Vec<Operation>,
-    /// The number of requests that have ended, with or without a response.
+    /// The number of requests that have finished, with or without a response.
     ended: u32,
     next_value: i64,
     unexpected_replies: Vec<String>,
 }
 
 impl KeyHistory {
-    /// All operations that did not fail.
+    /// Returns all operations that did not fail.
     pub fn operations(&self) -> Vec<Operation> {
         self.0.borrow().operations.clone()
     }
 
-    /// The number of requests that have ended, with or without a response.
+    /// Returns the number of requests that have finished, with or without a response.
     pub fn ended(&self) -> u32 {
         self.0.borrow().ended
     }
 
-    /// Replies that do not belong to their requests.
+    /// Returns the replies that do not match their requests.
     pub fn unexpected_replies(&self) -> Vec<String> {
         self.0.borrow().unexpected_replies.clone()
     }
 
-    /// A value that was never written.
+    /// Returns a value that has never been written.
     fn new_value(&self) -> i64 {
         let mut state = self.0.borrow_mut();
         state.next_value += 1_000;
@@ -69,19 +70,19 @@ impl KeyHistory {
     }
 }
 
-/// The keys of the workload: objects of [`KEYS_PER_OBJECT`] keys each.
+/// The workload's keys, grouped into objects of [`KEYS_PER_OBJECT`] keys each.
 #[derive(Clone, Debug)]
 pub struct Keyspace {
     /// The number of keys.
     pub keys: u8,
-    /// How the cluster assigns keys to partitions.
+    /// The cluster's mapping from keys to partitions.
     pub partitioner: Partitioner,
-    /// The largest error of a clock; `None` means any error, so that no key may have a TTL.
+    /// The maximum clock error. `None` means that the error is unbounded, so no key may have a TTL.
     pub clock_error_us: Option<u64>,
 }
 
 impl Keyspace {
-    /// The number of objects.
+    /// Returns the number of objects.
     pub fn objects(&self) -> u32 {
         u32::from(self.keys.div_ceil(KEYS_PER_OBJECT))
     }
@@ -94,7 +95,7 @@ impl Keyspace {
         self.partitioner.partition_of(&Keyspace::key(object, 0))
     }
 
-    /// The largest error of a clock, its resolution included.
+    /// Returns the maximum clock error, including the clock resolution.
     pub fn clock_error_max_us(&self) -> u64 {
         self.clock_error_us.unwrap_or(0) + CLOCK_RESOLUTION_US
     }
@@ -102,28 +103,28 @@ impl Keyspace {
 
 /// A client of the key workload.
 pub struct KeyClient {
-    /// Identifies the client in the history.
+    /// The client's id in the history.
     pub number: u32,
     /// The simulated time.
     pub time: Time,
-    /// The nodes that it can connect to.
+    /// The nodes that the client can connect to.
     pub endpoints: Endpoints,
-    /// Spawns the requests on the nodes.
+    /// The spawner that runs requests on the nodes.
     pub spawner: Spawner,
-    /// Makes the random choices.
+    /// The source of the client's random choices.
     pub prng: Prng,
-    /// The keys.
+    /// The keys that the client operates on.
     pub keyspace: Keyspace,
-    /// Records the operations.
+    /// The history that operations are recorded in.
     pub history: KeyHistory,
-    /// Stops the client.
+    /// The signal that stops the client.
     pub activity: Activity,
-    /// The longest pause between two operations.
+    /// The maximum pause between two operations.
     pub pause_us: u64,
 }
 
 impl KeyClient {
-    /// Executes random operations until it is stopped.
+    /// Executes random operations until the workload is stopped.
     pub async fn run(mut self) {
         let _active = self.activity.start();
         while !self.activity.is_stopped() {
@@ -136,11 +137,11 @@ impl KeyClient {
         }
     }
 
-    /// Reads from replicas that need not lead until it is stopped.
+    /// Reads from any replica, not just the leader, until the workload is stopped.
     ///
     /// Such a read may return values that were current up to [`STALENESS_MAX`] before its
-    /// invocation, and older ones than the read before it. So each is recorded with an earlier
-    /// invocation, and as the only operation of its client.
+    /// invocation, and may return older values than the previous read. Each read is therefore
+    /// recorded with an earlier invocation time, and as its client's only operation.
     pub async fn run_replica_reads(mut self) {
         let _active = self.activity.start();
         while !self.activity.is_stopped() {
@@ -158,9 +159,11 @@ impl KeyClient {
         let action = Action::Get((0..KEYS_PER_OBJECT).collect());
         let Request::Read(read) = request(object, &action) else { return };
         let partition = self.keyspace.partition(object);
-        // A node measures the staleness by its own clock, which may be a tenth too slow.
+
+        // A node measures staleness with its own clock, which may run 10% slow.
         let staleness_us = u64::try_from(STALENESS_MAX.as_micros()).unwrap_or(u64::MAX) / 8 * 9;
         let from_us = self.time.now_us().saturating_sub(staleness_us);
+
         let (reply, result) = oneshot::channel();
         let in_part = self.prng.percent(50);
         self.spawner.spawn(Owner::Process(machine_id), async move {
@@ -173,13 +176,14 @@ impl KeyClient {
             result = result => result.ok().flatten(),
             () = self.time.sleep(TIMEOUT_US) => None,
         };
-        // Without a result the node would have forwarded the read to the leader.
+
+        // If there is no result, a real node would have forwarded the read to the leader.
         if result.is_some() {
             self.record(object, action, from_us, result);
         }
     }
 
-    /// Reads every key, and repeats each read until it succeeds.
+    /// Reads every key, retrying each read until it succeeds.
     pub async fn read_all(mut self) {
         for object in 0..self.keyspace.objects() {
             let keys: Vec<u8> = (0..KEYS_PER_OBJECT).collect();
@@ -217,7 +221,7 @@ impl KeyClient {
         }
     }
 
-    /// A value that a key may hold, from the last few operations.
+    /// Picks a value that a key may currently hold, from the last few operations.
     fn recent_value(&mut self) -> Option<i64> {
         let operations = &self.history.0.borrow().operations;
         let recent = &operations[operations.len().saturating_sub(8)..];
@@ -232,13 +236,14 @@ impl KeyClient {
         self.prng.pick(&values.collect::<Vec<_>>()).copied()
     }
 
-    /// Executes and records an operation; returns whether there was a response.
+    /// Executes and records an operation. Returns whether there was a response.
     async fn execute(&mut self, object: u32, action: Action) -> bool {
         let endpoints = self.endpoints.all();
         let Some((machine_id, endpoint)) = self.prng.pick(&endpoints).cloned() else {
             self.time.sleep(20_000).await;
             return false;
         };
+
         let from_us = self.time.now_us();
         let partition = self.keyspace.partition(object);
         let request = request(object, &action);
@@ -259,6 +264,7 @@ impl KeyClient {
         let to_us = self.time.now_us();
         let mut state = self.history.0.borrow_mut();
         state.ended += 1;
+
         let response = match result {
             Some(Ok(replies)) => match response(&action, &replies) {
                 Some(response) => Some(response),
@@ -271,10 +277,12 @@ impl KeyClient {
             Some(Err(RequestError::Unknown(_))) | None => None,
             Some(Err(_)) => return false,
         };
+
         let is_completed = response.is_some();
         if !is_completed && matches!(action, Action::Get(_)) {
             return false;
         }
+
         let client = self.number;
         let to_us = is_completed.then_some(to_us);
         state.operations.push(Operation { client, object, from_us, to_us, action, response });
@@ -282,7 +290,7 @@ impl KeyClient {
     }
 }
 
-/// The request for an action.
+/// Builds the request for an action.
 fn request(object: u32, action: &Action) -> Request {
     let name = |key: &u8| Keyspace::key(object, *key);
     let text = |value: i64| Bytes::from(value.to_string());
@@ -293,6 +301,7 @@ fn request(object: u32, action: &Action) -> Request {
         condition: Condition::Always,
         return_old,
     };
+
     Request::Write(match action {
         Action::Get(keys) => {
             return Request::Read(Read::GetMany { keys: keys.iter().map(name).collect() });
@@ -316,13 +325,15 @@ fn request(object: u32, action: &Action) -> Request {
     })
 }
 
-/// The response in the replies to an action; `None` if they do not belong to it.
+/// Converts the replies to an action into a response. Returns `None` if they do not match the
+/// action.
 fn response(action: &Action, replies: &[Reply]) -> Option<Response> {
     let value = |reply: &Reply| match reply {
         Reply::Nil => Some(None),
         Reply::Bytes(bytes) => Some(Some(std::str::from_utf8(bytes).ok()?.parse().ok()?)),
         _ => None,
     };
+
     let [reply] = replies else { return None };
     match (action, reply) {
         (Action::Get(keys), Reply::Array(values)) if keys.len() == values.len() => {

@@ -1,5 +1,5 @@
-//! The workloads that run while faults are injected. Each records what its clients observe, and
-//! checks it at the end.
+//! The workloads that run while faults are injected. Each workload records what its clients observe
+//! and checks that history at the end.
 
 pub(crate) mod blocking_pops;
 pub mod client;

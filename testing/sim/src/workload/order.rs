@@ -1,7 +1,9 @@
-//! The order workload: a pipeline keeps its order within a Raft group, through any node.
+//! The order workload: a pipeline's requests keep their order within a Raft group, whichever node
+//! they are sent through.
 //!
-//! Each race has three new keys, so that no late write of an earlier race can change them. `A` is
-//! in one partition, and `B` and `C` are in another one of the same group, if there is one.
+//! Each race uses three new keys, so that a late write from an earlier race cannot change them. `A`
+//! is in one partition, and `B` and `C` are in another partition of the same Raft group, if there
+//! is one.
 //!
 //! ```text
 //! writer   SET A, GET C, SET B
@@ -9,14 +11,14 @@
 //! readers  GET B, GET A             while the writes commit
 //! ```
 //!
-//! A reader that finds `B` has to find `A`. The writer finds `C`, or the rival finds `A`: both find
-//! nothing only if a read has overtaken the write before it.
+//! A reader that finds `B` must find `A`. Either the writer finds `C` or the rival finds `A`,
+//! because both can only find nothing if a read overtook the preceding write.
 //!
-//! A pipeline counts only if its node knows the keys to be in one group, and all nodes to be of
-//! this version. A first write that is not acknowledged promises nothing.
+//! A pipeline is only checked if its node knows that the keys are in one Raft group and that all
+//! nodes run this version. If the first write is not acknowledged, nothing is guaranteed.
 //!
-//! In half of the races, a script reads and writes `A` without declaring it. A script keeps its
-//! order with all requests, so the two partitions can then be in any groups.
+//! In half of the races, a script reads and writes `A` without declaring it. A script stays in
+//! order with all other requests, so the two partitions can then be in any Raft groups.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,18 +36,19 @@ use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::runtime::Owner;
 
-/// The longest pause between two races.
+/// The maximum pause between two races.
 const RACE_PAUSE_US: u64 = 3_000_000;
-/// The readers of a race, and the longest pause before each. Together they last about a commit.
+/// The number of readers per race, and the maximum pause before each. Together, the readers take
+/// about as long as a commit.
 const READERS: usize = 4;
 const READER_PAUSE_US: u64 = 4_000;
-/// How long the race in a healthy cluster gets to end.
+/// How long the final race, which runs on a healthy cluster, is given to finish.
 const LAST_RACE_US: u64 = 200_000;
 
-/// Runs the command in its arguments.
+/// A script that runs the command given in its arguments.
 const SCRIPT: &str = "return redis.call(unpack(ARGV))";
 
-/// What the workload has done. Clones share it.
+/// The workload's history. Clones share the same history.
 #[derive(Clone, Default)]
 pub(crate) struct OrderHistory {
     races: Rc<RefCell<Vec<Race>>>,
@@ -57,11 +60,11 @@ struct Race {
     /// `A`, `B` and `C`.
     keys: [Bytes; 3],
     spans_partitions: bool,
-    /// Whether `A` is used through [`SCRIPT`].
+    /// Whether `A` is accessed through [`SCRIPT`].
     has_script: bool,
-    /// The key that the script declares, which is in the partition of `A`.
+    /// The key that the script declares. It is in the same partition as `A`.
     declared_key: Bytes,
-    /// The replies of the pipelines whose order is promised.
+    /// The replies to the pipelines whose order is guaranteed.
     pipelines: Vec<(Role, Vec<Result<Value, RequestError>>)>,
 }
 
@@ -73,14 +76,14 @@ enum Role {
 }
 
 impl OrderHistory {
-    /// The number of pipelines over two partitions whose order was checked.
+    /// Returns the number of two-partition pipelines whose order was checked.
     pub fn checked_pipelines(&self) -> u64 {
         let races = self.races.borrow();
         let checked = races.iter().filter(|race| race.spans_partitions && race.has_written());
         checked.map(|race| race.pipelines.len() as u64).sum()
     }
 
-    /// A race in which a request has overtaken an earlier one.
+    /// Describes a race in which a request overtook an earlier one, if there is such a race.
     pub fn anomaly(&self) -> Option<String> {
         let races = self.races.borrow();
         let race = races.iter().find(|race| race.is_out_of_order())?;
@@ -89,17 +92,18 @@ impl OrderHistory {
 }
 
 impl Race {
-    /// Whether the write of `A` was acknowledged.
+    /// Returns whether the write to `A` was acknowledged.
     fn has_written(&self) -> bool {
         self.pipelines.iter().any(|(role, replies)| *role == Role::Writer && replies[0].is_ok())
     }
 
     fn is_out_of_order(&self) -> bool {
-        // The first request has succeeded, and has found its key if it reads. The second has not.
+        // The first request succeeded and, if it was a read, found its key. The second request did
+        // not find its key.
         let has_missed = |wanted: Role| {
             self.pipelines.iter().any(|(role, replies)| {
                 *role == wanted
-                    && matches!(&replies[..], [Ok(one), Ok(Value::Null), ..] if *one != Value::Null)
+                    && matches!(&replies[..], [Ok(first), Ok(Value::Null), ..] if *first != Value::Null)
             })
         };
         (self.has_written() && has_missed(Role::Reader))
@@ -137,7 +141,7 @@ pub(crate) struct OrderClient {
 }
 
 impl OrderClient {
-    /// Runs races until it is stopped.
+    /// Runs races until the workload is stopped.
     pub async fn run(mut self) {
         while !self.client.activity.is_stopped() {
             self.race().await;
@@ -145,7 +149,7 @@ impl OrderClient {
         }
     }
 
-    /// Runs one race in a healthy cluster. A run that mixes versions has no other.
+    /// Runs one race on a healthy cluster. In a run that mixes versions, this is the only race.
     pub async fn run_once(mut self) {
         self.race().await;
         self.client.time.sleep(LAST_RACE_US).await;
@@ -177,7 +181,7 @@ impl OrderClient {
         }
     }
 
-    /// Loads [`SCRIPT`] for later races, unless that has succeeded before.
+    /// Loads [`SCRIPT`] for later races, unless it has already been loaded.
     fn load_script(&self, machine_id: MachineId, endpoint: Endpoint) {
         let is_loaded = self.history.is_script_loaded.clone();
         if is_loaded.get() {
@@ -192,8 +196,8 @@ impl OrderClient {
         });
     }
 
-    /// Two partitions, which are of one group unless the race has a script. If there are no such
-    /// partitions, it returns the same one twice.
+    /// Picks two partitions, which are in the same Raft group unless the race uses a script. If no
+    /// such pair exists, returns the same partition twice.
     fn choose_partitions(&mut self, topology: &Topology, has_script: bool) -> [PartitionId; 2] {
         let mut partitions: Vec<_> =
             (0..self.client.partitioner.partitions()).map(PartitionId).collect();
@@ -215,7 +219,7 @@ impl OrderClient {
             .expect("every partition has slots")
     }
 
-    /// Sends the pipeline of `role` in the race at `position`, whose keys are in `partitions`.
+    /// Sends `role`'s pipeline for the race at `position`, whose keys are in `partitions`.
     fn send(&mut self, position: usize, role: Role, partitions: [PartitionId; 2]) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let history = self.history.races.clone();
@@ -223,7 +227,8 @@ impl OrderClient {
         let has_script = history.borrow()[position].has_script;
 
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            // The pipeline is divided by this very topology, since no other task runs in between.
+            // The pipeline is split according to exactly this topology, because no other task runs
+            // in between.
             let is_promised =
                 || promises_order(&endpoint.cluster_view.topology(), partitions, has_script);
             let was_promised = is_promised();
@@ -236,7 +241,8 @@ impl OrderClient {
     }
 }
 
-/// Whether a node that sees `topology` keeps the order of requests to these partitions.
+/// Returns whether a node that sees `topology` guarantees the order of requests to these
+/// partitions.
 fn promises_order(topology: &Topology, [one, other]: [PartitionId; 2], has_script: bool) -> bool {
     let is_one_group =
         topology.group_of(one).is_some_and(|group| topology.group_of(other) == Some(group));

@@ -15,36 +15,36 @@ use super::client::{Client, Outcome};
 use super::connection::Request;
 
 const QUEUES: [&str; 2] = ["jobs", "mails"];
-/// The FIFO groups that messages get in turn.
+/// The FIFO groups that are assigned to messages in rotation.
 const GROUPS: [Option<&str>; 5] = [None, Some("a"), None, Some("a"), Some("b")];
 /// The number of deliveries after which an unacknowledged message becomes a dead letter.
 const DELIVERIES_MAX: u32 = 4;
-/// The longest pause of a worker.
+/// A worker's maximum pause.
 const PAUSE_US: u64 = 300_000;
-/// How often a worker retries an acknowledgement or a return that failed.
+/// How many times a worker attempts an acknowledgement or a return.
 const ATTEMPTS: u32 = 10;
-/// The durations of leases.
+/// The lease durations to choose from.
 const LEASES_MS: [u64; 3] = [100, 700, 3_000];
 
-/// The history of all workers. Clones share it.
+/// The history of all workers. Clones share the same history.
 #[derive(Clone, Default)]
 pub struct QueueHistory(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
     history: History,
-    /// The number of messages so far.
+    /// The number of messages created so far.
     messages: u32,
 }
 
 impl QueueHistory {
-    /// The anomalies in the history.
+    /// Returns the anomalies in the history.
     pub fn anomalies(&self) -> Vec<String> {
         let verdict = check(&self.0.borrow().history);
         verdict.anomalies.iter().map(ToString::to_string).collect()
     }
 
-    /// The number of deliveries.
+    /// Returns the number of deliveries.
     pub fn deliveries(&self) -> u64 {
         check(&self.0.borrow().history).counts.deliveries
     }
@@ -52,11 +52,11 @@ impl QueueHistory {
 
 /// A worker, which also pushes messages.
 pub struct QueueWorker {
-    /// Sends its requests.
+    /// The client that sends the requests.
     pub client: Client,
-    /// Records its operations.
+    /// The history that operations are recorded in.
     pub history: QueueHistory,
-    /// The largest error of a clock: a lease may end earlier by twice this.
+    /// The maximum clock error. A lease may end early by twice this amount.
     pub clock_error_us: u64,
 }
 
@@ -80,7 +80,7 @@ impl QueueWorker {
         }
     }
 
-    /// Pushes and takes messages until it is stopped.
+    /// Pushes and takes messages until the workload is stopped.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -111,6 +111,7 @@ impl QueueWorker {
                 }
                 self.client.pause(PAUSE_US).await;
             }
+
             let read = Read::Queue { key: key.clone(), read: QueueRead::Dead { count: 1_000 } };
             let dead = loop {
                 let dead = self.client.request(&key, Request::Read(read.clone())).await;
@@ -147,6 +148,7 @@ impl QueueWorker {
         let priority = u8::try_from(self.client.prng.below(10)).unwrap_or(0);
         let group = GROUPS[number as usize % GROUPS.len()].map(Bytes::from);
         let mut message = Message { payload, headers: Vec::new(), deduplication, group };
+
         while !self.client.activity.is_stopped() {
             let from = self.client.time.now_us();
             let messages = vec![message.clone()];
@@ -164,6 +166,7 @@ impl QueueWorker {
                     Outcome::Ok(_) | Outcome::Failed => continue,
                     Outcome::Unknown => None,
                 };
+
             self.record(queue, &name, from, Action::Push { id });
             if id.is_some() {
                 let group =
@@ -183,7 +186,7 @@ impl QueueWorker {
             match self.client.prng.below(10) {
                 0..7 => self.acknowledge(queue, message).await,
                 7 | 8 => self.return_to_queue(queue, message).await,
-                // The worker crashes, and the lease expires.
+                // Simulate a worker crash by letting the lease expire.
                 _ => {}
             }
         }
@@ -202,6 +205,7 @@ impl QueueWorker {
                 return Vec::new();
             }
         };
+
         let lease = (lease_ms * 1_000).saturating_sub(2 * self.clock_error_us);
         let leased = taken.into_iter().map(|(payload, delivery)| {
             self.record(queue, &payload, from, Action::Take { delivery, lease });
@@ -261,7 +265,7 @@ fn integer(reply: &Reply) -> Option<u64> {
     if let Reply::Int(number) = reply { u64::try_from(*number).ok() } else { None }
 }
 
-/// The messages in a reply: the payload and the delivery of each.
+/// Parses the messages in a reply into their payloads and deliveries.
 fn messages(reply: Reply) -> Vec<(String, Delivery)> {
     let Reply::Array(messages) = reply else { return Vec::new() };
     let message = |message: Reply| {

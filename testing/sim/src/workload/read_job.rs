@@ -1,4 +1,4 @@
-//! A read of any data type in the executor of a leader, where those of a script run.
+//! Runs a read of any data type in a leader's executor, which is where a script's reads run.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,16 +13,16 @@ use flin_storage::ids::PartitionId;
 
 use crate::outgoing::ONE_THREAD;
 
-/// A job of one read.
+/// A request batch that consists of one read.
 struct ReadJob {
     partitioner: Partitioner,
     partition: PartitionId,
     read: Read,
-    /// The reply of the last run, which counts only once the job is done.
+    /// The reply from the most recent execution. It is only valid once the batch is done.
     reply: Option<Reply>,
 }
 
-/// `None` if `read` has to take another way.
+/// Runs `read` in the local leader's executor. Returns `None` if the read has to take another path.
 pub(super) async fn read_in_executor(
     router: &Router,
     partition: PartitionId,

@@ -1,5 +1,5 @@
-//! Redis commands, `MULTI` and Lua scripts, which take the way that those of a connection take on a
-//! node.
+//! Runs Redis commands, `MULTI` and Lua scripts through the same code path that a node uses for a
+//! real connection.
 
 use std::sync::Arc;
 
@@ -18,18 +18,18 @@ use futures::future::BoxFuture;
 
 use crate::endpoints::Endpoint;
 
-/// What a client sends. Each command is its name and its arguments.
+/// A request from a client. Each command consists of its name and its arguments.
 pub(super) enum RedisRequest {
     Command(Vec<Bytes>),
     Multi(Vec<Vec<Bytes>>),
 }
 
-/// A client with all rights that never leaves.
+/// A client that has all permissions and never disconnects.
 #[derive(Clone)]
 struct DefaultUser(User);
 
-/// Runs `requests` as the pipelines of one connection. An error reply is returned as what it says
-/// of the outcome.
+/// Runs `requests` as pipelines on one connection. An error reply is converted to a `RequestError`
+/// that says whether the outcome is known.
 pub(super) async fn run(
     endpoint: &Endpoint,
     requests: Vec<RedisRequest>,

@@ -1,7 +1,7 @@
 //! The rename workload: a stream is renamed in pages while a writer appends to it. No entry may be
-//! lost, doubled, or under the wrong name.
+//! lost, duplicated, or end up under the wrong name.
 //!
-//! Each race has keys of its own, so that no later one removes the evidence.
+//! Each race uses its own keys, so that a later race cannot remove the evidence.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,41 +14,41 @@ use super::client::{self, Client};
 use super::connection::Request;
 use super::coordinators::{Coordinators, PAGE_ELEMENTS, outcome_of};
 
-/// The most races of a run, and how many entries are sent after each `RENAME`.
+/// The maximum number of races per run, and the number of entries sent after each `RENAME`.
 const RACES: usize = 12;
 const RACING_ENTRIES: u32 = 4;
-/// The longest pauses between two races, and between two requests of one.
+/// The maximum pauses between races, and between the requests of a race.
 const RACE_PAUSE_US: u64 = 1_000_000;
 const REQUEST_PAUSE_US: u64 = 20_000;
-/// The entry that the target has before.
+/// The value of the entry that the target holds before the rename.
 const REPLACED: &str = "replaced";
 
-/// What the workload has done. Clones share it.
+/// The workload's history. Clones share the same history.
 #[derive(Clone, Default)]
 pub(crate) struct RenameHistory(Rc<RefCell<Vec<Race>>>);
 
 #[derive(Clone, Debug)]
 struct Race {
-    /// The source and the target.
+    /// The source and target keys.
     keys: [Bytes; 2],
-    /// What became of each entry for the source. Its value is its position here.
+    /// The outcome of each append to the source. An entry's value is its index in this list.
     entries: Vec<Outcome>,
-    /// So many of them had ended before the `RENAME` was sent.
+    /// The number of appends that had finished before the `RENAME` was sent.
     earlier: usize,
-    /// So many were sent before it ended.
+    /// The number of appends that were sent before the `RENAME` finished.
     not_later: usize,
     outcome: Outcome,
-    /// The values under both keys in the end; `None` before they are read.
+    /// The final values under both keys, or `None` until they have been read.
     found: Option<[Vec<String>; 2]>,
 }
 
 impl RenameHistory {
-    /// The number of renames that were acknowledged.
+    /// Returns the number of acknowledged renames.
     pub fn renames(&self) -> u64 {
         self.0.borrow().iter().filter(|race| race.outcome == Outcome::Acknowledged).count() as u64
     }
 
-    /// A race whose keys are wrong in the end.
+    /// Describes a race whose keys are in an invalid final state, if there is one.
     pub fn anomaly(&self) -> Option<String> {
         let history = self.0.borrow();
         let race = history.iter().find(|race| !race.is_right())?;
@@ -63,12 +63,15 @@ impl Race {
         let fits_outcome = match is_renamed {
             true => self.outcome != Outcome::Failed,
             false => {
-                self.outcome != Outcome::Acknowledged && target.iter().all(|it| it == REPLACED)
+                self.outcome != Outcome::Acknowledged
+                    && target.iter().all(|value| value == REPLACED)
             }
         };
+
         let is_in_place = |(number, outcome): (usize, &Outcome)| {
-            let count =
-                |values: &[String]| values.iter().filter(|it| **it == number.to_string()).count();
+            let count = |values: &[String]| {
+                values.iter().filter(|value| **value == number.to_string()).count()
+            };
             match (count(source), count(target)) {
                 (0, 0) => *outcome != Outcome::Acknowledged,
                 _ if *outcome == Outcome::Failed => false,
@@ -77,11 +80,12 @@ impl Race {
                 _ => false,
             }
         };
+
         fits_outcome && self.entries.iter().enumerate().all(is_in_place)
     }
 }
 
-/// Plays one race after the other.
+/// Runs races one after another.
 pub(crate) struct RenameClient {
     pub client: Client,
     pub history: RenameHistory,
@@ -89,7 +93,7 @@ pub(crate) struct RenameClient {
 }
 
 impl RenameClient {
-    /// Runs races until it is stopped, or has run all.
+    /// Runs races until the workload is stopped or all races are done.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         for position in 0..RACES {
@@ -109,10 +113,10 @@ impl RenameClient {
         }
     }
 
-    /// Returns false if it was stopped before it began.
+    /// Runs one race. Returns false if the workload was stopped before the race began.
     async fn race(&mut self, position: usize) -> bool {
         let keys = [(); 2].map(|()| Bytes::from(format!("{:x}", self.client.prng.next_u64())));
-        // An id of its own, so that a repetition which arrives after the rename adds nothing.
+        // Use an explicit id, so that a retry that arrives after the rename adds nothing.
         let replaced = add(&keys[1], NewEntryId::Exactly(EntryId { ms: 1, sequence: 0 }), REPLACED);
         while !matches!(
             self.client.request(&keys[1], Request::Write(replaced.clone())).await,
@@ -123,6 +127,7 @@ impl RenameClient {
             }
             self.client.pause(REQUEST_PAUSE_US).await;
         }
+
         let entries = Vec::new();
         let outcome = Outcome::Failed;
         self.history.0.borrow_mut().push(Race {
@@ -168,6 +173,7 @@ impl RenameClient {
             (race.earlier, race.outcome) = (race.entries.len(), Outcome::Unknown);
             race.keys.clone()
         };
+
         self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
             let keys = [from.clone(), to.clone()].into();
             let result = coordinator.run(keys, |transaction| transaction.rename(&from, &to)).await;

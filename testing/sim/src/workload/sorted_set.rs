@@ -1,6 +1,6 @@
 //! The sorted set workload: clients add members with unique scores, pop the lowest ones and read
-//! the whole set, as a job scheduler does. No member may be lost, popped twice or out of order, or
-//! read after it was popped.
+//! the whole set, as a job scheduler does. No member may be lost, popped twice, popped out of
+//! order, or read after it was popped.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -17,23 +17,25 @@ use super::client::{Client, Outcome};
 use super::connection::Request;
 
 const KEY: Bytes = Bytes::from_static(b"schedule");
-/// The longest pause of a client.
+/// A client's maximum pause.
 const PAUSE_US: u64 = 300_000;
 
-/// What all clients have observed of the members, each known by its score. Clones share it.
+/// What all clients have observed about the members, which are identified by their score. Clones
+/// share the same history.
 #[derive(Clone, Default)]
 pub struct SortedSetHistory(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Sent, and not known to have failed.
+    /// The members that were sent and are not known to have failed.
     sent: BTreeSet<u32>,
-    /// Acknowledged, or read.
+    /// The members that were acknowledged or read.
     added: BTreeSet<u32>,
     popped: BTreeSet<u32>,
-    /// Missing from a read, or passed over by a pop, that began after they were added.
+    /// The members that were missing from a read, or skipped by a pop, that started after they were
+    /// added.
     gone: BTreeSet<u32>,
-    /// The most members that pops without a reply have removed.
+    /// The maximum number of members that pops without a reply may have removed.
     maybe_popped: usize,
     anomalies: Vec<String>,
 }
@@ -45,12 +47,12 @@ struct Before {
 }
 
 impl SortedSetHistory {
-    /// The anomalies that clients have found.
+    /// Returns the anomalies that clients have found.
     pub fn anomalies(&self) -> Vec<String> {
         self.0.borrow().anomalies.clone()
     }
 
-    /// The number of popped members.
+    /// Returns the number of popped members.
     pub fn deliveries(&self) -> usize {
         self.0.borrow().popped.len()
     }
@@ -65,7 +67,7 @@ impl State {
         Before { added: self.added.clone(), removed: &self.popped | &self.gone }
     }
 
-    /// Checks a reply with the lowest members, at most `limit`, and returns their scores.
+    /// Checks a reply that contains up to `limit` of the lowest members, and returns their scores.
     fn observe(&mut self, before: &Before, reply: Reply, limit: usize) -> Vec<u32> {
         let mut scores: Vec<u32> = Vec::new();
         for (found, score) in scored_members(reply) {
@@ -79,14 +81,15 @@ impl State {
             }
             scores.push(score);
         }
+
         let end = scores.last().filter(|_| scores.len() == limit).map_or(u32::MAX, |last| *last);
-        self.gone.extend(before.added.range(..end).filter(|it| !scores.contains(it)));
+        self.gone.extend(before.added.range(..end).filter(|score| !scores.contains(score)));
         self.added.extend(&scores);
         scores
     }
 
-    /// Once all requests have ended, only pops without a reply explain a member that is gone and
-    /// was not popped.
+    /// Checks for lost members once all requests have finished. If a member is gone but was not
+    /// popped, only a pop without a reply can explain it.
     fn check_losses(&mut self) {
         let lost: Vec<u32> = self.gone.difference(&self.popped).copied().collect();
         if lost.len() > self.maybe_popped {
@@ -97,14 +100,15 @@ impl State {
 
 /// A client of the sorted set.
 pub struct SortedSetClient {
-    /// Sends its requests.
+    /// The client that sends the requests.
     pub client: Client,
-    /// Records what it observes.
+    /// The history that observations are recorded in.
     pub history: SortedSetHistory,
 }
 
 impl SortedSetClient {
-    /// Adds more members than it pops, so that the tree grows, until it is stopped.
+    /// Adds, pops and reads members until the workload is stopped. It adds more members than it
+    /// pops, so that the tree grows.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -117,7 +121,7 @@ impl SortedSetClient {
         }
     }
 
-    /// Reads the set, and checks that nothing is lost.
+    /// Reads the set and checks that nothing was lost.
     pub async fn drain(mut self) {
         while !self.read().await {}
         self.history.0.borrow_mut().check_losses();
@@ -132,6 +136,7 @@ impl SortedSetClient {
         let members = scores.iter().filter_map(scored).collect();
         let write = SortedSetWrite::Add { members, condition: AddCondition::default() };
         let outcome = self.write(write).await;
+
         let mut state = self.history.0.borrow_mut();
         match outcome {
             Outcome::Ok(Reply::Refused(_)) | Outcome::Failed => {
@@ -147,6 +152,7 @@ impl SortedSetClient {
         let before = self.history.0.borrow().before();
         let outcome =
             self.write(SortedSetWrite::Pop { count, direction: Direction::Ascending }).await;
+
         let mut state = self.history.0.borrow_mut();
         match outcome {
             Outcome::Ok(Reply::Refused(_)) | Outcome::Failed => {}
@@ -161,7 +167,7 @@ impl SortedSetClient {
         }
     }
 
-    /// Returns whether it got a reply.
+    /// Reads the whole set, and returns whether there was a reply.
     async fn read(&mut self) -> bool {
         let range = SortedRange::ALL;
         let direction = Direction::Ascending;
@@ -180,7 +186,8 @@ impl SortedSetClient {
     }
 }
 
-/// The member with a score. Few fit into a node of the tree, and some are stored outside of it.
+/// Returns the member for a score. Members are long, so that few fit in a tree node and some are
+/// stored outside it.
 fn member(score: u32) -> Bytes {
     format!("{score:0width$}", width = 100 + score as usize % 40).into()
 }
@@ -189,7 +196,7 @@ fn member(score: u32) -> Bytes {
 mod tests {
     use super::*;
 
-    /// The anomalies after 1, 2 and 3 were added, and reads have returned these members.
+    /// Returns the anomalies after 1, 2 and 3 were added and reads returned the given members.
     fn anomalies(reads: &[&[u32]]) -> String {
         let added = BTreeSet::from([1, 2, 3]);
         let mut state = State { sent: added.clone(), added, ..State::default() };

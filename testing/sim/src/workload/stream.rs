@@ -1,5 +1,5 @@
 //! The stream workload: readers add entries to a stream and consume them as one consumer group. No
-//! entry may be lost, and each is delivered to one reader.
+//! entry may be lost, and each entry must be delivered to exactly one reader.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,33 +16,33 @@ use super::connection::Request;
 
 const STREAM: Bytes = Bytes::from_static(b"events");
 const GROUP: Bytes = Bytes::from_static(b"readers");
-/// The longest pause of a reader.
+/// A reader's maximum pause.
 const PAUSE_US: u64 = 300_000;
 
-/// What all readers have observed. Clones share it.
+/// What all readers have observed. Clones share the same history.
 #[derive(Clone, Default)]
 pub struct StreamHistory(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Added entries with their values.
+    /// The added entries and their values.
     added: BTreeMap<EntryId, String>,
-    /// Values of adds without a response.
+    /// The values whose append got no response.
     pending: BTreeSet<String>,
     delivered: BTreeSet<EntryId>,
     acknowledged: BTreeSet<EntryId>,
-    /// The number of values so far.
+    /// The number of values created so far.
     values: u32,
     anomalies: Vec<String>,
 }
 
 impl StreamHistory {
-    /// The anomalies that readers have found.
+    /// Returns the anomalies that readers have found.
     pub fn anomalies(&self) -> Vec<String> {
         self.0.borrow().anomalies.clone()
     }
 
-    /// The number of delivered entries.
+    /// Returns the number of delivered entries.
     pub fn deliveries(&self) -> usize {
         self.0.borrow().delivered.len()
     }
@@ -56,11 +56,11 @@ impl State {
 
 /// A reader, which also adds entries.
 pub struct StreamReader {
-    /// Sends its requests.
+    /// The client that sends the requests.
     pub client: Client,
-    /// Records what it observes.
+    /// The history that observations are recorded in.
     pub history: StreamHistory,
-    /// Distinguishes it from the other readers.
+    /// The number that distinguishes this reader from the others.
     pub number: u32,
 }
 
@@ -74,7 +74,7 @@ impl StreamReader {
         self.client.write_until_ok(&STREAM, &group_write(create)).await;
     }
 
-    /// Adds and reads entries until it is stopped.
+    /// Adds and reads entries until the workload is stopped.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         while !self.client.activity.is_stopped() {
@@ -100,6 +100,7 @@ impl StreamReader {
         let fields = vec![Bytes::from("text"), value.clone().into()];
         let write = StreamWrite::Add { id: NewEntryId::Now, fields, trim: None, if_present: false };
         let outcome = self.client.request(&STREAM, Request::Write(stream_write(write))).await;
+
         let mut state = self.history.0.borrow_mut();
         match outcome {
             Outcome::Ok(Reply::Bytes(id)) => {
@@ -119,11 +120,12 @@ impl StreamReader {
             ConsumerGroupWrite::Deliver { consumer: self.consumer(), count, acknowledged: false };
         let outcome = self.client.request(&STREAM, Request::Write(group_write(write))).await;
         let Outcome::Ok(found) = outcome else { return };
+
         for (id, _) in entries(found) {
             if !self.history.0.borrow_mut().delivered.insert(id) {
                 self.history.0.borrow_mut().report(id, "was delivered to two readers");
             }
-            // The others stay pending, as if the reader had crashed.
+            // Leave the remaining 20% pending, as if the reader had crashed.
             if self.client.prng.percent(80) {
                 self.acknowledge(id).await;
             }
@@ -152,6 +154,7 @@ impl StreamReader {
             }
             self.history.0.borrow_mut().delivered.extend(found.iter().map(|(id, _)| *id));
         }
+
         let claim = Claim::default();
         let claim = ConsumerGroupWrite::ClaimAll {
             consumer,
@@ -170,6 +173,7 @@ impl StreamReader {
                 }
             }
         }
+
         let from = EntryId::default();
         let to = EntryId::MAX;
         let read = StreamRead::Range { from, to, count: None, reversed: false };
@@ -195,6 +199,7 @@ impl StreamReader {
                 state.report(*id, "was never delivered");
             }
         }
+
         let lost = state.added.keys().filter(|id| !stream.contains_key(id)).copied();
         let lost: Vec<_> = lost.collect();
         lost.into_iter().for_each(|id| state.report(id, "is lost"));

@@ -1,5 +1,6 @@
-//! The topic workload: members of a consumer group share the shards of a topic, while they join,
-//! leave and crash. Each entry is processed once, by the member that its shard is assigned to.
+//! The topic workload: the members of a consumer group share a topic's shards while they join,
+//! leave and crash. Each entry must be processed exactly once, by the member that its shard is
+//! assigned to.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,17 +19,17 @@ use super::connection::Request;
 const TOPIC: Bytes = Bytes::from_static(b"orders");
 const GROUP: Bytes = Bytes::from_static(b"billing");
 const SHARDS: u32 = 12;
-/// The largest number of entries that are published at once. Several entries form a batch.
+/// The maximum number of entries that are published together. Several entries form a batch.
 const BATCH_ENTRIES_MAX: u64 = 4;
-/// The longest pause of a member.
+/// A member's maximum pause.
 const PAUSE_US: u64 = 200_000;
-/// The session timeout of a member.
+/// A member's session timeout.
 const SESSION_MS: u64 = 1_500;
-/// The longest stall of a member before it commits. Its session may expire, and its shards be
-/// assigned to others.
+/// The maximum time that a member stalls before it commits. Meanwhile, its session may expire and
+/// its shards may be reassigned.
 const STALL_US: u64 = 3_000_000;
 
-/// What all members have observed. Clones share it.
+/// What all members have observed. Clones share the same history.
 #[derive(Clone, Default)]
 pub struct TopicHistory(Rc<RefCell<State>>);
 
@@ -38,25 +39,25 @@ struct State {
     published: BTreeSet<u64>,
     /// The values of entries whose publication has an unknown outcome.
     pending: BTreeSet<u64>,
-    /// How often each entry was processed and committed.
+    /// How many times each entry was processed and committed.
     commits: BTreeMap<EntryPosition, u32>,
-    /// Entries whose commit has an unknown outcome.
+    /// The entries whose commit has an unknown outcome.
     pending_commits: BTreeSet<EntryPosition>,
-    /// The number of values so far, and the last one.
+    /// The number of values created so far, which is also the latest value.
     values: u64,
     anomalies: Vec<String>,
 }
 
-/// A shard, and an entry in it.
+/// A shard and the id of an entry in it.
 type EntryPosition = (u32, EntryId);
 
 impl TopicHistory {
-    /// The anomalies that members have found.
+    /// Returns the anomalies that members have found.
     pub fn anomalies(&self) -> Vec<String> {
         self.0.borrow().anomalies.clone()
     }
 
-    /// The number of processed entries.
+    /// Returns the number of processed entries.
     pub fn deliveries(&self) -> usize {
         self.0.borrow().commits.len()
     }
@@ -68,11 +69,11 @@ impl TopicHistory {
 
 /// A member of the consumer group, which also publishes entries.
 pub struct TopicMember {
-    /// Sends its requests.
+    /// The client that sends the requests.
     pub client: Client,
-    /// Records what it observes.
+    /// The history that observations are recorded in.
     pub history: TopicHistory,
-    /// Distinguishes it from the other members.
+    /// The number that distinguishes this member from the others.
     pub number: u32,
 }
 
@@ -81,7 +82,7 @@ struct Assignment {
     shard: u32,
     generation: u64,
     position: EntryId,
-    /// Whether the member should release the shard for another one.
+    /// Whether the member should release the shard to another member.
     release: bool,
 }
 
@@ -92,7 +93,8 @@ impl TopicMember {
         self.client.write_until_ok(&TOPIC, &Write::Topic { key: TOPIC, write }).await;
     }
 
-    /// Joins the group, and leaves it or crashes, again and again until it is stopped.
+    /// Repeatedly joins the consumer group and then leaves it or crashes, until the workload is
+    /// stopped.
     pub async fn run(mut self) {
         let _active = self.client.activity.start();
         for session in 0.. {
@@ -119,13 +121,13 @@ impl TopicMember {
                     self.client.request(&TOPIC, Request::Write(leave)).await;
                     return;
                 }
-                // The member crashes, and its session expires.
+                // Simulate a crash by letting the session expire.
                 _ => return,
             }
         }
     }
 
-    /// Publishes the next values, and retries until there is a response.
+    /// Publishes the next values, retrying until there is a response.
     async fn publish(&mut self) {
         let count = self.client.prng.range(1, BATCH_ENTRIES_MAX);
         let values = {
@@ -133,6 +135,7 @@ impl TopicMember {
             state.values += count;
             state.values + 1 - count..=state.values
         };
+
         let shard = u32::try_from(self.client.prng.below(SHARDS.into())).unwrap_or(0);
         let key = shard_key(&TOPIC, shard);
         let name = format!("shop-{}", self.number).into();
@@ -151,6 +154,7 @@ impl TopicMember {
             }
         };
         let write = Write::Stream { key: key.clone(), write };
+
         let mut is_pending = false;
         while !self.client.activity.is_stopped() {
             match self.client.request(&key, Request::Write(write.clone())).await {
@@ -165,13 +169,14 @@ impl TopicMember {
                 Outcome::Failed => {}
             }
         }
+
         if is_pending {
             self.history.0.borrow_mut().pending.extend(values);
         }
     }
 
-    /// Joins the group, or renews the session; returns the assigned shards, or `None` without a
-    /// response.
+    /// Joins the consumer group or renews the session. Returns the assigned shards, or `None` if
+    /// there was no response.
     async fn join(&mut self, name: &Bytes) -> Option<Vec<Assignment>> {
         let start = Some(Start::After(EntryId::default()));
         let join = TopicGroupWrite::Join { member: name.clone(), session_ms: SESSION_MS, start };
@@ -197,12 +202,14 @@ impl TopicMember {
         if last.is_none() && !release {
             return;
         }
+
         let position = Position { shard, generation, id: last.unwrap_or_default(), release };
         if self.client.prng.percent(2) {
             self.client.pause(STALL_US).await;
         }
         let commit = group_write(TopicGroupWrite::Commit { positions: vec![position] });
         let processed = entries.into_iter().map(|(id, _)| (shard, id));
+
         let mut is_pending = false;
         while !self.client.activity.is_stopped() {
             match self.client.request(&TOPIC, Request::Write(commit.clone())).await {
@@ -211,7 +218,7 @@ impl TopicMember {
                     processed.for_each(|entry| *state.commits.entry(entry).or_default() += 1);
                     return;
                 }
-                // The shard is assigned to another member, which processes the entries again unless
+                // The shard has been reassigned. The new member processes the entries again, unless
                 // an earlier attempt was committed.
                 Outcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(0)] => break,
                 Outcome::Ok(other) => {
@@ -221,12 +228,13 @@ impl TopicMember {
                 Outcome::Failed => {}
             }
         }
+
         if is_pending {
             self.history.0.borrow_mut().pending_commits.extend(processed);
         }
     }
 
-    /// The next entries of a shard with their values.
+    /// Reads a shard's next entries and their values.
     async fn read(
         &mut self,
         shard: u32,
@@ -241,10 +249,10 @@ impl TopicMember {
         }
     }
 
-    /// Waits until every shard is assigned to it, processes the remaining entries, and compares the
-    /// topic with the history.
+    /// Waits until every shard is assigned to this member, processes the remaining entries, and
+    /// compares the topic with the history.
     pub async fn drain(mut self) {
-        // The activity of the other members has been stopped.
+        // The shared activity has been stopped, so this member needs its own.
         self.client.activity = Activity::default();
         let name = Bytes::from_static(b"last");
         loop {
@@ -260,6 +268,7 @@ impl TopicMember {
             }
             self.client.pause(PAUSE_US).await;
         }
+
         let mut values = BTreeMap::<u64, u32>::new();
         for shard in 0..SHARDS {
             let entries = loop {
@@ -275,7 +284,7 @@ impl TopicMember {
         self.check_values(&values);
     }
 
-    /// Checks that an entry was committed once.
+    /// Checks that an entry was committed exactly once.
     fn check_commits(&self, entry: EntryPosition) {
         let (commits, is_pending) = {
             let state = self.history.0.borrow();
@@ -289,7 +298,7 @@ impl TopicMember {
         }
     }
 
-    /// Checks that the topic has every published value once, and no others.
+    /// Checks that the topic contains every published value exactly once, and no other values.
     fn check_values(&self, values: &BTreeMap<u64, u32>) {
         let mut state = self.history.0.borrow_mut();
         let lost = state.published.iter().filter(|value| !values.contains_key(value));
@@ -307,7 +316,7 @@ fn group_write(write: TopicGroupWrite) -> Write {
     Write::Topic { key: TOPIC, write: TopicWrite::Group { name: GROUP, write } }
 }
 
-/// Parses an assigned shard, whose fields are those of [`TopicGroupWrite::SHARE`].
+/// Parses an assigned shard, which has the fields listed in [`TopicGroupWrite::SHARE`].
 fn assignment(reply: &Reply) -> Option<Assignment> {
     let Reply::Array(parts) = reply else { return None };
     let [Reply::Int(shard), _, Reply::Int(generation), Reply::Bytes(position), release] =

@@ -1,9 +1,9 @@
 //! The transaction workload: Lua scripts, `MULTI`, `MSET`, `MGET`, transactions whose coordinators
-//! fail, and plain reads and appends of the same keys. Their history has to be strictly
-//! serializable.
+//! fail, and plain reads and appends on the same keys. The history must be strictly serializable.
 //!
-//! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept
-//! in strings, because a coordinator that fetches elements of a collection blocks its thread.
+//! Requests come in bursts on a few keys, so that even a small number of requests causes many
+//! conflicts. Lists are stored as strings, because a coordinator blocks its thread when it fetches
+//! a collection's elements.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -23,22 +23,22 @@ use super::coordinators::{Coordinators, coordinate, outcome_of};
 use super::redis::{self, RedisRequest};
 use crate::runtime::Owner;
 
-/// The number of keys of a burst.
+/// The number of keys per burst.
 const BURST_KEYS: u32 = 3;
-/// The longest pauses between two bursts, and between two requests of one.
+/// The maximum pauses between bursts, and between the requests of a burst.
 const BURST_PAUSE_US: u64 = 3_600_000;
 const REQUEST_PAUSE_US: u64 = 15_000;
-/// How many reads race with a write, and the longest pause between two. Together they last about as
-/// long as a commit.
+/// The number of reads that race with a write, and the maximum pause between them. Together, they
+/// take about as long as a commit.
 const RACING_READS: usize = 8;
 const RACING_PAUSE_US: u64 = 2_000;
-/// Above the keys of all bursts.
+/// The first key for racing reads. It is higher than the keys of all bursts.
 const FIRST_RACING_KEY: u32 = 1 << 20;
-/// Keys above those, which no client writes.
+/// A range of even higher keys that no client writes.
 const UNWRITTEN_KEYS: Range<u32> = (1 << 30)..(1 << 30) + 16;
 
-/// Its arguments: a message to publish or nothing, then keys, each with a value to append or with
-/// nothing to read it.
+/// The workload's script. Its first argument is a message to publish, or empty. The rest are pairs
+/// of a key and a value to append, where an empty value means that the key is read.
 const SCRIPT: &str = "
 local replies = {}
 for i = 2, #ARGV, 2 do
@@ -47,11 +47,11 @@ end
 if ARGV[1] ~= '' then redis.call('PUBLISH', 'channel', ARGV[1]) end
 return replies";
 
-/// What the workload has done. Clones share it.
+/// The workload's history. Clones share the same history.
 #[derive(Clone, Default)]
 pub(crate) struct TransactionHistory {
     pub transactions: Rc<RefCell<Vec<Transaction>>>,
-    /// How many of them are scripts that were acknowledged.
+    /// The number of transactions that are acknowledged scripts.
     pub scripts: Rc<Cell<u64>>,
 }
 
@@ -75,7 +75,7 @@ impl TransactionClient {
         }
     }
 
-    /// Sends bursts until it is stopped.
+    /// Sends bursts until the workload is stopped.
     pub async fn run(mut self) {
         let mut first_key = 0;
         let mut racing_key = FIRST_RACING_KEY;
@@ -94,7 +94,7 @@ impl TransactionClient {
         }
     }
 
-    /// Reads every key, and repeats each read until it succeeds.
+    /// Reads every key, retrying each read until it succeeds.
     pub async fn read_all(mut self) {
         let history = self.history.transactions.clone();
         let mut unread: BTreeSet<u32> =
@@ -111,13 +111,13 @@ impl TransactionClient {
         }
     }
 
-    /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them again and
-    /// again. No other request writes these keys: of two single writes in different partitions
-    /// `MGET` may see only the later one.
+    /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them repeatedly. No
+    /// other request writes these keys, because `MGET` may see only the later of two separate
+    /// writes to different partitions.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
-        // Within one group `MGET` reads one snapshot. Only over several groups does it read
-        // partition by partition, and could see half of an entry.
+        // Within one Raft group, `MGET` reads a single snapshot. It only reads partition by
+        // partition, and so could see half of a log entry, when its keys span several groups.
         let far_key = self.key_of_another_group(first_key).filter(|_| self.client.prng.percent(85));
 
         for round in 0..RACING_READS {
@@ -135,6 +135,7 @@ impl TransactionClient {
                     appends,
                 );
             }
+
             let read_keys = keys.clone().chain(far_key);
             let reads: Vec<_> = read_keys.map(|key| Operation::Read(key, Vec::new())).collect();
             let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
@@ -143,7 +144,8 @@ impl TransactionClient {
         }
     }
 
-    /// An unwritten key that some node takes to be in another group than `key`.
+    /// Returns an unwritten key that a random node believes to be in a different Raft group from
+    /// `key`.
     fn key_of_another_group(&mut self, key: u32) -> Option<u32> {
         let topology = self.client.random_node()?.1.cluster_view.topology();
         let group_of = |key| {
@@ -154,7 +156,7 @@ impl TransactionClient {
         unwritten.find(|other| group_of(*other) != group_of(key))
     }
 
-    /// Sends `request`, which does `operations`, through a random node.
+    /// Sends `request`, which performs `operations`, through a random node.
     fn send_alone(&mut self, request: RedisRequest, operations: Vec<Operation>) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let complete = self.invoke(operations);
@@ -216,7 +218,8 @@ impl TransactionClient {
         });
     }
 
-    /// Tries all nodes, since only the leader of the scripts has their rows without blocking.
+    /// Loads the script. All nodes are tried, because only the leader of the scripts' partition can
+    /// access their rows without blocking.
     fn load_script(&mut self) {
         for (machine_id, endpoint) in self.client.endpoints.all() {
             let is_loaded = self.is_script_loaded.clone();
@@ -230,15 +233,16 @@ impl TransactionClient {
         }
     }
 
-    /// Sends a pipeline of scripts and `MULTI`, most of which stay in one partition. Half of them
-    /// go to a node that takes itself for its leader, rightly or not.
+    /// Sends a pipeline of scripts and `MULTI` transactions, most of which stay within one
+    /// partition. Half of the pipelines go to a node that believes it leads that partition, rightly
+    /// or not.
     fn send_pipeline(&mut self, first_key: u32) {
         let partitioner = self.client.partitioner.clone();
         let partition_of = |operation: &Operation| partitioner.partition_of(&key_of(operation));
         let partition = partition_of(&self.random_operation(first_key, 0));
         let mut nodes = self.client.endpoints.all();
         if self.client.prng.percent(50) {
-            nodes.retain(|(_, it)| it.cluster_view.topology().leads(partition));
+            nodes.retain(|(_, endpoint)| endpoint.cluster_view.topology().leads(partition));
         }
         let Some((machine_id, endpoint)) = self.client.prng.pick(&nodes).cloned() else { return };
 
@@ -258,6 +262,7 @@ impl TransactionClient {
                 completions.push((self.invoke(operations), is_script, message));
             }
         }
+
         let scripts = self.history.scripts.clone();
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
             let results = redis::run(&endpoint, requests).await;
@@ -271,20 +276,25 @@ impl TransactionClient {
         });
     }
 
-    /// A request for `operations`, and the message that it publishes.
+    /// Builds a request for `operations`, and returns it with the message that it publishes, if
+    /// any.
     fn random_request(&mut self, operations: &[Operation]) -> (RedisRequest, Option<Bytes>) {
         let prng = &mut self.client.prng;
         if prng.percent(25) {
             return (multi_of(operations), None);
         }
+
         let message = prng.percent(40).then(|| Bytes::from(self.last_value.to_string()));
-        // The executor meets the partitions and locks of the other keys only while the script runs.
+        // The executor only discovers the partitions and locks of undeclared keys while the script
+        // runs.
         let named = &operations[..if prng.percent(50) { 1 } else { operations.len() }];
         let digest = Digest::of(SCRIPT.as_bytes()).to_string();
         let mut arguments = vec!["evalsha".into(), digest.into(), named.len().to_string().into()];
         arguments.extend(named.iter().map(key_of).chain([message.clone().unwrap_or_default()]));
         arguments.extend(
-            operations.iter().flat_map(|it| [key_of(it), value_of(it).unwrap_or_default()]),
+            operations
+                .iter()
+                .flat_map(|operation| [key_of(operation), value_of(operation).unwrap_or_default()]),
         );
         (RedisRequest::Command(arguments), message)
     }
@@ -297,7 +307,7 @@ impl TransactionClient {
         });
     }
 
-    /// Records a transaction, whose outcome is unknown until the returned function is called.
+    /// Records a transaction. Its outcome stays unknown until the returned function is called.
     fn invoke(&self, operations: Vec<Operation>) -> impl FnOnce(BatchResult) + use<> {
         let history = self.history.transactions.clone();
         let time = self.client.time.clone();
@@ -306,6 +316,7 @@ impl TransactionClient {
         let invoked =
             Transaction { from_us, to_us: from_us, outcome: Outcome::Unknown, operations };
         history.borrow_mut().push(invoked);
+
         move |result: BatchResult| {
             let transaction = &mut history.borrow_mut()[position];
             transaction.to_us = time.now_us();
@@ -317,7 +328,7 @@ impl TransactionClient {
 }
 
 fn key_of(operation: &Operation) -> Bytes {
-    // The hash gives each burst another spread over the partitions.
+    // Hashing spreads each burst's keys differently across the partitions.
     format!("list{:x}", crc32fast::hash(&operation.key().to_be_bytes())).into()
 }
 
@@ -339,7 +350,8 @@ fn multi_of(operations: &[Operation]) -> RedisRequest {
     RedisRequest::Multi(operations.iter().map(command_of).collect())
 }
 
-/// To set a key that is absent is to append to it.
+/// Builds an `MSET` for `appends`. Setting a key that does not exist is equivalent to appending to
+/// it.
 fn mset_of(appends: &[Operation]) -> RedisRequest {
     let pairs = appends.iter().flat_map(|append| command_of(append).into_iter().skip(1));
     RedisRequest::Command([Bytes::from("mset")].into_iter().chain(pairs).collect())
@@ -353,7 +365,7 @@ fn write_of(operation: &Operation) -> Write {
     }
 }
 
-/// The replies to the operations of a transaction. `MSET` has none.
+/// Returns the replies to a transaction's operations. `MSET` has none.
 fn replies_of(reply: Value) -> Vec<Reply> {
     match reply {
         Value::Array(values) => values.into_iter().map(reply_of).collect(),
@@ -371,7 +383,8 @@ fn reply_of(value: Value) -> Reply {
     }
 }
 
-/// A transaction publishes its message once if it commits, on the node where it has run.
+/// Checks that a transaction published its message exactly once if it committed, on the node where
+/// it ran.
 fn check_message(count: usize, outcome: Outcome) {
     let expected = match outcome {
         Outcome::Acknowledged => 1..=1,

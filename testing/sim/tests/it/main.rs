@@ -9,7 +9,7 @@ use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
 
 const SMALL: PlanSize = PlanSize { operations: 300, faults: 6 };
-/// It has no effect, and makes a run last.
+/// A fault that has no effect. It only makes a run last 20 seconds.
 const AFTER_20_SECONDS: PlannedFault =
     PlannedFault { at_us: 20_000_000, fault: Fault::ClockDrift(0), role: Role::Leader, choice: 0 };
 
@@ -17,11 +17,11 @@ const AFTER_20_SECONDS: PlannedFault =
 fn two_runs_of_a_seed_have_the_same_trace() {
     for seed in [1, 2, 3] {
         let plan = Plan::from_seed(seed, SMALL);
-        let one = run(&plan, true);
-        let other = run(&plan, true);
-        assert_eq!(one.trace.lines(), other.trace.lines(), "seed {seed}");
-        assert_eq!(one.trace.fingerprint(), other.trace.fingerprint(), "seed {seed}");
-        assert_eq!(one.counts, other.counts, "seed {seed}");
+        let first = run(&plan, true);
+        let second = run(&plan, true);
+        assert_eq!(first.trace.lines(), second.trace.lines(), "seed {seed}");
+        assert_eq!(first.trace.fingerprint(), second.trace.fingerprint(), "seed {seed}");
+        assert_eq!(first.counts, second.counts, "seed {seed}");
     }
 }
 
@@ -149,8 +149,8 @@ fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
     assert!(is_covered, "{acknowledged} renames, {:?}", coverage.keys());
 }
 
-/// Small plans with workers on all data types, which need clocks with a bounded error and nodes of
-/// one version.
+/// Returns small plans with workers on all data types. These need a bounded clock error and nodes
+/// that all run the same version.
 fn plans_with_workers() -> impl Iterator<Item = Plan> {
     let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
     plans.filter(|plan| plan.workers > 0 && !plan.mixes_versions)
@@ -241,8 +241,8 @@ fn every_kind_of_fault_is_planned_for_every_role() {
     assert_eq!(kinds.len(), (Fault::KINDS + 2) * Role::ALL.len());
 }
 
-/// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of
-/// a node in a second.
+/// Runs 100 nodes with 1,024 partitions and checks that no election takes place. Returns the number
+/// of Raft messages per node per second.
 fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault>) -> u64 {
     let plan = Plan {
         initial_members: 100,
@@ -266,14 +266,14 @@ fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault
 #[test]
 #[ignore = "long: the largest cluster that the operator allows"]
 fn new_cluster_of_100_nodes_serves_without_elections() {
-    // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and
-    // the start add to that.
+    // Heartbeats and their responses amount to 5/s * 2 * 2 followers * 101 groups / 100 nodes.
+    // Client traffic and startup add to that.
     assert!(run_largest_cluster(3, false, vec![AFTER_20_SECONDS]) < 3 * 20);
 }
 
 #[test]
 #[ignore = "long: the largest cluster that the operator allows"]
 fn upgraded_cluster_of_100_nodes_serves_without_elections() {
-    // It begins with 1,025 groups.
+    // The cluster starts with 1,025 Raft groups.
     assert!(run_largest_cluster(6, true, Vec::new()) < 2 * 205);
 }

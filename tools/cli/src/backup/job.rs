@@ -1,4 +1,4 @@
-//! The work of each command. It blocks.
+//! The implementation of each backup command. All functions here are blocking.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,15 @@ use crate::connection::{AuthInterceptor, AuthenticatedChannel, Connection, Targe
 use crate::failure::{Failure, Result};
 use crate::output::{Format, print_item};
 
-/// The least pause between two rounds of the archive. Each writes an object.
+/// The minimum pause between two archive rounds, each of which writes an object.
 const PAUSE_MS_MIN: u64 = 100;
-/// How long a connection and its first call may take together.
+/// The combined timeout for connecting and making the first call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The result has to fit into the termination message of a pod, which has 4 KiB.
+/// The maximum length of a prune error. The result must fit in a pod's termination message, which
+/// is limited to 4 KiB.
 const PRUNE_ERROR_CHARS_MAX: usize = 600;
 
-/// A command with all that it needs.
+/// A backup command and everything that it needs to run.
 pub(super) struct Job {
     pub options: Options,
     pub repository: Repository,
@@ -43,7 +44,7 @@ impl Job {
             Task::Restore { name, time, scratch, .. } => {
                 let selection = options.selection(name.as_ref());
                 let scratch = scratch.folder();
-                // A wrong path is found without a cluster.
+                // Check the store first, so that a wrong path is reported even without a cluster.
                 repository.store.check_exists()?;
                 let restored = repository.restore(
                     &selection,
@@ -75,7 +76,8 @@ impl Job {
         Ok(GrpcCluster::new(self.open_channel()?, Handle::current()))
     }
 
-    /// The connection may lead to a machine that is gone, or the file of CAs may have changed.
+    /// Opens a new connection for `cluster`. The old connection may point to a host that is gone,
+    /// or the CA file may have changed.
     pub fn reconnect(&self, cluster: &GrpcCluster<AuthInterceptor>) -> Result<()> {
         match self.open_channel() {
             Ok(channel) => cluster.set_channel(channel),
@@ -87,7 +89,8 @@ impl Job {
         Ok(())
     }
 
-    /// Finds a wrong address or password at once; later calls are repeated for a minute.
+    /// Connects and makes one call, so that a wrong address or password fails immediately. Later
+    /// calls are retried for a minute.
     fn open_channel(&self) -> Result<AuthenticatedChannel> {
         let open = async {
             let connection = Connection::open(&self.target).await?;
@@ -106,12 +109,14 @@ impl Job {
         )
     }
 
-    /// The backup counts also if old ones cannot be deleted, as in a bucket that locks them.
+    /// Creates a backup and prunes old backups. The command succeeds even if pruning fails, for
+    /// example in a bucket that locks its objects.
     fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report> {
         let created = self.repository.create(&self.connect()?, name)?;
         if !created.existed && created.backup.users.is_none() {
             eprintln!("flin: the backup has no users, because the node has version 0.2.0");
         }
+
         let pruned =
             keep.retention().map(|retention| self.repository.prune_after(&created, retention));
         let prune_error = match pruned.unwrap_or(Ok(Vec::new())) {
@@ -124,6 +129,7 @@ impl Job {
                 Some(error.to_string().chars().take(PRUNE_ERROR_CHARS_MAX).collect())
             }
         };
+
         let data = Backup::new(created.backup, None);
         Ok(Report::Created { data, existed: created.existed, prune_error })
     }
@@ -133,7 +139,7 @@ impl Job {
         let mut archiver = Archiver::new(&self.repository, &cluster);
         let mut archived_until = None;
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             match archiver.round(|reason| eprintln!("making a full backup: {reason}")) {
                 Ok(time_ms) => {
                     archived_until = Some(rfc_3339(time_ms));
@@ -143,7 +149,7 @@ impl Job {
                     )?;
                 }
                 Err(Error::Cancelled) => {}
-                // Only a new process gets the current secrets.
+                // Exit, because the current secrets are only loaded when the process starts.
                 Err(error @ Error::Denied(_)) => return Err(error.into()),
                 Err(error @ Error::Unavailable(_)) => {
                     eprintln!("flin: {error}; trying again");
@@ -152,7 +158,8 @@ impl Job {
                 Err(error) if error.is_transient() => eprintln!("flin: {error}; trying again"),
                 Err(error) => return Err(error.into()),
             }
-            let pause_ms = every_ms.saturating_sub(begun.elapsed().as_millis() as u64);
+
+            let pause_ms = every_ms.saturating_sub(started.elapsed().as_millis() as u64);
             let pause = Duration::from_millis(pause_ms.max(PAUSE_MS_MIN));
             if self.repository.progress.pause(pause).is_err() {
                 return Ok(Report::Archived { archived_until });
@@ -160,7 +167,8 @@ impl Job {
         }
     }
 
-    /// A store that cannot be read for good has no usable backup either.
+    /// Periodically reports whether the backup `name` exists. If the store is permanently
+    /// unreadable, the backup is unusable too, so it is reported as missing.
     fn watch(&self, name: &str, every_ms: u64) -> Result<Report> {
         let report = |exists| Report::Watched { watched: name.to_owned(), exists };
         let mut last = None;

@@ -1,5 +1,5 @@
-//! `flin backup`: runs a command on a thread of its own, shows its progress, and stops it at a
-//! signal.
+//! The `flin backup` commands. Each command runs on its own thread, while this module shows its
+//! progress and stops it when a signal arrives.
 
 mod job;
 mod options;
@@ -22,13 +22,13 @@ pub(crate) use options::Options;
 use report::Report;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a command may take after a signal to remove what it has begun.
+/// How long a command has to clean up its partial work after a signal.
 const CLEANUP_TIME: Duration = Duration::from_secs(5);
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// Those of the command.
+/// Returns the error that the command failed with.
 pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -37,8 +37,11 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
     let result = repository.and_then(|repository| {
         runtime.block_on(supervise(Job { options, repository, target, output }))
     });
-    // The command may still wait for a store that has stalled, and would panic without its runtime.
+
+    // Leak the runtime, because the command may still be waiting for a stalled store and would
+    // panic if the runtime were dropped.
     std::mem::forget(runtime);
+
     if let Some(path) = result_file {
         let json = result
             .as_ref()
@@ -56,6 +59,7 @@ async fn supervise(job: Job) -> Result<Report> {
     let progress = job.repository.progress.clone();
     let output = job.output;
     let work = tokio::task::spawn_blocking(move || job.run());
+
     let interrupted = async {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -65,13 +69,14 @@ async fn supervise(job: Job) -> Result<Report> {
         progress.cancel();
         tokio::time::sleep(CLEANUP_TIME).await;
     };
+
     tokio::select! {
-        ended = work => ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
+        joined = work => joined.unwrap_or_else(|error| resume_unwind(error.into_panic())),
         () = interrupted => Err(Error::Cancelled.into()),
     }
 }
 
-/// Shows each change, and never returns.
+/// Shows the progress whenever it changes. Never returns.
 async fn show(progress: &Progress, output: Format) {
     let mut line = ProgressLine::new();
     let mut shown = Counts::default();
@@ -81,7 +86,7 @@ async fn show(progress: &Progress, output: Format) {
         match output {
             _ if counts == shown => {}
             Format::Table => line.show(Report::Progress(counts).table().trim_end()),
-            // A reader that has gone must not end a restore.
+            // Ignore write errors, because a closed output must not abort a restore.
             _ => drop(print_item(&Report::Progress(counts), output)),
         }
         shown = counts;

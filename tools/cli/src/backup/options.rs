@@ -1,4 +1,4 @@
-//! The command line of `flin backup`.
+//! The command line options for `flin backup`.
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -17,28 +17,30 @@ use crate::units::{parse_bytes, parse_ms};
 
 const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
 const KEY_FILE_BYTES_MAX: usize = 4_096;
-/// With less, nodes would close a snapshot between two of its pages.
+/// The minimum rate limit. At a lower rate, nodes would close a snapshot between two page reads.
 const RATE_MIN: u64 = 1 << 20;
 const HEADING: &str = "Options of all backup commands";
 
-/// A command with its store.
+/// A backup command and the store that it operates on.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A folder, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION
-    /// and AWS_ENDPOINT_URL
+    /// The backup store: a directory, or s3://BUCKET/PREFIX. S3 is configured with
+    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_STORE")]
     store: Option<String>,
-    /// Get credentials for S3 from the platform if none are set: a web identity, or the instance's
-    /// metadata service
+    /// If no S3 credentials are set, get them from the platform, using a web identity or the
+    /// instance metadata service
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_AMBIENT_CREDENTIALS")]
     ambient_credentials: bool,
-    /// A file with the passphrase of encrypted backups; else the one in FLIN_BACKUP_KEY
+    /// A file that contains the passphrase for encrypted backups. By default, the passphrase is
+    /// read from FLIN_BACKUP_KEY
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// The most bytes of keys and values in a second, as in 50MiB
+    /// The maximum number of key and value bytes to transfer per second, such as 50MiB
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_RATE", value_parser = parse_rate)]
     rate: Option<NonZeroU64>,
-    /// Whose backups to read or delete, if the store has those of several clusters
+    /// The cluster whose backups to read or delete, if the store contains backups of several
+    /// clusters
     #[arg(long, global = true, help_heading = HEADING, value_name = "ID")]
     pub cluster_id: Option<String>,
     /// Also write the result or the error to this file, as JSON
@@ -50,66 +52,67 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
-    /// Make a full backup while the cluster serves clients
+    /// Take a full backup while the cluster keeps serving clients
     Create {
-        /// Its name; nothing is written or deleted if the cluster has a backup of that name. Else
-        /// it is named after its time
+        /// The backup's name, which by default is based on its time. If the cluster already has a
+        /// backup with this name, nothing is written or deleted
         #[arg(long, value_parser = parse_name)]
         name: Option<String>,
         #[command(flatten)]
         keep: Keep,
     },
-    /// Copy the log to the newest backup until you interrupt it, so that any later time can be
-    /// restored
+    /// Continuously append the log to the newest backup until you interrupt it, so that you can
+    /// restore to any later point in time
     Archive {
-        /// The time from the start of one round to that of the next
+        /// The interval between the starts of two rounds
         #[arg(long = "every", default_value = "10s", value_name = "TIME", value_parser = parse_ms)]
         every_ms: u64,
     },
-    /// List the backups, and the times that they can restore
+    /// List the backups and the time ranges that they can restore
     List,
-    /// Print whether a backup is still in the store, again and again until you interrupt it
+    /// Repeatedly print whether a backup is still in the store, until you interrupt it
     Watch {
         /// The backup
         name: String,
-        /// The pause between two looks
+        /// The pause between two checks
         #[arg(long = "every", default_value = "30s", value_name = "TIME", value_parser = parse_ms)]
         every_ms: u64,
     },
     /// Read a backup and its log, and check every object
     Verify {
-        /// The backup; else the newest
+        /// The backup to verify. Defaults to the newest backup
         name: Option<String>,
     },
-    /// Restore keys and users into an empty cluster of any size; an interrupted restore can be
-    /// repeated
+    /// Restore keys and users into an empty cluster of any size. An interrupted restore can be
+    /// retried
     Restore {
-        /// The backup; else the newest that covers the time
+        /// The backup to restore. Defaults to the newest backup that covers the requested time
         name: Option<String>,
-        /// The time to restore, as in 2026-03-01T12:00:00Z, or `latest`; else that of the backup
+        /// The point in time to restore, such as 2026-03-01T12:00:00Z, or `latest`. Defaults to the
+        /// time of the backup
         #[arg(long, value_parser = parse_time)]
         time: Option<Until>,
-        /// Keep the cluster as a standby of the archive until you interrupt it. It needs as many
-        /// partitions as the source
+        /// Run the cluster as a standby that follows the archive until you interrupt it. The
+        /// cluster must have the same number of partitions as the source
         #[arg(long, conflicts_with_all = ["name", "time"])]
         follow: bool,
         #[command(flatten)]
         scratch: Scratch,
     },
-    /// Open a standby for clients, once it has all writes of its source, which
-    /// `flin cluster demote` ends
+    /// Open a standby to clients once it has all writes from its source. Stop writes on the source
+    /// with `flin cluster demote`
     Promote {
-        /// Do not wait for the source. Writes that are not in the archive are lost, or that the
-        /// standby lacks if the store is away
+        /// Do not wait for the source. Writes that are not in the archive are lost. If the store is
+        /// unreachable, all writes that the standby has not received are lost
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         scratch: Scratch,
     },
-    /// Delete old backups with their logs; the newest stays, and so does the last that can be
-    /// restored
+    /// Delete old backups and their logs. The newest backup and the last restorable backup are
+    /// always kept
     Prune(Keep),
-    /// Delete a backup with its log
+    /// Delete a backup and its log
     Delete {
         /// The backup
         name: String,
@@ -118,8 +121,8 @@ pub(crate) enum Task {
 
 #[derive(Debug, Args)]
 pub(crate) struct Scratch {
-    /// A folder with room for the log and the keys that it changes; else the one for temporary
-    /// files
+    /// A directory with enough free space for the log and the keys that it changes. Defaults to the
+    /// system's temporary directory
     #[arg(long, env = "FLIN_BACKUP_SCRATCH", value_name = "FOLDER")]
     scratch: Option<PathBuf>,
 }
@@ -132,17 +135,17 @@ impl Scratch {
 
 #[derive(Debug, Args)]
 pub(crate) struct Keep {
-    /// Delete all but so many of the newest backups
+    /// Keep this many of the newest backups, and delete the rest
     #[arg(long, value_name = "COUNT")]
     keep: Option<usize>,
-    /// Delete the backups that are not needed to go back so far, as in 7d. With --keep, those stay
-    /// that either keeps
+    /// Delete the backups that are not needed to restore this far back, such as 7d. If --keep is
+    /// also given, a backup is kept if either option keeps it
     #[arg(long = "keep-for", value_name = "TIME", value_parser = parse_ms)]
     keep_for_ms: Option<u64>,
 }
 
 impl Keep {
-    /// `None` if no rule is given.
+    /// Returns the retention policy, or `None` if neither option is given.
     pub fn retention(&self) -> Option<Retention> {
         let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
         let window_ms = self.keep_for_ms;
@@ -188,7 +191,8 @@ impl Options {
         }
     }
 
-    /// An empty variable is an error: whoever has set it expects encryption.
+    /// Reads the passphrase from the key file or the environment. An empty variable is an error,
+    /// because a user who sets the variable expects encryption.
     fn passphrase(&self) -> Result<Option<Passphrase>> {
         let bytes = match (&self.key_file, std::env::var_os(KEY_VARIABLE)) {
             (Some(path), _) => read_key_file(path)

@@ -1,4 +1,4 @@
-//! What `flin backup` prints.
+//! The output of `flin backup`.
 
 use flin_backup::{Counts, Manifest, Restored, RestoredUsers};
 use jiff::Timestamp;
@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::output::{Printable, columns, or_none};
 use crate::units::{bytes, counted};
 
-/// A result, or the progress towards it.
+/// A command's result, or its progress so far.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(super) enum Report {
@@ -16,7 +16,7 @@ pub(super) enum Report {
         #[serde(flatten)]
         data: Backup,
         existed: bool,
-        /// Why old backups could not be deleted.
+        /// The error that prevented old backups from being deleted.
         #[serde(skip_serializing_if = "Option::is_none")]
         prune_error: Option<String>,
     },
@@ -34,7 +34,7 @@ pub(super) enum Report {
     Standby(Standby),
     Watched {
         watched: String,
-        /// `None` if the store has not answered yet.
+        /// Whether the backup exists, or `None` if the store has not responded yet.
         exists: Option<bool>,
     },
     Listed {
@@ -45,17 +45,17 @@ pub(super) enum Report {
     },
 }
 
-/// A standby after a round, or after its promotion.
+/// The state of a standby after a round, or after its promotion.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Standby {
     pub promoted: bool,
-    /// The cluster id of the source, and the moment of it that a promotion gives; `None` while none
-    /// would work.
+    /// The source's cluster id and, in `data_time`, the point in time that a promotion would
+    /// restore. Both are `None` while the standby cannot be promoted.
     pub source: Option<String>,
     pub data_time: Option<String>,
-    /// Why it does not go on.
+    /// The reason that the standby is not making progress.
     pub problem: Option<String>,
-    /// Why it has last begun again with a full backup.
+    /// The reason that the standby last started over from a full backup.
     pub reloaded_because: Option<String>,
 }
 
@@ -139,7 +139,7 @@ impl Backup {
 impl From<Restored> for Report {
     fn from(Restored { mut backup, time_ms, keys, users }: Restored) -> Report {
         (backup.time_ms, backup.keys) = (time_ms, keys.unwrap_or(backup.keys));
-        // That number is the one at the time of the backup.
+        // Omit the user count, because it refers to the time of the backup, not the restored time.
         backup.users = None;
         let users = users.unwrap_or_default();
         Report::Restored {
@@ -201,7 +201,7 @@ impl Printable for Report {
     }
 }
 
-/// A line for each thing that a restore has done with users.
+/// Describes what a restore did with users, with one line per outcome.
 pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
     let Some(RestoredUsers { added, existing, managed, refused }) = users else {
         return vec![
@@ -209,6 +209,7 @@ pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
                 .into(),
         ];
     };
+
     let groups = [
         ("users that were added", added),
         ("users that keep the passwords and rights that they have in the target", existing),

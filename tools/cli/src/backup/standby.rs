@@ -1,4 +1,4 @@
-//! `flin backup restore --follow` and `flin backup promote`. They block.
+//! The `flin backup restore --follow` and `flin backup promote` commands. Both are blocking.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -14,13 +14,14 @@ use crate::connection::AuthInterceptor;
 use crate::failure::{Failure, Result};
 use crate::output::print_item;
 
-/// The pause after a look that has found nothing. Each lists three folders of the store.
+/// The pause after a poll that found nothing new. Each poll lists three directories in the store.
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
-/// The same while clients wait for a planned switch.
+/// The shorter idle pause used during a planned switchover, while clients are waiting.
 const SWITCH_PAUSE: Duration = Duration::from_millis(250);
-/// The pause after a problem. A gap is found only by reading up to it.
+/// The pause after an error. It is long because detecting a gap requires reading the log up to the
+/// gap.
 const PROBLEM_PAUSE: Duration = Duration::from_secs(10);
-/// How long a forced promotion waits for the first answer of the store.
+/// How long a forced promotion waits for the store's first response.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Cluster = GrpcCluster<AuthInterceptor>;
@@ -29,23 +30,23 @@ impl Job {
     pub fn follow(&self, scratch: &Path) -> Result<Report> {
         let cluster = self.connect()?;
         let mut follower = self.follower(&cluster, scratch);
-        let ended = self.follow_until(&mut follower, &cluster, IDLE_PAUSE, |_| Ok(false));
-        match ended {
+        let result = self.follow_until(&mut follower, &cluster, IDLE_PAUSE, |_| Ok(false));
+        match result {
             Err(Failure::Backup(Error::Cancelled)) => Ok(Report::Standby(state(&follower, None))),
-            ended => ended.and_then(|()| promoted(&mut follower)),
+            result => result.and_then(|()| promoted(&mut follower)),
         }
     }
 
     pub fn promote(&self, is_forced: bool, scratch: &Path) -> Result<Report> {
         let cluster = self.connect()?;
-        let begun_ms = Timestamp::now().as_millisecond().unsigned_abs();
+        let started_ms = Timestamp::now().as_millisecond().unsigned_abs();
         let mut follower = self.follower(&cluster, scratch);
         if follower.has_begun_promotion()? {
             return promoted(&mut follower);
         }
 
         if is_forced {
-            match self.probe_store().and_then(|()| follower.catch_up(begun_ms)) {
+            match self.probe_store().and_then(|()| follower.catch_up(started_ms)) {
                 Err(Error::Cancelled) => return Err(Error::Cancelled.into()),
                 Err(error) => eprintln!("flin: {error}; going on with what the standby has"),
                 Ok(()) => {}
@@ -57,7 +58,7 @@ impl Job {
             }
         } else {
             eprintln!("waiting until the archive has the demotion of the source");
-            let has_demotion = |follower: &Follower<'_>| follower.has_demotion(begun_ms);
+            let has_demotion = |follower: &Follower<'_>| follower.has_demotion(started_ms);
             self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, has_demotion)?;
         }
         promoted(&mut follower)
@@ -69,8 +70,8 @@ impl Job {
         Follower::new(&self.repository, source, (cluster, user), scratch)
     }
 
-    /// Takes rounds and prints each change, until the standby `is_done` or somebody else has
-    /// promoted it.
+    /// Runs rounds and prints each state change, until `is_done` returns true or another process
+    /// promotes the standby.
     fn follow_until(
         &self,
         follower: &mut Follower<'_>,
@@ -83,7 +84,7 @@ impl Job {
             Some(before) if before == state => Ok(()),
             _ => print_item(&Report::Standby(state), self.output),
         };
-        // The first round may wait minutes for a store that is away.
+        // Show the state now, because the first round may wait minutes for an unreachable store.
         if follower.recover().is_ok() {
             show(state(follower, None))?;
         }
@@ -97,7 +98,7 @@ impl Job {
                 Ok(Round::Promoted) => return Ok(()),
                 Ok(Round::Advanced) => (Duration::ZERO, None),
                 Ok(Round::Idle) => (idle_pause, None),
-                // Only a new process gets the current secrets.
+                // Exit, because the current secrets are only loaded when the process starts.
                 Err(error @ (Error::Cancelled | Error::Denied(_))) => return Err(error.into()),
                 Err(error @ Error::Unavailable(_)) => {
                     self.reconnect(cluster)?;
@@ -110,7 +111,8 @@ impl Job {
         }
     }
 
-    /// The store repeats a request for minutes, and the thread may stay behind.
+    /// Checks that the store responds in time. The store client retries a request for minutes, so
+    /// the request runs on a separate thread that may outlive this call.
     fn probe_store(&self) -> flin_backup::Result<()> {
         let store = self.repository.store.clone();
         let (sender, answer) = sync_channel(1);

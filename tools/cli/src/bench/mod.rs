@@ -1,4 +1,4 @@
-//! `flin bench`: runs the load generator (`tools/load`) and prints its report.
+//! The `flin bench` command, which runs the load generator (`tools/load`) and prints its report.
 
 mod report;
 
@@ -15,104 +15,109 @@ use crate::redis_url::RedisUrl;
 use crate::units::{bytes, parse_bytes};
 use report::Report;
 
-/// The options of a load.
+/// The benchmark options.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them. By
-    /// default the port below the gRPC port of --address
+    /// The RESP ports to send load to, as addresses or `rediss://` URLs. Connections are spread
+    /// across them. Defaults to the port just below the gRPC port in --address
     #[arg(value_name = "HOST:PORT")]
     servers: Vec<String>,
-    /// Send each request to the leader of its key, as clients of Redis Cluster do
+    /// Send each request to the leader for its key, as Redis Cluster clients do
     #[arg(long)]
     cluster: bool,
-    /// How many connections
+    /// The number of connections
     #[arg(long, value_name = "NUMBER", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
     connections: u32,
-    /// Requests that a connection has in flight
+    /// The number of requests in flight per connection
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1_024))]
     pipeline: u32,
-    /// The percentage of reads (GET); the other requests write (SET)
+    /// The percentage of requests that are reads (GET). The rest are writes (SET)
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u32).range(0..=100))]
     reads: u32,
-    /// How many keys
+    /// The number of distinct keys
     #[arg(long, value_name = "NUMBER", default_value_t = 100_000, value_parser = value_parser!(u64).range(1..=KEYS_MAX))]
     keys: u64,
-    /// The order of the keys
+    /// The order in which keys are accessed
     #[arg(long, value_enum, default_value_t)]
     order: KeyOrder,
-    /// The prefix of the keys
+    /// The key prefix
     #[arg(long, value_name = "TEXT", default_value = "bench:")]
     prefix: String,
-    /// The length of values, which are random bytes
+    /// The size of each value. Values consist of random bytes
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = parse_value_size)]
     value_size: usize,
-    /// Requests per second of all connections together; without it as many as are answered
+    /// The total number of requests per second across all connections. By default, requests are
+    /// sent as fast as the servers reply
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..=10_000_000))]
     rate: Option<u32>,
-    /// How long to measure
+    /// How long to measure, in seconds
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = value_parser!(u32).range(1..=86_400))]
     seconds: u32,
-    /// Measure this many requests instead
+    /// Measure this many requests instead of a fixed time
     #[arg(long, value_name = "NUMBER", conflicts_with = "seconds", value_parser = value_parser!(u64).range(1..))]
     requests: Option<u64>,
-    /// Seconds of load before the measurement
+    /// How long to send load before the measurement starts, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = value_parser!(u32).range(0..=3_600))]
     warm_up: u32,
-    /// Do not write every key once before a load with reads
+    /// Skip writing every key once before a benchmark that includes reads
     #[arg(long)]
     no_fill: bool,
     /// Check that every value read is complete, belongs to its key, and is not older than the last
     /// acknowledged write
     #[arg(long)]
     verify: bool,
-    /// Also measure the load generator itself, against a server that does nothing
+    /// Also measure the load generator's own maximum throughput, against a no-op server
     #[arg(long)]
     ceiling: bool,
-    /// Seconds after which a request fails
+    /// The request timeout, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u32).range(1..=600))]
     timeout: u32,
-    /// Threads of the generator
+    /// The number of load generator threads
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u32).range(1..=64))]
     threads: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum KeyOrder {
-    /// Random, each as often as any other
+    /// Random, with all keys equally likely
     #[default]
     Uniform,
-    /// Random, a few of them often (exponent 0.99)
+    /// Random, with a few hot keys (exponent 0.99)
     Zipfian,
-    /// One after the other
+    /// In sequence
     Sequential,
 }
 
-/// Runs the load, and prints the report.
+/// Runs the benchmark and prints the report.
 ///
 /// # Errors
-/// [`Failure::Load`](crate::failure::Failure::Load) when nothing can be measured; once the figures
-/// are shown [`Failure::Unanswered`](crate::failure::Failure::Unanswered), and
-/// [`Failure::Wrong`](crate::failure::Failure::Wrong) for what `--verify` found.
+/// Returns [`Failure::Load`](crate::failure::Failure::Load) if nothing can be measured. After
+/// printing the report, returns [`Failure::Unanswered`](crate::failure::Failure::Unanswered) if no
+/// request got a reply, or [`Failure::Wrong`](crate::failure::Failure::Wrong) if `--verify` found
+/// incorrect values.
 pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
     let plan = options.plan(target.clone())?;
     let mut line = ProgressLine::new();
+
     if options.ceiling && line.is_live() {
         line.show("measuring the generator itself");
     }
     let ceiling = options.ceiling.then(|| ceiling(&plan)).transpose()?;
+
     let outcome = flin_load::run(&plan, |progress| {
         if line.is_live() {
             line.show(&describe(progress, &plan));
         }
     })?;
     drop(line);
+
     let report = Report::new(&plan, &outcome, ceiling.map(|ceiling| ceiling.per_second()));
     print(&report, format)?;
     report.check()
 }
 
 impl Options {
-    /// Whether the command line names the servers to load.
+    /// Returns whether the command line specifies the servers to benchmark.
     pub(crate) fn names_servers(&self) -> bool {
         !self.servers.is_empty()
     }
@@ -129,6 +134,7 @@ impl Options {
                 target = target.with_url(url);
             }
         }
+
         let seconds = |count: u32| Duration::from_secs(count.into());
         Ok(Plan {
             servers,
@@ -164,11 +170,11 @@ fn parse_value_size(text: &str) -> Result<usize, String> {
     size.ok_or_else(|| format!("a value has at most {}", bytes(VALUE_BYTES_MAX as u64)))
 }
 
-/// The progress of a run in one line.
+/// Describes the progress of a run in one line.
 fn describe(progress: Progress, plan: &Plan) -> String {
     let Progress { stage, elapsed, answered, failed, .. } = progress;
     let per_second = answered as f64 / elapsed.as_secs_f64();
-    let what = match (stage, plan.end) {
+    let activity = match (stage, plan.end) {
         (Stage::Fill, _) => format!("writing every key once: {answered} of {}", plan.keys),
         (Stage::WarmUp, _) => "warming up".to_owned(),
         (Stage::Measure, End::After(time)) => {
@@ -177,7 +183,7 @@ fn describe(progress: Progress, plan: &Plan) -> String {
         (Stage::Measure, End::Requests(count)) => format!("measuring: {answered} of {count}"),
     };
     let errors = if failed > 0 { format!(", {failed} errors") } else { String::new() };
-    format!("{what}, {per_second:.0} requests/s{errors}")
+    format!("{activity}, {per_second:.0} requests/s{errors}")
 }
 
 #[cfg(test)]

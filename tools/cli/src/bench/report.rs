@@ -1,4 +1,4 @@
-//! The report of a load.
+//! The benchmark report.
 
 use flin_load::{ErrorCount, Errors, OperationStats, Outcome, Plan};
 use serde::Serialize;
@@ -7,7 +7,7 @@ use crate::failure::{Failure, Result};
 use crate::output::{Printable, columns, facts};
 use crate::units::{bytes, counted};
 
-/// The results, and the options they were measured with.
+/// The benchmark results, and the options that they were measured with.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Report {
@@ -19,28 +19,29 @@ pub(super) struct Report {
     reads_percent: u32,
     keys: u64,
     value_bytes: usize,
-    /// Requests per second that were asked for.
+    /// The requested rate, in requests per second.
     rate: Option<u32>,
     seconds: f64,
     all: Part,
     reads: Part,
     writes: Part,
-    /// Reads that found nothing.
+    /// The number of reads that found no value.
     misses: u64,
-    /// Requests that were due and could not be sent in time.
+    /// The number of requests that were due but could not be sent in time.
     late: u64,
-    /// Answers before the measured part: keys written once, and the warm-up.
+    /// The number of replies received before the measurement, during the initial fill and the
+    /// warm-up.
     answered_before: u64,
     errors: Vec<Kind>,
     verified: bool,
     wrong: Vec<Kind>,
-    /// Processors that the generator used.
+    /// The number of CPUs that the generator used.
     generator_processors: f64,
-    /// Requests per second that the generator reaches at most.
+    /// The generator's own maximum throughput, in requests per second.
     ceiling_per_second: Option<f64>,
 }
 
-/// The reads, the writes, or both.
+/// The statistics for reads, writes or both.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Part {
@@ -54,7 +55,7 @@ struct Part {
     max_us: f64,
 }
 
-/// Errors of one kind.
+/// A summary of the errors of one kind.
 #[derive(Debug, Serialize, derive_more::Display)]
 #[display("{count} {kind}, the first: {first}")]
 struct Kind {
@@ -92,10 +93,11 @@ impl Report {
         }
     }
 
-    /// Whether the figures are those of a load that worked.
+    /// Checks that the benchmark ran correctly.
     ///
     /// # Errors
-    /// [`Failure::Wrong`], [`Failure::Unanswered`].
+    /// Returns [`Failure::Wrong`] if a read returned an incorrect value, or [`Failure::Unanswered`]
+    /// if no request got a reply.
     pub(super) fn check(&self) -> Result<()> {
         match self.wrong.iter().map(|kind| kind.count).sum() {
             0 if self.all.answered == 0 => Err(Failure::Unanswered),
@@ -108,7 +110,7 @@ impl Report {
 impl Part {
     fn new(stats: &OperationStats, seconds: f64) -> Part {
         let latency = &stats.latency_ns;
-        // A tenth of a microsecond is more than the histogram tells apart.
+        // Round to 0.1 µs, which is already finer than the histogram's resolution.
         let us = |ns: f64| (ns / 100.0).round() / 10.0;
         let quantile = |quantile| us(latency.value_at_quantile(quantile) as f64);
         Part {
@@ -143,6 +145,7 @@ impl Printable for Report {
         let ceiling = self.ceiling_per_second.map_or(String::new(), |per_second| {
             format!(", at most {per_second:.0} requests/s on this machine")
         });
+
         let mut lines = vec![
             ("Servers", self.servers.join(", ") + if self.cluster { ", routed" } else { "" }),
             ("Load", format!("{connections}, {in_flight} in flight{each}; {reads}% reads; {data}")),
@@ -164,6 +167,7 @@ impl Printable for Report {
         }
         lines.extend(self.errors.iter().map(|kind| ("Errors", kind.to_string())));
         lines.extend(self.wrong.iter().map(|kind| ("WRONG", kind.to_string())));
+
         let names = ["", "ANSWERED", "PER SECOND", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"];
         let parts = [("reads", &self.reads), ("writes", &self.writes)];
         let rows = parts.into_iter().filter(|(_, part)| part.answered > 0);
@@ -177,7 +181,7 @@ fn kinds(errors: &Errors) -> Vec<Kind> {
     errors.map(|(kind, ErrorCount { count, first })| Kind { kind, count, first }).collect()
 }
 
-/// A latency in three or four digits.
+/// Formats a latency with three or four digits.
 fn latency(us: f64) -> String {
     match us {
         0.0..1_000.0 => format!("{us:.0} µs"),

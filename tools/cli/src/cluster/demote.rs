@@ -1,4 +1,5 @@
-//! `flin cluster demote`: ends the service of a cluster, so that its standby can take over.
+//! The `flin cluster demote` command, which stops a cluster from serving clients so that its
+//! standby can take over.
 
 use clap::Args;
 use flin_proto::admin::SetDemotedRequest;
@@ -9,10 +10,10 @@ use crate::connection::Connection;
 use crate::failure::Result;
 use crate::output::{Format, Printable, print};
 
-/// The options of the command.
+/// The options for `flin cluster demote`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Serve clients again. Do this only if the standby was not promoted
+    /// Serve clients again. Use this only if the standby has not been promoted
     #[arg(long)]
     undo: bool,
 }
@@ -22,10 +23,11 @@ struct Demotion {
     demoted: bool,
 }
 
-/// Makes all partitions refuse clients, or serve them again.
+/// Makes all partitions reject clients, or serve them again.
 ///
 /// # Errors
-/// Those of the connection, and a refusal of a standby or of an older cluster.
+/// Fails on a connection error, or if the cluster rejects the request because it is a standby or is
+/// too old.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut node = BackupClient::new(connection.channel());
     let demoted = !options.undo;

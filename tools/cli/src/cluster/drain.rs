@@ -1,4 +1,4 @@
-//! `flin cluster drain`: moves every replica away from a node.
+//! The `flin cluster drain` command, which moves all replicas off a node.
 
 use std::time::Duration;
 
@@ -16,32 +16,33 @@ use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::{bytes, counted};
 
-/// How often the progress is checked.
+/// How often to check the progress.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long the cluster may be unreachable meanwhile: a node restarts, or a leader is elected.
+/// How long the cluster may be unreachable during the wait, for example while a node restarts or a
+/// leader is elected.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// The node to drain.
+/// The options for `flin cluster drain`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Its name or id, as `flin cluster members` lists them
+    /// The node's name or id, as listed by `flin cluster members`
     node: String,
-    /// Move replicas to the node again instead
+    /// Cancel the drain, and move replicas back to the node
     #[arg(long, conflicts_with = "no_wait")]
     undo: bool,
-    /// Return at once; the draining goes on by itself
+    /// Return immediately. The drain continues in the background
     #[arg(long)]
     no_wait: bool,
 }
 
-/// The state of the node afterwards.
+/// The node's state after the command.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Drained {
     node_id: u64,
     name: String,
     state: String,
-    /// Replicas that are still to be moved away.
+    /// The number of replicas that remain to be moved off the node.
     holds: u32,
     data_bytes: u64,
 }
@@ -49,31 +50,33 @@ struct Drained {
 /// The progress of a drain.
 #[derive(Debug, PartialEq)]
 enum Stage {
-    /// The node that is asked does not know of it.
+    /// The connected node does not know about the drain.
     Unknown,
-    /// Replicas are left; the text says how many.
+    /// The node still has replicas. The string describes how many.
     Going(String),
-    /// No replica is left.
+    /// The node has no replicas left.
     Empty(Member),
-    /// It is not a member any more.
+    /// The node is no longer a member.
     Gone,
 }
 
-/// Drains a node, or undoes that.
+/// Drains a node, or cancels its drain.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when the others could not hold
-/// everything, [`Failure::DrainCancelled`], [`Failure::DrainUnobserved`], and those of the
-/// connection.
+/// Returns [`Failure::Invalid`] if the node is unknown, or [`Failure::Refused`] if the other nodes
+/// could not hold all the data. Can also return [`Failure::DrainCancelled`],
+/// [`Failure::DrainUnobserved`] or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let member = find_member(&cluster, &options.node)?;
     let label = node_label(&cluster, member.node_id);
     commit(connection, &cluster, member.node_id, !options.undo).await?;
+
     let drained = if options.undo || options.no_wait {
         let state = if options.undo { State::Serving } else { State::Draining };
-        let has_state =
-            |now: &Cluster| now.member(member.node_id).is_none_or(|it| it.state() == state);
+        let has_state = |latest: &Cluster| {
+            latest.member(member.node_id).is_none_or(|node| node.state() == state)
+        };
         let cluster = wait_for_change(connection, has_state).await?;
         Drained::of(cluster.member(member.node_id).unwrap_or(member))
     } else {
@@ -82,7 +85,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
     print(&drained, format)
 }
 
-/// Begins or ends the drain of one node, and leaves other drains as they are.
+/// Starts or cancels the drain of one node, without affecting other drains.
 async fn commit(
     connection: &Connection,
     cluster: &Cluster,
@@ -99,40 +102,41 @@ async fn commit(
         return connection.answer(connection.admin().update_draining(request).await).map(drop);
     }
 
-    let replacement = |now: &Cluster| {
-        let node_ids = draining_after(now, now.member(node_id)?, drain)?;
+    let replacement = |latest: &Cluster| {
+        let node_ids = draining_after(latest, latest.member(node_id)?, drain)?;
         Some(SetDrainingRequest { cluster_id: cluster_id(), node_ids })
     };
     let send = async |request| connection.admin().set_draining(request).await;
     update::replace(connection, cluster, replacement, send).await
 }
 
-/// Waits until the node has no replica, and shows the progress.
+/// Waits until the node has no replicas, and shows the progress.
 async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<Drained> {
-    let began = Instant::now();
-    let mut heard = began;
-    let mut known = false;
+    let started = Instant::now();
+    let mut last_response = started;
+    let mut saw_drain = false;
     let mut line = ProgressLine::new();
     let mut stalled = String::new();
+
     loop {
         match connection.cluster().await {
             Ok(cluster) => {
-                heard = Instant::now();
+                last_response = Instant::now();
                 tell_new_stall(&cluster, &mut stalled);
                 match stage(&cluster, member.node_id) {
-                    Stage::Going(words) => {
-                        known = true;
-                        line.show(&format!("node {label}: {words}"));
+                    Stage::Going(summary) => {
+                        saw_drain = true;
+                        line.show(&format!("node {label}: {summary}"));
                     }
                     Stage::Empty(member) => return Ok(Drained::of(&member)),
                     Stage::Gone => return Ok(Drained { holds: 0, ..Drained::of(member) }),
-                    Stage::Unknown if known || began.elapsed() > PROPAGATION_TIMEOUT => {
+                    Stage::Unknown if saw_drain || started.elapsed() > PROPAGATION_TIMEOUT => {
                         return Err(Failure::DrainCancelled { node: format!("node {label}") });
                     }
                     Stage::Unknown => {}
                 }
             }
-            Err(failure) if failure.exit_code() != 1 || heard.elapsed() > SILENCE_MAX => {
+            Err(failure) if failure.exit_code() != 1 || last_response.elapsed() > SILENCE_MAX => {
                 return Err(Failure::DrainUnobserved { source: Box::new(failure) });
             }
             Err(_) => line.show(&format!("node {label}: waiting for an answer")),
@@ -141,7 +145,8 @@ async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<D
     }
 }
 
-/// Prints what is stalled, unless it was `told` last. It is too long for the line of progress.
+/// Prints the stall message, unless it equals `told`, the message that was printed last. The
+/// message is too long for the progress line.
 fn tell_new_stall(cluster: &Cluster, told: &mut String) {
     let stalled = cluster.rebalance.as_ref().map_or("", |rebalance| &rebalance.stalled);
     if !stalled.is_empty() && stalled != told {
@@ -157,7 +162,9 @@ fn stage(cluster: &Cluster, node_id: u64) -> Stage {
         (_, 0) => Stage::Empty(member.clone()),
         (_, holds) => {
             let transfers = cluster.rebalance.iter().flat_map(|rebalance| &rebalance.transfers);
-            let copied = transfers.filter(|it| it.replaces == node_id).map(|it| it.bytes_done);
+            let copied = transfers
+                .filter(|transfer| transfer.replaces == node_id)
+                .map(|transfer| transfer.bytes_done);
             let data = bytes(member.data_bytes.saturating_sub(copied.sum()));
             let left = counted(holds.into(), "replica");
             let summary = RebalanceStatus::of(cluster).summary();
@@ -166,8 +173,8 @@ fn stage(cluster: &Cluster, node_id: u64) -> Stage {
     }
 }
 
-/// The nodes to drain once `member` is added or removed; `None` if that changes nothing. Lost and
-/// replaced nodes are drained already.
+/// Returns the set of draining nodes after adding `member` to it or removing `member` from it, or
+/// `None` if the set would not change. Lost and replaced nodes are already drained.
 fn draining_after(cluster: &Cluster, member: &Member, drain: bool) -> Option<Vec<u64>> {
     let changes = match member.state() {
         State::Serving => drain,
@@ -175,8 +182,8 @@ fn draining_after(cluster: &Cluster, member: &Member, drain: bool) -> Option<Vec
         State::Lost | State::Replaced => false,
     };
     let draining = cluster.members.iter().filter(|other| {
-        let is_meant = other.node_id == member.node_id;
-        if is_meant { drain } else { other.state() == State::Draining }
+        let is_target = other.node_id == member.node_id;
+        if is_target { drain } else { other.state() == State::Draining }
     });
     changes.then(|| draining.map(|other| other.node_id).collect())
 }

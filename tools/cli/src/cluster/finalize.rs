@@ -1,4 +1,4 @@
-//! `flin cluster finalize`: finalizes an upgrade.
+//! The `flin cluster finalize` command, which finalizes an upgrade.
 
 use flin_proto::admin::FinalizeUpgradeRequest;
 use serde::Serialize;
@@ -8,22 +8,22 @@ use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, known, print};
 
-/// The feature level afterwards.
+/// The feature level after the command.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Finalized {
-    /// Whether the level has risen.
+    /// Whether the command raised the level.
     raised: bool,
     feature_level: u32,
     /// The oldest version that can still start.
     oldest_version: Option<String>,
 }
 
-/// Raises the feature level of the cluster to the newest one that all nodes know.
+/// Raises the cluster's feature level to the highest level that all nodes support.
 ///
 /// # Errors
-/// [`Failure::NotFinalized`] while a node is older than others or does not respond, and those of
-/// the connection.
+/// Returns [`Failure::NotFinalized`] if a node is older than the others or does not respond, or a
+/// connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     let before = cluster.feature_level;
@@ -35,11 +35,12 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id };
     let feature_level = match connection.answer(connection.admin().finalize_upgrade(request).await)
     {
-        Err(Failure::Refused(words)) => return Err(Failure::NotFinalized(words)),
+        Err(Failure::Refused(reason)) => return Err(Failure::NotFinalized(reason)),
         answer => answer?.feature_level,
     };
 
-    let cluster = wait_for_change(connection, |now| now.feature_level >= feature_level).await?;
+    let cluster =
+        wait_for_change(connection, |latest| latest.feature_level >= feature_level).await?;
     let oldest_version = known(cluster.oldest_version);
     print(&Finalized { raised: feature_level > before, feature_level, oldest_version }, format)
 }

@@ -1,4 +1,4 @@
-//! `flin cluster form`: lets a new cluster serve its clients.
+//! The `flin cluster form` command, which opens a new cluster to clients.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::parse_ms;
 
-/// How often the cluster is checked.
+/// How often to check the cluster.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long to wait.
+/// The options for `flin cluster form`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
     /// How long to wait for the nodes
@@ -24,47 +24,48 @@ pub(crate) struct Options {
     timeout_ms: u64,
 }
 
-/// The cluster that serves now.
+/// The cluster after it has been formed.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Formed {
     cluster_id: String,
-    /// The defects of members, which forming does not wait for.
+    /// The cluster's remaining problems. These are member defects, which the command does not wait
+    /// for.
     #[serde(skip)]
     problems: Vec<String>,
 }
 
-/// What a cluster needs next.
+/// The next step in forming a cluster.
 #[derive(Debug, PartialEq)]
 enum Step {
-    /// The text says what is missing.
+    /// Keep waiting. The string describes what is missing.
     Wait(String),
     Confirm,
     Done,
 }
 
-/// Confirms a new cluster, and waits until it is healthy.
+/// Confirms a new cluster and waits until it is healthy.
 ///
 /// # Errors
-/// [`Failure::NotFormed`] at the end of the timeout, and those of the connection.
+/// Returns [`Failure::NotFormed`] if the timeout expires, or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     print(&form(connection, Duration::from_millis(options.timeout_ms)).await?, format)
 }
 
 async fn form(connection: &Connection, timeout: Duration) -> Result<Formed> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut line = ProgressLine::new();
     loop {
         let reason = match confirm_if_ready(connection).await {
             Ok(cluster) => match next_step(&cluster) {
                 Step::Done => return Ok(Formed::of(&cluster)),
                 Step::Confirm => "the node has not learnt of the confirmation yet".to_owned(),
-                Step::Wait(words) => words,
+                Step::Wait(missing) => missing,
             },
             Err(Failure::TryLater { words, .. }) => words,
             Err(failure) => return Err(failure),
         };
-        if began.elapsed() >= timeout {
+        if started.elapsed() >= timeout {
             return Err(Failure::NotFormed(reason));
         }
         line.show(&format!("waiting: {reason}"));
@@ -72,7 +73,7 @@ async fn form(connection: &Connection, timeout: Duration) -> Result<Formed> {
     }
 }
 
-/// Returns the cluster as it is afterwards.
+/// Confirms the cluster if it is ready to be confirmed, and returns its resulting state.
 async fn confirm_if_ready(connection: &Connection) -> Result<Cluster> {
     let cluster = connection.cluster().await?;
     if next_step(&cluster) != Step::Confirm {
@@ -90,7 +91,8 @@ fn next_step(cluster: &Cluster) -> Step {
         return if problems.is_empty() { Step::Done } else { Step::Wait(problems.join("; ")) };
     }
 
-    // A cluster that is confirmed without one of its nodes begins with the first feature level.
+    // Wait for all nodes, because a cluster that is confirmed while a node is missing starts at the
+    // first feature level.
     let silent = cluster.members.iter().filter(|member| !member.alive);
     let names: Vec<_> = silent.map(|member| member.name.as_str()).collect();
     if names.is_empty() {
@@ -131,8 +133,8 @@ mod tests {
 
     #[test]
     fn forming_ends_only_when_the_cluster_is_healthy() {
-        let words = "64 of 64 partitions without a leader";
-        assert_eq!(next_step(&Cluster { leaderless: 64, ..healthy() }), Step::Wait(words.into()));
+        let reason = "64 of 64 partitions without a leader";
+        assert_eq!(next_step(&Cluster { leaderless: 64, ..healthy() }), Step::Wait(reason.into()));
         assert_eq!(next_step(&healthy()), Step::Done);
     }
 

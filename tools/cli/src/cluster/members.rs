@@ -1,4 +1,4 @@
-//! `flin cluster members`: the nodes.
+//! The `flin cluster members` command, which lists the nodes.
 
 use flin_proto::admin::{Cluster, Defect, Member};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, known, or_none, print};
 use crate::units::bytes;
 
-/// A [`Member`] with the order, the names of states and the nulls that programs rely on.
+/// A [`Member`] with the stable field order, state names and nulls that scripts rely on.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {
@@ -35,12 +35,12 @@ struct Node {
 /// Lists the nodes.
 ///
 /// # Errors
-/// Those of the connection.
+/// Fails on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     print(&nodes(&connection.cluster().await?), format)
 }
 
-/// All nodes, in the order of their ids.
+/// Returns all nodes, ordered by id.
 fn nodes(cluster: &Cluster) -> Vec<Node> {
     cluster.members.iter().map(Node::of).collect()
 }
@@ -76,6 +76,7 @@ impl Node {
                 format!("{} of {}{warning}", bytes(self.disk_free_bytes), bytes(total))
             }
         };
+
         vec![
             self.node_id.to_string(),
             self.name.clone(),

@@ -1,4 +1,4 @@
-//! `flin cluster`: one file for each command.
+//! The `flin cluster` commands, with one module per command.
 
 mod demote;
 mod drain;
@@ -27,94 +27,96 @@ use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 use crate::output::Format;
 
-/// How long a committed change may take to reach the node that is asked.
+/// How long to wait for a committed change to reach the connected node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often that is checked.
+/// How often to check whether the change has arrived.
 const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The commands for a cluster.
+/// The subcommands of `flin cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
-    /// Show whether the cluster is healthy; exit code 10 if not
+    /// Show whether the cluster is healthy. Exits with code 10 if it is not
     Status,
     /// List the nodes with their state, replicas and disks
     Members,
     /// List the partitions with their leaders, replicas and moves
     Partitions,
-    /// List the Raft groups with their partitions, or set their number
+    /// List the Raft groups and their partitions, or set the number of groups
     ///
-    /// By default the number follows the nodes. Groups are split and merged while clients are
-    /// served. Transactions and scripts within one group are faster; more groups spread data and
-    /// writes over more nodes.
+    /// By default, the number of groups depends on the number of nodes. Groups are split and merged
+    /// while the cluster keeps serving clients. Transactions and scripts are faster within one
+    /// group, while more groups spread data and writes across more nodes.
     ///
-    /// Where the operator runs, change `spec.raftGroups` of the FlinCluster instead: it puts back
-    /// what is changed here.
+    /// If the operator manages the cluster, change the FlinCluster's `spec.raftGroups` instead. The
+    /// operator reverts changes made with this command.
     RaftGroups(raft_groups::Options),
-    /// Show how replicas are moved, or change the settings for it
+    /// Show the state of replica moves, or change the rebalancing settings
     ///
-    /// Where the operator runs, change `spec.rebalance` of the FlinCluster instead: it puts back
-    /// what is changed here.
+    /// If the operator manages the cluster, change the FlinCluster's `spec.rebalance` instead. The
+    /// operator reverts changes made with this command.
     Rebalance(rebalance::Options),
-    /// Let a new cluster serve its clients, and wait until it is healthy
+    /// Open a new cluster to clients, and wait until it is healthy
     ///
-    /// It waits for all nodes of the bootstrap file. Repeating it does no harm. Afterwards change
-    /// `phase` to `Formed` in every copy of that file.
+    /// The command waits for all nodes in the bootstrap file, and is safe to repeat. Afterwards,
+    /// set `phase` to `Formed` in every copy of that file.
     ///
-    /// Where the operator runs, it does this by itself.
+    /// If the operator manages the cluster, it does this automatically.
     Form(form::Options),
-    /// Move every replica away from a node, and wait until it is empty
+    /// Move all replicas off a node, and wait until it is empty
     ///
-    /// Its replicas are copied to other nodes before they are removed; nothing is lost and clients
-    /// are served. Ending the program does not end the draining. It is refused when fewer nodes
-    /// would remain than each partition has replicas.
+    /// Each replica is copied to another node before it is removed, so no data is lost and the
+    /// cluster keeps serving clients. Interrupting the command does not stop the drain. The drain
+    /// is rejected if it would leave fewer nodes than the replication factor.
     ///
-    /// Where the operator runs, change `spec.replicas` of the FlinCluster to have fewer nodes; a
-    /// node within that number that is drained here stays drained until --undo.
+    /// If the operator manages the cluster, lower the FlinCluster's `spec.replicas` to remove
+    /// nodes. If you use this command to drain a node that `spec.replicas` still includes, the node
+    /// stays drained until you use --undo.
     Drain(drain::Options),
     /// Remove a drained or lost node from the cluster
     ///
-    /// It is refused while the node serves or has a replica. Stop the node first: a removed node
-    /// that starts again joins as a new one.
+    /// The removal is rejected while the node is serving or still has a replica. Stop the node
+    /// first, because a removed node that starts again joins as a new node.
     ///
-    /// Where the operator runs, change `spec.replicas` of the FlinCluster instead.
+    /// If the operator manages the cluster, change the FlinCluster's `spec.replicas` instead.
     Remove(remove::Options),
-    /// Recover partitions after nodes were lost for good
+    /// Recover partitions after nodes have been permanently lost
     ///
-    /// Partitions that keep a majority of their replicas lose nothing and need no help. Of every
-    /// other, the most recent replica becomes the only one, and writes that only the lost nodes had
-    /// acknowledged are lost; one without any replica left starts empty. Without --accept-data-loss
-    /// nothing is changed, and the numbers are printed. The lost nodes are never used again, even
-    /// if their disks come back.
+    /// Partitions that still have a majority of their replicas lose nothing and need no recovery.
+    /// For every other partition, the most up-to-date surviving replica becomes the only replica,
+    /// and writes that only the lost nodes had acknowledged are lost. A partition with no surviving
+    /// replica starts empty. Without --accept-data-loss, the command changes nothing and only
+    /// prints how much would be affected. The lost nodes are never used again, even if their disks
+    /// come back.
     Recover(recover::Options),
-    /// Finalize an upgrade: the cluster uses what the new version adds, and older versions do not
-    /// start any more
+    /// Finalize an upgrade, which enables the new version's features and prevents older versions
+    /// from starting
     ///
-    /// Until then the previous version can be used again. It is refused while a node runs an older
-    /// version than others, or does not respond.
+    /// Until then, you can go back to the previous version. The command is rejected while any node
+    /// runs an older version than the others or does not respond.
     ///
-    /// Where the operator runs, it does this by itself a day after an upgrade, or when
-    /// `spec.upgrade` of the FlinCluster says.
+    /// If the operator manages the cluster, it finalizes an upgrade automatically after one day, or
+    /// as configured in the FlinCluster's `spec.upgrade`.
     Finalize,
-    /// Set the time of partitions back after clocks were ahead, so that keys and leases expire
-    /// again
+    /// Reset the partitions' time after clocks ran ahead, so that keys and leases expire again
     ///
-    /// The time of a partition never goes back by itself. If most clocks were ahead for a moment,
-    /// nothing expires until the real time has caught up. Correct the clocks first. Times to live
-    /// and leases that began while the time was ahead keep their far ends. Repeating it does no
-    /// harm.
+    /// A partition's time never goes backwards on its own. If most clocks were briefly ahead,
+    /// nothing expires until real time has caught up. Correct the clocks first. TTLs and leases
+    /// that started while the time was ahead keep their late expiry times. The command is safe to
+    /// repeat.
     ResetTime,
-    /// Refuse all clients, so that a standby can take over without losing a write
+    /// Reject all clients, so that a standby can take over without losing any writes
     ///
-    /// The cluster keeps its data, and its archive has to go on. Repeating it does no harm.
+    /// The cluster keeps its data, and its log archive must keep running. The command is safe to
+    /// repeat.
     ///
-    /// Where the operator runs, set `spec.demoted` of the FlinCluster instead.
+    /// If the operator manages the cluster, set the FlinCluster's `spec.demoted` instead.
     Demote(demote::Options),
 }
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// Those of the task.
+/// Returns the error that the command failed with.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     match task {
         Task::Status => status::run(connection, format).await,
@@ -132,8 +134,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
     }
 }
 
-/// Waits until the node that is asked knows of a committed change, and returns its cluster. After
-/// [`PROPAGATION_TIMEOUT`] it returns the cluster without the change.
+/// Waits until the connected node has seen a committed change, and returns its view of the cluster.
+/// After [`PROPAGATION_TIMEOUT`], returns the view even if it lacks the change.
 async fn wait_for_change(
     connection: &Connection,
     has_change: impl Fn(&Cluster) -> bool,
@@ -148,20 +150,20 @@ async fn wait_for_change(
     }
 }
 
-/// Why the cluster is not healthy, with the defects of its members. No command may wait until this
-/// is empty, because a defect can last until its node is replaced.
+/// Returns the reasons that the cluster is unhealthy, including its members' defects. Commands must
+/// not wait for this list to become empty, because a defect can last until its node is replaced.
 pub(crate) fn problems(cluster: &Cluster) -> Vec<String> {
     let defects = cluster.members.iter().flat_map(|member| &member.defects);
     let problems = cluster.problems().into_iter().map(|problem| problem.what);
     problems.chain(defects.map(|defect| defect.message.clone())).collect()
 }
 
-/// The name of a member's state in tables and in JSON.
+/// Returns the name of a member's state, as shown in tables and JSON.
 pub(crate) fn state_name(member: &Member) -> String {
     member.state().as_str_name().to_lowercase()
 }
 
-/// A node for people: its id and name, or the id alone of one that is no member.
+/// Returns a node's id and name for display, or just the id if the node is not a member.
 fn node_label(cluster: &Cluster, node_id: u64) -> String {
     match cluster.member(node_id) {
         Some(member) => format!("{node_id} ({})", member.name),
@@ -169,20 +171,20 @@ fn node_label(cluster: &Cluster, node_id: u64) -> String {
     }
 }
 
-/// The member that is called so, by name or by id.
+/// Finds a member by name or id.
 fn find_member<'a>(cluster: &'a Cluster, given: &str) -> Result<&'a Member> {
     let members = || cluster.members.iter();
-    // A member that was replaced may share its name with its successor, who is meant.
+    // A replaced member may have the same name as its successor. Prefer the successor.
     let named = members().rfind(|member| member.name == given);
     let numbered = || members().find(|member| given.parse() == Ok(member.node_id));
     named.or_else(numbered).ok_or_else(|| {
-        let labels: Vec<_> = members().map(|known| node_label(cluster, known.node_id)).collect();
+        let labels: Vec<_> = members().map(|member| node_label(cluster, member.node_id)).collect();
         let labels = labels.join(", ");
         Failure::Invalid(format!("no node is called `{given}`\nthe members are {labels}"))
     })
 }
 
-/// A node for programs; none for 0.
+/// Converts a node id for machine-readable output, where 0 becomes `None`.
 fn known_node(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
 }
@@ -194,7 +196,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// A healthy cluster of three nodes, 64 partitions and 1 GiB.
+    /// Returns a healthy cluster with three nodes, 64 partitions and 1 GiB of data.
     pub(crate) fn healthy() -> Cluster {
         let member = |node_id: u64| Member {
             node_id,
@@ -235,7 +237,7 @@ pub(crate) mod tests {
 
     pub(crate) const DAMAGE: &str = "demo-nodes-1 has a damaged file: replace the node";
 
-    /// A cluster whose only problem is [`DAMAGE`].
+    /// Returns a cluster whose only problem is [`DAMAGE`].
     pub(crate) fn damaged() -> Cluster {
         let mut cluster = healthy();
         let defect = Defect { reason: "DataDamaged".into(), message: DAMAGE.into() };

@@ -1,4 +1,5 @@
-//! `flin cluster partitions`: the leader, replicas and move of every partition.
+//! The `flin cluster partitions` command, which lists each partition's leader, replicas and current
+//! move.
 
 use flin_proto::admin::{Cluster, Partition};
 use serde::Serialize;
@@ -14,12 +15,12 @@ use crate::units::bytes;
 #[serde(transparent)]
 struct Partitions<'a> {
     rows: Vec<Row>,
-    /// It has the names of the nodes, for the table.
+    /// The cluster, which provides the node names for the table.
     #[serde(skip)]
     cluster: &'a Cluster,
 }
 
-/// A [`Partition`] with the nulls that programs rely on.
+/// A [`Partition`] with the nulls that scripts rely on.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {
@@ -31,18 +32,18 @@ struct Row {
     nodes: Vec<u64>,
     healthy: u32,
     bytes: u64,
-    /// The node that gets a replica.
+    /// The node that is receiving a new replica.
     adding: Option<u64>,
-    /// The node that loses its replica.
+    /// The node whose replica is being removed.
     removing: Option<u64>,
-    /// `None` from a node of 0.2.0, which does not say it.
+    /// The partition's Raft group, or `None` if the node runs 0.2.0, which does not report it.
     raft_group: Option<u32>,
 }
 
 /// Lists the partitions.
 ///
 /// # Errors
-/// Those of the connection.
+/// Fails on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     print(&Partitions::of(&cluster, &connection.partitions().await?), format)
@@ -63,6 +64,7 @@ impl<'a> Partitions<'a> {
             (None, Some(to)) => format!("added to {to}"),
             (Some(from), None) => format!("removed from {from}"),
         };
+
         vec![
             row.partition.to_string(),
             format!("{}-{}", row.first_slot, row.last_slot),

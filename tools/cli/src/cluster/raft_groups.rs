@@ -1,4 +1,4 @@
-//! `flin cluster raft-groups`: lists the Raft groups, and sets their number.
+//! The `flin cluster raft-groups` command, which lists the Raft groups and sets their number.
 
 use clap::Args;
 use flin_proto::admin::{Cluster, Handover, RaftGroup, SetRaftGroupsRequest};
@@ -11,24 +11,25 @@ use crate::failure::{Failure, Result};
 use crate::output::{Format, NONE, Printable, columns, facts, print};
 use crate::units::{bytes, counted};
 
-/// The number to set; without an option it stays.
+/// The options for `flin cluster raft-groups`. Without an option, the number of groups is not
+/// changed.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Fix the number of Raft groups, 1 to the number of partitions
+    /// Set a fixed number of Raft groups, from 1 to the number of partitions
     #[arg(long, value_name = "N", conflicts_with = "auto")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     set: Option<u32>,
-    /// Let the number follow the nodes again
+    /// Go back to choosing the number automatically, based on the number of nodes
     #[arg(long)]
     auto: bool,
 }
 
-/// The number of Raft groups, and how it changes.
+/// The number of Raft groups, and the state of splits and merges.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RaftGroupsStatus {
     count: u32,
-    /// `None`: the number follows the nodes.
+    /// The fixed number of groups, or `None` if the number depends on the number of nodes.
     fixed: Option<u32>,
     wanted: Option<u32>,
     /// The splits and merges in progress.
@@ -42,7 +43,7 @@ pub(crate) struct RaftGroupsStatus {
     pub(crate) hints: Vec<String>,
 }
 
-/// The status with a row for each group.
+/// The status, plus one row per group.
 #[derive(Debug, Serialize)]
 struct Listing {
     #[serde(flatten)]
@@ -62,29 +63,31 @@ struct Row {
     bytes: u64,
 }
 
-/// Sets the number if `options` name one, and lists the groups.
+/// Sets the number of groups if `options` specifies one, then lists the groups.
 ///
 /// # Errors
-/// [`Failure::Refused`] before the upgrade is finalized, and those of the connection.
+/// Returns [`Failure::Refused`] if the upgrade has not been finalized, or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(count) = options.count().filter(|count| *count != cluster.fixed_raft_groups) {
-        // A node of 0.2.0 does not know the call, and so cannot give the reason itself.
+        // Check the level here, because a 0.2.0 node does not implement this call and cannot
+        // explain the rejection.
         if cluster.feature_level < FEATURE_LEVEL {
-            let words = "each partition is a Raft group until the upgrade to 0.3.0 or newer is \
+            let message = "each partition is a Raft group until the upgrade to 0.3.0 or newer is \
                          finalized\nupgrade all nodes, and run `flin cluster finalize`";
-            return Err(Failure::Refused(words.to_owned()));
+            return Err(Failure::Refused(message.to_owned()));
         }
 
         let request = SetRaftGroupsRequest { cluster_id: cluster.cluster_id, count };
         connection.answer(connection.admin().set_raft_groups(request).await)?;
-        cluster = wait_for_change(connection, |now| now.fixed_raft_groups == count).await?;
+        cluster = wait_for_change(connection, |latest| latest.fixed_raft_groups == count).await?;
     }
     print(&Listing::of(&cluster), format)
 }
 
 impl Options {
-    /// The count for the request, if the options change it.
+    /// Returns the count to request, where 0 means automatic, or `None` if the options request no
+    /// change.
     pub(crate) fn count(&self) -> Option<u32> {
         self.set.or(self.auto.then_some(0))
     }
@@ -108,7 +111,7 @@ impl RaftGroupsStatus {
         }
     }
 
-    /// The number, and the splits and merges in progress, in one line.
+    /// Returns a one-line summary of the number of groups and the splits and merges in progress.
     pub(crate) fn summary(&self) -> String {
         let mut parts = vec![self.count.to_string()];
         match (self.fixed, self.wanted) {
@@ -120,7 +123,7 @@ impl RaftGroupsStatus {
         parts.join(", ")
     }
 
-    /// The summary and the hints, each with its name.
+    /// Returns the summary and the hints as labeled lines.
     pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = vec![("Raft groups", self.summary())];
         if !self.tied_partitions.is_empty() {
@@ -172,7 +175,7 @@ fn cells(cluster: &Cluster, group: &RaftGroup) -> Vec<String> {
     ]
 }
 
-/// Ascending numbers as in `0-20,33`.
+/// Formats ascending numbers as ranges, such as `0-20,33`.
 fn ranges(numbers: &[u32]) -> String {
     let range = |run: &[u32]| match run {
         [first, .., last] => format!("{first}-{last}"),
@@ -189,9 +192,11 @@ impl Printable for Listing {
         let merges = counted(status.merges, "merge");
         let spanning = status.spanning_per_second;
         let all = status.transactions_per_second;
+
         let mut lines = status.lines();
         lines.push(("Finished", format!("{splits}, {merges}")));
         lines.push(("Spanning", format!("{spanning} of {all} transactions a second")));
+
         if self.cells.is_empty() {
             return facts(&lines);
         }

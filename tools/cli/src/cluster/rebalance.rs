@@ -1,4 +1,5 @@
-//! `flin cluster rebalance`: shows how replicas are moved, and changes the settings for it.
+//! The `flin cluster rebalance` command, which shows the state of replica moves and changes their
+//! settings.
 
 use clap::Args;
 use flin_proto::admin::{
@@ -13,27 +14,29 @@ use crate::failure::Result;
 use crate::output::{Format, Printable, facts, print};
 use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
 
-/// The settings to change; others stay.
+/// The settings to change. Settings that are not specified keep their values.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Options {
-    /// Start no more moves; those in progress are finished
+    /// Stop starting new moves. Moves in progress still finish
     #[arg(long, conflicts_with = "resume")]
     pause: bool,
-    /// Start moves again
+    /// Resume starting moves
     #[arg(long)]
     resume: bool,
-    /// Moves at a time in the whole cluster, 1 to 64
+    /// The maximum number of concurrent moves in the whole cluster, from 1 to 64
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
     max_moves: Option<u32>,
-    /// The most that one node sends for moves, as in 64MiB; 0: what clients leave
+    /// The maximum number of bytes per second that each node sends for moves, such as 64MiB. With
+    /// 0, moves use the bandwidth that clients leave unused
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     bytes_per_second: Option<u64>,
-    /// Replace a node that was not heard of for this long, as in 10m; 0: never
+    /// Replace a node that has been unreachable for this long, such as 10m. With 0, nodes are never
+    /// replaced
     #[arg(long = "replace-after", value_name = "TIME", value_parser = parse_ms)]
     replace_after_ms: Option<u64>,
 }
 
-/// The moves in progress, what is left, and the settings.
+/// The moves in progress, the remaining work and the settings.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct RebalanceStatus {
@@ -41,23 +44,25 @@ pub(super) struct RebalanceStatus {
     moving: u32,
     replicas_left: u32,
     bytes_left: u64,
-    /// The splits and merges that are left.
+    /// The number of remaining splits and merges.
     handovers_left: u32,
     seconds_left: Option<u64>,
     replicas_moved: u64,
     bytes_moved: u64,
-    /// Why moves, splits and merges wait although some are left; empty otherwise.
+    /// The reason that the remaining moves, splits and merges are waiting, or an empty string if
+    /// they are not.
     blocked: String,
-    /// What has made no progress for 30 seconds, why, and what to do; empty otherwise.
+    /// A description of any work that has made no progress for 30 seconds, with the cause and
+    /// advice. Empty if nothing is stalled.
     stalled: String,
     transfers: Vec<NamedTransfer>,
     settings: RebalanceSettings,
 }
 
-/// Changes the settings that `options` name, and prints the moves.
+/// Changes the settings that `options` specifies, then prints the state of the moves.
 ///
 /// # Errors
-/// Those of the connection.
+/// Fails on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(request) = options.update(&cluster) {
@@ -65,9 +70,11 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
             connection.answer(connection.admin().update_rebalance(request).await)?;
         } else {
             let send = async |request| connection.admin().configure(request).await;
-            update::replace(connection, &cluster, |now| options.replacement(now), send).await?;
+            update::replace(connection, &cluster, |latest| options.replacement(latest), send)
+                .await?;
         }
-        cluster = wait_for_change(connection, |now| options.replacement(now).is_none()).await?;
+        cluster =
+            wait_for_change(connection, |latest| options.replacement(latest).is_none()).await?;
     }
     print(&RebalanceStatus::of(&cluster), format)
 }
@@ -77,7 +84,7 @@ fn settings(cluster: &Cluster) -> RebalanceSettings {
 }
 
 impl Options {
-    /// The request for the settings that are named; `None` if there are none.
+    /// Returns a request that updates only the specified settings, or `None` if none are specified.
     fn update(&self, cluster: &Cluster) -> Option<UpdateRebalanceRequest> {
         let wanted = self.applied_to(settings(cluster));
         let request = UpdateRebalanceRequest {
@@ -87,12 +94,13 @@ impl Options {
             bytes_per_second: self.bytes_per_second,
             replace_after_seconds: self.replace_after_ms.map(|_| wanted.replace_after_seconds),
         };
-        let names_any = request != UpdateRebalanceRequest::default();
-        names_any
+        let has_changes = request != UpdateRebalanceRequest::default();
+        has_changes
             .then(|| UpdateRebalanceRequest { cluster_id: cluster.cluster_id.clone(), ..request })
     }
 
-    /// The request for all settings; `None` if the cluster has those that are named.
+    /// Returns a request that replaces all settings, or `None` if the specified settings already
+    /// have the requested values.
     fn replacement(&self, cluster: &Cluster) -> Option<ConfigureRequest> {
         let wanted = self.applied_to(settings(cluster));
         (wanted != settings(cluster)).then(|| ConfigureRequest {
@@ -107,7 +115,7 @@ impl Options {
             paused: (now.paused || self.pause) && !self.resume,
             max_moves: self.max_moves.unwrap_or(now.max_moves),
             bytes_per_second: self.bytes_per_second.unwrap_or(now.bytes_per_second),
-            // Less than a second is not never.
+            // Round up, because rounding down to 0 seconds would mean "never".
             replace_after_seconds: self
                 .replace_after_ms
                 .map_or(now.replace_after_seconds, |ms| ms.div_ceil(1_000)),
@@ -117,24 +125,28 @@ impl Options {
 
 impl RebalanceStatus {
     pub(super) fn of(cluster: &Cluster) -> RebalanceStatus {
-        let now = cluster.rebalance.clone().unwrap_or_default();
+        let state = cluster.rebalance.clone().unwrap_or_default();
         RebalanceStatus {
-            balanced: now.balanced,
-            moving: now.moving,
-            replicas_left: now.replicas_left,
-            bytes_left: now.bytes_left,
-            handovers_left: now.handovers_left,
-            seconds_left: now.seconds_left,
-            replicas_moved: now.replicas_moved,
-            bytes_moved: now.bytes_moved,
-            blocked: now.blocked,
-            stalled: now.stalled,
-            transfers: now.transfers.into_iter().map(|it| NamedTransfer::of(cluster, it)).collect(),
+            balanced: state.balanced,
+            moving: state.moving,
+            replicas_left: state.replicas_left,
+            bytes_left: state.bytes_left,
+            handovers_left: state.handovers_left,
+            seconds_left: state.seconds_left,
+            replicas_moved: state.replicas_moved,
+            bytes_moved: state.bytes_moved,
+            blocked: state.blocked,
+            stalled: state.stalled,
+            transfers: state
+                .transfers
+                .into_iter()
+                .map(|transfer| NamedTransfer::of(cluster, transfer))
+                .collect(),
             settings: settings(cluster),
         }
     }
 
-    /// The moves in one line.
+    /// Returns a one-line summary of the moves.
     pub(super) fn summary(&self) -> String {
         let mut parts = Vec::new();
         if self.moving > 0 {
@@ -161,6 +173,7 @@ impl RebalanceStatus {
         if !self.stalled.is_empty() {
             parts.push("stalled".to_owned());
         }
+
         match (parts.is_empty(), self.balanced) {
             (false, _) => parts.join(", "),
             (true, true) => "balanced".to_owned(),
@@ -182,6 +195,7 @@ impl Printable for RebalanceStatus {
             0 => "never".to_owned(),
             silence => format!("{} of silence", seconds(silence)),
         };
+
         let mut lines = vec![("Balance", self.summary())];
         if !self.stalled.is_empty() {
             lines.push(("Stalled", self.stalled.clone()));
@@ -193,6 +207,7 @@ impl Printable for RebalanceStatus {
             ("Bandwidth", bandwidth),
             ("Replace after", replace_after),
         ]);
+
         if self.transfers.is_empty() {
             return facts(&lines);
         }
@@ -217,20 +232,20 @@ mod tests {
     fn moves_are_told_with_what_is_left_and_why_not() {
         let rows = [
             (moving(|_| {}), "balanced"),
-            (moving(|now| now.balanced = false), "about to be balanced"),
-            (moving(|now| now.handovers_left = 2), "2 splits or merges left"),
+            (moving(|state| state.balanced = false), "about to be balanced"),
+            (moving(|state| state.handovers_left = 2), "2 splits or merges left"),
             (
-                moving(|now| {
-                    now.balanced = false;
-                    (now.moving, now.replicas_left, now.bytes_left) = (4, 12, 3 << 30);
-                    now.seconds_left = Some(95);
+                moving(|state| {
+                    state.balanced = false;
+                    (state.moving, state.replicas_left, state.bytes_left) = (4, 12, 3 << 30);
+                    state.seconds_left = Some(95);
                 }),
                 "4 moves under way, 12 replicas (3.0 GiB) left, about 1 min 35 s",
             ),
             (
-                moving(|now| {
-                    (now.balanced, now.replicas_left) = (false, 1);
-                    now.blocked = "paused".into();
+                moving(|state| {
+                    (state.balanced, state.replicas_left) = (false, 1);
+                    state.blocked = "paused".into();
                 }),
                 "1 replica (0 B) left, blocked: paused",
             ),
@@ -249,7 +264,7 @@ mod tests {
     #[test]
     fn slow_node_is_named_with_its_rate() {
         let slow = Transfer { is_slow: true, bytes_per_second: 1 << 20, ..transfer() };
-        let status = moving(|now| (now.moving, now.transfers) = (1, vec![transfer(), slow]));
+        let status = moving(|state| (state.moving, state.transfers) = (1, vec![transfer(), slow]));
         assert_eq!(
             status.summary(),
             "1 move under way, slow: demo-nodes-2 takes only 1.0 MiB/s from demo-nodes-0"
@@ -260,7 +275,8 @@ mod tests {
     fn stalled_transfer_is_listed_with_its_error() {
         let problem = "no room".to_owned();
         let stalled = Transfer { is_stalled: true, stalled_seconds: 45, problem, ..transfer() };
-        let status = moving(|now| (now.stalled, now.transfers) = ("why".into(), vec![stalled]));
+        let status =
+            moving(|state| (state.stalled, state.transfers) = ("why".into(), vec![stalled]));
         let table = status.table();
         assert!(table.starts_with("Balance          stalled\nStalled          why\n"), "{table}");
         let row = "7      demo-nodes-0  demo-nodes-2  1.0 GiB  4.0 GiB  0 B/s  stalled for 45 s  \
@@ -275,9 +291,9 @@ mod tests {
 
     #[test]
     fn settings_are_shown_in_words() {
-        let table = moving(|now| {
-            (now.replicas_moved, now.bytes_moved) = (128, 2 << 30);
-            now.settings.as_mut().unwrap().bytes_per_second = 64 << 20;
+        let table = moving(|state| {
+            (state.replicas_moved, state.bytes_moved) = (128, 2 << 30);
+            state.settings.as_mut().unwrap().bytes_per_second = 64 << 20;
         })
         .table();
         assert_eq!(
@@ -293,15 +309,17 @@ mod tests {
 
     #[test]
     fn only_what_is_named_changes() {
-        let now = RebalanceSettings {
+        let current = RebalanceSettings {
             paused: true,
             max_moves: 4,
             bytes_per_second: 7,
             replace_after_seconds: 600,
         };
-        assert_eq!(Options::default().applied_to(now), now);
-        let resumed = Options { resume: true, ..Options::default() }.applied_to(now);
-        assert_eq!(resumed, RebalanceSettings { paused: false, ..now });
+
+        assert_eq!(Options::default().applied_to(current), current);
+        let resumed = Options { resume: true, ..Options::default() }.applied_to(current);
+        assert_eq!(resumed, RebalanceSettings { paused: false, ..current });
+
         let options = Options {
             max_moves: Some(8),
             bytes_per_second: Some(0),
@@ -312,8 +330,8 @@ mod tests {
             max_moves: 8,
             bytes_per_second: 0,
             replace_after_seconds: 0,
-            ..now
+            ..current
         };
-        assert_eq!(options.applied_to(now), wanted);
+        assert_eq!(options.applied_to(current), wanted);
     }
 }

@@ -1,4 +1,5 @@
-//! `flin cluster recover`: recovers partitions after nodes were lost for good.
+//! The `flin cluster recover` command, which recovers partitions after nodes have been permanently
+//! lost.
 
 use std::time::Duration;
 
@@ -16,21 +17,22 @@ use crate::units::counted;
 
 /// The pause between steps, during which nodes restart.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long nodes may take to restart and to elect leaders.
+/// How long to wait for the nodes to restart and elect leaders.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The lost nodes, and whether data loss is accepted.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The nodes whose disks are lost for good: names or ids, as `flin cluster members` lists them
+    /// The names or ids of the nodes whose disks are permanently lost, as listed by
+    /// `flin cluster members`
     #[arg(required = true, value_name = "NODE")]
     lost: Vec<String>,
-    /// Recover, without the writes that only these nodes had
+    /// Perform the recovery, and lose the writes that only these nodes had
     #[arg(long)]
     accept_data_loss: bool,
 }
 
-/// What is left of a cluster.
+/// A report of what survives the loss of the nodes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct RecoveryReport {
@@ -38,28 +40,31 @@ struct RecoveryReport {
     #[serde(skip)]
     lost: Vec<String>,
     partitions: u32,
-    /// Partitions that keep their quorum.
+    /// The number of partitions that still have a quorum.
     kept: u32,
-    /// Partitions of which one replica becomes the only one.
+    /// The partitions in which one surviving replica becomes the only replica.
     alone: Vec<u32>,
-    /// Partitions that start empty.
+    /// The partitions that start empty.
     empty: Vec<u32>,
-    /// `kept`, `alone` or `rebuilt`.
+    /// The outcome for the meta group: `kept`, `alone` or `rebuilt`.
     meta: String,
     /// Whether the recovery was carried out.
     recovered: bool,
 }
 
-/// Prints what is left without the lost nodes, and recovers the cluster if data loss is accepted.
+/// Prints what survives without the lost nodes, and recovers the cluster if the user accepts the
+/// data loss.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when a node named as lost answers
-/// or another one does not, [`Failure::Unconfirmed`], [`Failure::NotRecovered`], and those of the
-/// connection.
+/// Returns [`Failure::Invalid`] if a node is unknown, or [`Failure::Refused`] if a node that was
+/// named as lost responds or any other node does not. Can also return [`Failure::Unconfirmed`],
+/// [`Failure::NotRecovered`] or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let find = |given: &String| find_member(&cluster, given).map(|member| member.node_id);
     let lost_node_ids = options.lost.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+
+    // Start with a dry run, which only reports what would be lost.
     let request = RecoverRequest {
         cluster_id: cluster.cluster_id.clone(),
         lost_node_ids,
@@ -67,26 +72,28 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
     };
     let left = connection.answer(connection.admin().recover(request.clone()).await)?;
     let mut report = RecoveryReport::of(&cluster, &request.lost_node_ids, left);
+
     if options.accept_data_loss {
         recover_stepwise(connection, RecoverRequest { accept_data_loss: true, ..request }).await?;
         report.recovered = true;
         return print(&report, format);
     }
+
     print(&report, format)?;
-    let words = "if the disks of these nodes are lost for good, add --accept-data-loss";
-    Err(Failure::Unconfirmed(words.to_owned()))
+    let message = "if the disks of these nodes are lost for good, add --accept-data-loss";
+    Err(Failure::Unconfirmed(message.to_owned()))
 }
 
-/// Does one step after the other. Nodes that restart do not answer for a while, which looks like a
-/// loss.
+/// Drives the recovery one step at a time. Errors are retried, because a restarting node is briefly
+/// unresponsive and looks as if it were lost.
 async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut line = ProgressLine::new();
     loop {
         match connection.answer(connection.admin().recover(request.clone()).await) {
             Ok(answer) if answer.done => return Ok(()),
             Ok(_) => line.show("nodes restart"),
-            Err(failure) if began.elapsed() > RECOVERY_TIMEOUT => {
+            Err(failure) if started.elapsed() > RECOVERY_TIMEOUT => {
                 return Err(Failure::NotRecovered { source: Box::new(failure) });
             }
             Err(failure) => line.show(&format!("waiting: {}", first_line(&failure))),
@@ -116,35 +123,37 @@ impl RecoveryReport {
 
 impl Printable for RecoveryReport {
     fn table(&self) -> String {
-        let go = if self.recovered { "went on" } else { "would go on" };
-        let mut told = format!("lost for good: {}\n", self.lost.join(", "));
+        let verb = if self.recovered { "went on" } else { "would go on" };
+        let mut text = format!("lost for good: {}\n", self.lost.join(", "));
         let partitions = counted(self.partitions.into(), "partition");
-        told += &format!("{} of {partitions} keep their quorum\n", self.kept);
+        text += &format!("{} of {partitions} keep their quorum\n", self.kept);
+
         if !self.alone.is_empty() {
-            told += &format!(
-                "{} {go} with one replica each: what only the lost nodes had acknowledged is \
+            text += &format!(
+                "{} {verb} with one replica each: what only the lost nodes had acknowledged is \
                  lost\n",
                 named(&self.alone)
             );
         }
         if !self.empty.is_empty() {
             let begin = if self.recovered { "began" } else { "would begin" };
-            told += &format!("{} {begin} empty: no replica is left\n", named(&self.empty));
+            text += &format!("{} {begin} empty: no replica is left\n", named(&self.empty));
         }
+
         match self.meta.as_str() {
-            "alone" => told += &format!("the meta group {go} with one replica\n"),
-            "rebuilt" => told += "the meta group is made anew from what the nodes know\n",
+            "alone" => text += &format!("the meta group {verb} with one replica\n"),
+            "rebuilt" => text += "the meta group is made anew from what the nodes know\n",
             _ => {}
         }
         if self.recovered {
-            told += "the cluster goes on; `flin cluster status` tells when every replica is made \
+            text += "the cluster goes on; `flin cluster status` tells when every replica is made \
                      anew\n";
         }
-        told
+        text
     }
 }
 
-/// `3 partitions (4, 17, 63)`.
+/// Formats a list of partitions, such as `3 partitions (4, 17, 63)`.
 fn named(numbers: &[u32]) -> String {
     let list: Vec<_> = numbers.iter().map(u32::to_string).collect();
     format!("{} ({})", counted(numbers.len() as u64, "partition"), list.join(", "))
@@ -172,13 +181,15 @@ mod tests {
              1 partition (63) would begin empty: no replica is left\n\
              the meta group would go on with one replica\n"
         );
+
         report.recovered = true;
-        let told = report.table();
-        assert!(told.contains("(4, 17) went on") && told.contains("(63) began empty"), "{told}");
+        let text = report.table();
+        assert!(text.contains("(4, 17) went on") && text.contains("(63) began empty"), "{text}");
+
         let kept = RecoverResponse { kept: 64, ..Default::default() };
-        let told = RecoveryReport::of(&healthy(), &[2], kept).table();
+        let text = RecoveryReport::of(&healthy(), &[2], kept).table();
         assert_eq!(
-            told,
+            text,
             "lost for good: 2 (demo-nodes-1)\n64 of 64 partitions keep their quorum\n"
         );
     }

@@ -1,4 +1,4 @@
-//! `flin cluster remove`: takes an empty node out of the cluster.
+//! The `flin cluster remove` command, which removes an empty node from the cluster.
 
 use clap::Args;
 use flin_proto::admin::{Cluster, RemoveMemberRequest};
@@ -12,11 +12,11 @@ use crate::output::{Format, Printable, print};
 /// The node to remove.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Its name or id, as `flin cluster members` lists them
+    /// The node's name or id, as listed by `flin cluster members`
     node: String,
 }
 
-/// The node that is no member any more.
+/// The node that was removed.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Removed {
@@ -27,17 +27,18 @@ struct Removed {
 /// Removes a node that is drained or lost.
 ///
 /// # Errors
-/// [`Failure::Invalid`](crate::failure::Failure::Invalid) for an unknown node,
-/// [`Failure::Refused`](crate::failure::Failure::Refused) while the node serves or has a replica,
-/// and those of the connection.
+/// Returns [`Failure::Invalid`](crate::failure::Failure::Invalid) if the node is unknown,
+/// [`Failure::Refused`](crate::failure::Failure::Refused) if the node is serving or still has a
+/// replica, or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let removed = Removed::of(&cluster, &options.node)?;
     let request = RemoveMemberRequest { cluster_id: cluster.cluster_id, node_id: removed.node_id };
     connection.answer(connection.admin().remove_member(request).await)?;
 
-    // An error only ends the wait: the node that is asked may be the removed one, which stops.
-    let _ = wait_for_change(connection, |now| now.member(removed.node_id).is_none()).await;
+    // Ignore errors while waiting, because the connected node may be the removed node, which shuts
+    // down.
+    let _ = wait_for_change(connection, |latest| latest.member(removed.node_id).is_none()).await;
     print(&removed, format)
 }
 

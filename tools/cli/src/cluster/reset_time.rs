@@ -1,4 +1,4 @@
-//! `flin cluster reset-time`: sets the time of partitions back after clocks were ahead.
+//! The `flin cluster reset-time` command, which resets the partitions' time after clocks ran ahead.
 
 use flin_proto::admin::{ResetTimeRequest, ResetTimeResponse};
 use tonic::Code;
@@ -8,11 +8,11 @@ use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::units::{counted, seconds};
 
-/// Sets the time of each partition that is ahead back to the clock of its leader.
+/// Resets the time of every partition that is ahead to its leader's clock.
 ///
 /// # Errors
-/// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the
-/// connection.
+/// Returns [`Failure::Refused`] if the node is too old or the upgrade has not been finalized, or a
+/// connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
     match connection.answer(connection.admin().reset_time(request).await) {

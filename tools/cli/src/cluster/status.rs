@@ -1,4 +1,4 @@
-//! `flin cluster status`: the health of the cluster.
+//! The `flin cluster status` command, which shows the cluster's health.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, facts, known, print};
 
-/// The cluster in a few lines.
+/// A short summary of the cluster.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Status {
     cluster_id: String,
     healthy: bool,
-    /// Why it is not healthy.
+    /// The reasons that the cluster is not healthy.
     problems: Vec<String>,
     formed: bool,
-    /// `standby` or `demoted`. Such a cluster is healthy all the same.
+    /// The cluster's role, if it is `standby` or `demoted`. Such a cluster still counts as healthy.
     role: Option<String>,
     revision: u64,
     members: usize,
     members_alive: usize,
-    /// The names of the nodes by their version; a node whose version is unknown is not in it.
+    /// The node names, grouped by version. Nodes whose version is unknown are omitted.
     versions: BTreeMap<String, Vec<String>>,
     feature_level: Option<u32>,
     oldest_version: Option<String>,
@@ -40,16 +40,17 @@ struct Status {
     meta_led: bool,
     rebalance: RebalanceStatus,
     raft_groups: RaftGroupsStatus,
-    /// What the zones of the nodes mean for the data. The cluster is healthy all the same.
+    /// Warnings about how the nodes' zones affect the data. They do not make the cluster unhealthy.
     zones: Vec<String>,
     #[serde(skip)]
     meta_leader_label: String,
 }
 
-/// Shows the cluster.
+/// Prints the cluster's status.
 ///
 /// # Errors
-/// [`Failure::Unhealthy`] once it is shown, and those of the connection.
+/// Returns [`Failure::Unhealthy`] after printing the status of an unhealthy cluster, or a
+/// connection error.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
     let status = Status::of(&connection.cluster().await?);
     print(&status, format)?;
@@ -63,6 +64,7 @@ impl Status {
             0 => NONE.to_owned(),
             node => node_label(cluster, node),
         };
+
         Status {
             cluster_id: cluster.cluster_id.clone(),
             healthy: problems.is_empty(),
@@ -73,7 +75,7 @@ impl Status {
             members: cluster.members.len(),
             members_alive: cluster.members.iter().filter(|member| member.alive).count(),
             versions: versions(cluster),
-            // The first release does not say it.
+            // The first release does not report a feature level.
             feature_level: (cluster.feature_level > 0).then_some(cluster.feature_level),
             oldest_version: known(cluster.oldest_version.clone()),
             partitions: cluster.partitions,
@@ -118,6 +120,7 @@ impl Printable for Status {
             ("Meta leader", self.meta_leader_label.clone()),
             ("Balance", self.rebalance.summary()),
         ];
+
         lines.splice(
             2..2,
             self.role.iter().map(|role| ("Role", format!("{role}, refuses clients"))),
@@ -126,23 +129,23 @@ impl Printable for Status {
             lines.push(("Families", self.key_families.join(", ")));
         }
         lines.extend(self.raft_groups.lines());
-        lines.extend(self.zones.iter().map(|words| ("Zones", words.clone())));
+        lines.extend(self.zones.iter().map(|warning| ("Zones", warning.clone())));
         facts(&lines)
     }
 }
 
 impl Status {
-    /// The version of all nodes, or of each while they differ.
+    /// Returns the version that all nodes run, or each node's version if they differ.
     fn version(&self) -> String {
         let mut versions = self.versions.iter();
         match (versions.next(), versions.next()) {
             (None, _) => NONE.to_owned(),
             (Some((version, nodes)), None) if nodes.len() == self.members => version.clone(),
             _ => {
-                let of = |(version, nodes): (&String, &Vec<String>)| {
+                let describe = |(version, nodes): (&String, &Vec<String>)| {
                     format!("{version} on {}", nodes.join(", "))
                 };
-                self.versions.iter().map(of).collect::<Vec<_>>().join("; ")
+                self.versions.iter().map(describe).collect::<Vec<_>>().join("; ")
             }
         }
     }
@@ -240,7 +243,7 @@ mod tests {
         cluster.members[2].version = "0.3.0".into();
         let version = |cluster: &Cluster| Status::of(cluster).version();
         assert_eq!(version(&cluster), "0.2.0 on demo-nodes-0, demo-nodes-1; 0.3.0 on demo-nodes-2");
-        // It has not been heard of since the asked node started.
+        // The connected node has not heard from this node since it started.
         cluster.members[2].version = String::new();
         assert_eq!(version(&cluster), "0.2.0 on demo-nodes-0, demo-nodes-1");
         cluster.members.iter_mut().for_each(|member| member.version = String::new());

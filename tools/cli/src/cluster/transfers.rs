@@ -1,4 +1,4 @@
-//! The replicas that are being brought up to date, for `flin cluster rebalance`.
+//! The replica transfers shown by `flin cluster rebalance`.
 
 use flin_proto::admin::{Cluster, Transfer};
 use serde::Serialize;
@@ -31,6 +31,7 @@ impl NamedTransfer {
             (_, _, true) => "moving".to_owned(),
             (_, _, false) => "catching up".to_owned(),
         };
+
         vec![
             if transfer.raft_group == 0 { "meta".into() } else { transfer.raft_group.to_string() },
             self.from_name.clone(),
@@ -44,13 +45,14 @@ impl NamedTransfer {
     }
 }
 
-/// One row for each transfer.
+/// Renders a table with one row per transfer.
 pub(super) fn table(transfers: &[NamedTransfer]) -> String {
     let names = ["GROUP", "FROM", "TO", "DONE", "TOTAL", "RATE", "STATE", "PROBLEM"];
     columns(&names, &["DONE", "TOTAL", "RATE"], transfers.iter().map(NamedTransfer::row))
 }
 
-/// The slowest of the slow transfers in words; `None` if none is slow.
+/// Describes the slowest of the transfers that are marked as slow, or returns `None` if there are
+/// none.
 pub(super) fn slowest(transfers: &[NamedTransfer]) -> Option<String> {
     let slow = transfers.iter().filter(|named| named.transfer.is_slow);
     let NamedTransfer { transfer, from_name, to_name } =

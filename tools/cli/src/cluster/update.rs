@@ -1,9 +1,9 @@
-//! Changes a part of the settings of a cluster, while other commands may change other parts.
+//! Partial updates of a cluster's settings, which are safe while other commands update other parts.
 //!
-//! From feature level 4 on a request names only its part. An older cluster takes only a whole list
-//! of drained nodes, or all settings for moves, so of two commands that have read the same state
-//! the later one undoes the earlier one. There a command looks again after its write, and repeats
-//! it on what it finds.
+//! From feature level 4, a request contains only the part that it changes. An older cluster only
+//! accepts the complete list of draining nodes or the complete rebalance settings, so if two
+//! commands read the same state, the later write overwrites the earlier one. On such a cluster, a
+//! command therefore reads the state again after its write, and reapplies its change if necessary.
 
 use std::time::Duration;
 
@@ -14,25 +14,26 @@ use tonic::{Response, Status};
 use crate::connection::Connection;
 use crate::failure::{Failure, Result};
 
-/// The feature level from which a cluster takes the update of a part.
+/// The first feature level that supports partial updates.
 const FEATURE_LEVEL: u32 = 4;
-/// How long another command may take from its read until its write has reached the node that is
-/// asked.
+/// The maximum expected time from another command's read until its write reaches the connected
+/// node.
 const OVERLAP_MAX: Duration = Duration::from_secs(2);
-/// Of commands that collide, at least one succeeds in each attempt.
+/// The maximum number of attempts. When commands collide, at least one of them succeeds in each
+/// attempt.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// Whether `cluster` takes a request that names only what it changes. Send such a request also if
-/// it seems to change nothing, because the node's state may be old.
+/// Returns whether `cluster` supports partial updates. Callers should send a partial update even if
+/// it appears to change nothing, because the node's state may be stale.
 pub(super) fn is_supported(cluster: &Cluster) -> bool {
     cluster.feature_level >= FEATURE_LEVEL
 }
 
-/// Sends an older `cluster` the request that `replacement` returns for its state, until that is
-/// `None`.
+/// Updates an older `cluster` by repeatedly sending the request that `replacement` builds from the
+/// current state, until `replacement` returns `None`.
 ///
 /// # Errors
-/// [`Failure::Overwritten`], and those of the connection.
+/// Returns [`Failure::Overwritten`] if the change keeps being overwritten, or a connection error.
 pub(super) async fn replace<R, T>(
     connection: &Connection,
     cluster: &Cluster,

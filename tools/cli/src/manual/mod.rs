@@ -1,12 +1,13 @@
-//! The page docs/reference/cli.md: its text is in `page.md`, its tables come from the command line.
+//! Generates the page docs/reference/cli.md. The text comes from `page.md`, and the tables come
+//! from the command line definition.
 
 use clap::{Arg, Command};
 
 const PAGE: &str = include_str!("page.md");
 
-/// The page. A line `{{commands NAME}}` stands for the commands below `flin NAME`,
-/// `{{options NAME}}` for their options, and `{{shared NAME}}` for those that they all have.
-/// `{{global options}}` are those of every command.
+/// Renders the page as Markdown. A line `{{commands NAME}}` expands to the subcommands of
+/// `flin NAME`, `{{options NAME}}` to their options, and `{{shared NAME}}` to the options that they
+/// all share. `{{global options}}` expands to the options that apply to every command.
 pub(crate) fn markdown(mut flin: Command) -> String {
     flin.build();
     let text = |line: &str| match line.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}")) {
@@ -20,6 +21,7 @@ fn expand(flin: &Command, placeholder: &str) -> String {
     if placeholder == "global options" {
         return options(&[flin], Arg::is_global_set);
     }
+
     let (kind, name) = placeholder.split_once(' ').unwrap_or((placeholder, ""));
     let group = flin.find_subcommand(name).unwrap_or_else(|| panic!("no command `{name}`"));
     let commands = if group.has_subcommands() { visible(group) } else { vec![group] };
@@ -50,7 +52,7 @@ fn usage(command: &Command) -> String {
     format!("| `{name}{arguments}` | {} |\n", cell(&about))
 }
 
-/// An argument as in ` KEY`, ` [PREFIX]` or ` PAYLOAD...`.
+/// Formats a positional argument, such as ` KEY`, ` [PREFIX]` or ` PAYLOAD...`.
 fn argument(argument: &Arg) -> String {
     let name = argument.get_value_names().and_then(|names| names.first());
     let name = name.map_or_else(|| argument.get_id().to_string(), ToString::to_string);
@@ -62,11 +64,13 @@ fn argument(argument: &Arg) -> String {
     }
 }
 
-/// Options of several commands: one that means the same everywhere has one row.
+/// Renders the options of several commands as a table. Options with the same name and help text
+/// share a row.
 fn options(commands: &[&Command], is_meant: impl Fn(&Arg) -> bool) -> String {
     let mut rows: Vec<(String, String, Vec<&str>)> = Vec::new();
     for command in commands {
-        let flags = command.get_arguments().filter(|one| !one.get_action().takes_values());
+        let flags =
+            command.get_arguments().filter(|argument| !argument.get_action().takes_values());
         let options = command.get_opts().chain(flags);
         for option in options.filter(|option| is_meant(option) && !option.is_hide_set()) {
             let Some(name) = option.get_long().filter(|name| !matches!(*name, "help" | "version"))
@@ -81,13 +85,15 @@ fn options(commands: &[&Command], is_meant: impl Fn(&Arg) -> bool) -> String {
             }
         }
     }
+
     if commands.len() == 1 {
         let rows = rows.iter().map(|(name, help, _)| format!("| {name} | {help} |\n"));
         return table("| option | what it does |\n|---|---|\n", rows);
     }
+
     let rows = rows
         .iter()
-        .map(|(name, help, of)| format!("| {name} | `{}` | {help} |\n", of.join("`, `")));
+        .map(|(name, help, owners)| format!("| {name} | `{}` | {help} |\n", owners.join("`, `")));
     table("| option | of | what it does |\n|---|---|---|\n", rows)
 }
 

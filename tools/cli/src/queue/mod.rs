@@ -1,4 +1,4 @@
-//! `flin queue`: shows and configures queues, and pushes and takes messages.
+//! The `flin queue` commands, which show and configure queues, and push and take messages.
 
 mod views;
 
@@ -21,17 +21,17 @@ use crate::failure::{Failure, Result};
 use crate::output::{Count, Format, print};
 use crate::units::{counted, parse_ms};
 
-/// The most dead messages that a queue makes ready at a time.
+/// The maximum number of dead letters that a queue redrives in one batch.
 const BATCH_MAX: u32 = 1_000;
-/// How many batches a second there are with a rate limit.
+/// The number of batches per second when the redrive is rate-limited.
 const BATCHES_A_SECOND: u32 = 10;
 
-/// What to do with a queue.
+/// The subcommands of `flin queue`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     /// List the names of all queues
     List,
-    /// Show how many messages there are, and the settings
+    /// Show a queue's message counts and settings
     Status {
         /// The queue
         queue: Data,
@@ -42,59 +42,63 @@ pub(crate) enum Task {
     Take {
         #[command(flatten)]
         selection: Selection,
-        /// How long nobody else gets them, as in 30s; 0 takes them for good
+        /// How long the messages are hidden from other consumers, such as 30s. With 0, they are
+        /// removed from the queue instead of leased
         #[arg(long = "visible", value_name = "TIME", value_parser = parse_ms)]
         visible_ms: Option<u64>,
-        /// How long to wait for the first one, at most 15s
+        /// How long to wait for the first message, at most 15s
         #[arg(long = "wait", value_name = "TIME", default_value = "0", value_parser = parse_wait)]
         wait_ms: u64,
     },
-    /// Remove messages that are done
+    /// Acknowledge processed messages, which removes them
     Ack {
         /// The queue
         queue: Data,
-        /// What `take` printed with them
+        /// The receipts that `take` printed
         #[arg(required = true)]
         receipt: Vec<String>,
     },
-    /// Give leased messages back, to be taken again
+    /// Return leased messages to the queue, so that they can be taken again
     Nack {
         /// The queue
         queue: Data,
-        /// What `take` printed with them
+        /// The receipts that `take` printed
         #[arg(required = true)]
         receipt: Vec<String>,
-        /// How long until they can be taken again, as in 5m; 0: as the queue is set
+        /// The delay before the messages can be taken again, such as 5m. With 0, the queue's retry
+        /// delay applies
         #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
         delay_ms: u64,
-        /// Why; kept with messages that are dead thereby
+        /// The reason for returning the messages. It is stored with any messages that become dead
+        /// letters as a result
         #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
         reason: String,
     },
     /// List the messages that would be taken next, without taking them
     Peek(Selection),
-    /// List messages that were delivered too often, and why
+    /// List the dead letters, which are messages that were delivered too many times, with their
+    /// reasons
     Dead(Selection),
-    /// Change the settings that are named, and print all of them
+    /// Change the specified settings, and print all settings
     Config(Config),
-    /// Make dead messages ready again
+    /// Make dead letters ready for delivery again
     Redrive(Redrive),
-    /// Remove single messages that are ready, delayed or dead
+    /// Remove individual messages that are ready, delayed or dead
     Remove {
         /// The queue
         queue: Data,
-        /// Their ids, as `peek`, `dead` and the console show them
+        /// The message ids, as shown by `peek`, `dead` and the console
         #[arg(required = true)]
         id: Vec<u64>,
     },
-    /// Remove every message; settings stay
+    /// Remove all messages, but keep the settings
     Purge {
         /// The queue
         queue: Data,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Delete a queue with its messages and settings
+    /// Delete a queue, including its messages and settings
     Delete {
         /// The queue
         queue: Data,
@@ -107,7 +111,7 @@ pub(crate) enum Task {
 pub(crate) struct Selection {
     /// The queue
     queue: Data,
-    /// The most messages
+    /// The maximum number of messages
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
 }
@@ -116,19 +120,19 @@ pub(crate) struct Selection {
 pub(crate) struct Push {
     /// The queue
     queue: Data,
-    /// What the messages carry
+    /// The message payloads
     #[arg(required = true)]
     payload: Vec<Data>,
-    /// The highest goes first
+    /// The priority. Messages with a higher priority are delivered first
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=9))]
     priority: u32,
-    /// How long until they can be taken, as in 5m
+    /// The delay before the messages can be taken, such as 5m
     #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
     delay_ms: u64,
-    /// How long they are kept, as in 7d
+    /// How long the messages are kept, such as 7d
     #[arg(long = "ttl", value_name = "TIME", value_parser = parse_ms)]
     ttl_ms: Option<u64>,
-    /// Their FIFO group, whose messages are leased one at a time and in order
+    /// The FIFO group. Messages in a group are leased one at a time, in order
     #[arg(long, value_name = "NAME")]
     group: Option<Data>,
 }
@@ -137,37 +141,38 @@ pub(crate) struct Push {
 pub(crate) struct Config {
     /// The queue
     queue: Data,
-    /// After so many deliveries a message is dead; 0: never
+    /// The number of deliveries after which a message becomes a dead letter. 0 means never
     #[arg(long, value_name = "NUMBER")]
     max_deliveries: Option<u64>,
-    /// How long a taken message is leased, as in 30s
+    /// How long a taken message is leased, such as 30s
     #[arg(long = "visibility", value_name = "TIME", value_parser = parse_ms)]
     visibility_ms: Option<u64>,
-    /// How long messages are kept, as in 7d; 0: for ever
+    /// How long messages are kept, such as 7d. 0 means forever
     #[arg(long = "retention", value_name = "TIME", value_parser = parse_ms)]
     retention_ms: Option<u64>,
-    /// The most messages that are not dead; 0: any number
+    /// The maximum number of messages, not counting dead letters. 0 means unlimited
     #[arg(long, value_name = "NUMBER")]
     max_length: Option<u64>,
-    /// Whether a full queue drops its oldest message, or refuses new ones
+    /// Whether a full queue drops its oldest message instead of rejecting new messages
     #[arg(long, value_name = "BOOL")]
     drop_oldest: Option<bool>,
-    /// How long the ids of messages are remembered, as in 5m
+    /// How long message ids are remembered for deduplication, such as 5m
     #[arg(long = "deduplication", value_name = "TIME", value_parser = parse_ms)]
     deduplication_ms: Option<u64>,
-    /// Over how many partitions the queue is spread; there can be more later, not fewer
+    /// The number of partitions that the queue is spread across. It can be increased later, but not
+    /// decreased
     #[arg(long, value_name = "NUMBER")]
     shards: Option<u64>,
-    /// The delay after the first delivery that fails, as in 1s; it doubles with each further one
+    /// The delay after the first failed delivery, such as 1s. It doubles with each further failure
     #[arg(long = "retry-delay", value_name = "TIME", value_parser = parse_ms)]
     retry_delay_ms: Option<u64>,
-    /// The longest such delay, as in 15m
+    /// The maximum retry delay, such as 15m
     #[arg(long = "retry-delay-max", value_name = "TIME", value_parser = parse_ms)]
     retry_delay_max_ms: Option<u64>,
 }
 
 impl Config {
-    /// `None` when no setting is named.
+    /// Returns the settings to change, or `None` if no setting is specified.
     fn settings(&self) -> Option<QueueSettings> {
         let settings = QueueSettings {
             max_deliveries: self.max_deliveries,
@@ -188,13 +193,14 @@ impl Config {
 pub(crate) struct Redrive {
     /// The queue
     queue: Data,
-    /// The most messages; otherwise all that are dead now
+    /// The maximum number of messages to redrive. By default, all current dead letters are redriven
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Only those that died for a reason with these words in it
+    /// Redrive only the dead letters whose reason contains this text
     #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
     reason: String,
-    /// The most messages a second; those that are left when you interrupt it stay dead
+    /// The maximum number of messages per second. If you interrupt the command, the remaining
+    /// messages stay dead letters
     #[arg(long, value_name = "MESSAGES", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
 }
@@ -203,10 +209,10 @@ fn parse_wait(text: &str) -> Result<u64, &'static str> {
     parse_ms(text).ok().filter(|ms| *ms <= 15_000).ok_or("expected a time of at most 15s")
 }
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// Those of the connection.
+/// Fails on a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut queues = connection.queues();
     let tell = |count, done| print(&Count { count, thing: "message", done }, format);
@@ -268,7 +274,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
     }
 }
 
-/// Whether there is such a queue: a key of another type than a string cannot be read as one.
+/// Returns whether the queue exists, by reading its key as a string. That read fails if the key
+/// exists with a non-string type.
 async fn exists(connection: &Connection, queue: &Data) -> Result<bool> {
     let request = GetRequest { key: queue.0.clone(), ..GetRequest::default() };
     match connection.keys().get(request).await {
@@ -286,10 +293,11 @@ impl Selection {
 }
 
 impl Push {
-    /// Adds the messages, and prints how many there was room for.
+    /// Adds the messages, and prints how many of them the queue accepted.
     ///
     /// # Errors
-    /// [`Failure::Refused`] if that is not all of them, and those of the connection.
+    /// Returns [`Failure::Refused`] if the queue did not have capacity for all of them, or a
+    /// connection error.
     async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let mut queues = connection.queues();
         let message = |Data(payload): &Data| Message {
@@ -304,22 +312,30 @@ impl Push {
             delay_ms: self.delay_ms,
             ttl_ms: self.ttl_ms,
         };
+
         let ids = connection.answer(queues.push(request).await)?.ids;
-        let refused: Vec<_> =
-            self.payload.iter().zip(&ids).filter(|(_, id)| **id == 0).map(|(one, _)| one).collect();
+        let refused: Vec<_> = self
+            .payload
+            .iter()
+            .zip(&ids)
+            .filter(|(_, id)| **id == 0)
+            .map(|(data, _)| data)
+            .collect();
         let count = (ids.len() - refused.len()) as u64;
         print(&Count { count, thing: "message", done: "added" }, format)?;
         if refused.is_empty() {
             return Ok(());
         }
+
         let configure = ConfigureQueueRequest { queue: self.queue.0.clone(), settings: None };
         let settings = connection.answer(queues.configure(configure).await)?;
-        let words = describe_refused(&self.queue, &refused, ids.len(), settings.max_length());
-        Err(Failure::Refused(words))
+        let reason = describe_refused(&self.queue, &refused, ids.len(), settings.max_length());
+        Err(Failure::Refused(reason))
     }
 }
 
-/// Which messages of a push a queue had no room for, and what to do.
+/// Describes which pushed messages were rejected because the queue was full, and what to do about
+/// it.
 fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: u64) -> String {
     const SHOWN_MAX: usize = 10;
     let mut payloads: Vec<_> =
@@ -337,28 +353,31 @@ fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: 
 }
 
 impl Redrive {
-    /// Makes messages ready in batches, and returns how many.
+    /// Redrives dead letters in batches, and returns how many were redriven.
     async fn run(self, connection: &Connection) -> Result<u64> {
         let mut queues = connection.queues();
-        let most = self.count.unwrap_or(u64::MAX);
+        let limit = self.count.unwrap_or(u64::MAX);
         let batch =
             self.rate.map_or(BATCH_MAX, |rate| (rate / BATCHES_A_SECOND).clamp(1, BATCH_MAX));
-        // Messages that die again keep their ids, which are not looked at twice.
+
+        // A message that becomes a dead letter again keeps its id, and the cursor never visits an
+        // id twice.
         let mut done = 0;
         let mut after = 0;
         let mut shard = 0;
-        while done < most {
-            let count = u32::try_from(most - done).unwrap_or(batch).min(batch);
+        while done < limit {
+            let count = u32::try_from(limit - done).unwrap_or(batch).min(batch);
             let queue = self.queue.0.clone();
             let reason = self.reason.clone();
             let request = RedriveRequest { queue, count, reason, after, shard };
-            let told = connection.answer(queues.redrive(request).await)?;
-            (done, after, shard) = (done + told.count, told.next, told.shard);
+            let response = connection.answer(queues.redrive(request).await)?;
+            (done, after, shard) = (done + response.count, response.next, response.shard);
             if (after, shard) == (0, 0) {
                 break;
             }
+
             if let Some(rate) = self.rate {
-                let pause = told.count as f64 / f64::from(rate);
+                let pause = response.count as f64 / f64::from(rate);
                 tokio::time::sleep(Duration::from_secs_f64(pause)).await;
             }
         }
@@ -376,10 +395,10 @@ mod tests {
         let queue = data("jobs");
         let three = data("three");
         let four = data("four");
-        let words = describe_refused(&queue, &[&three, &four], 3, 2);
+        let message = describe_refused(&queue, &[&three, &four], 3, 2);
         let expected =
             "queue `jobs` is full (max-length 2): 2 messages of 3 not added: `three`, `four`\n";
-        assert!(words.starts_with(expected), "{words}");
+        assert!(message.starts_with(expected), "{message}");
         let many = vec![&three; 12];
         assert!(describe_refused(&queue, &many, 12, 2).contains("`three`, and 2 more\n"));
     }

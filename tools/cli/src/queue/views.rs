@@ -1,4 +1,4 @@
-//! What `flin queue` prints, as tables and as JSON.
+//! The table and JSON output of `flin queue`.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 9] {
     ]
 }
 
-/// A message whose payload is text where it can be, and whose headers are sorted.
+/// A message prepared for output, with its payload as text where possible and its headers sorted.
 #[derive(Debug, Serialize)]
 pub(super) struct MessageRow {
     id: u64,
@@ -96,14 +96,14 @@ mod tests {
 
     #[test]
     fn messages_are_a_table_for_people_and_a_list_for_programs() {
-        let told = ReceivedMessage {
+        let received = ReceivedMessage {
             id: 7,
             receipt: "7-1".into(),
             payload: "a\nb".into(),
             deliveries: 1,
             ..ReceivedMessage::default()
         };
-        let messages = rows(vec![told]);
+        let messages = rows(vec![received]);
         let table =
             "ID  RECEIPT  DELIVERIES  REASON  PAYLOAD\n 7  7-1               1  -       a\\nb\n";
         assert_eq!(messages.table(), table);

@@ -1,5 +1,5 @@
-//! `flin shell`: commands without the leading `flin` and Redis commands, from a terminal or a
-//! script.
+//! The `flin shell` command, which reads Redis commands and `flin` commands (without the leading
+//! `flin`) from a terminal or a script.
 
 mod prompt;
 mod redis;
@@ -19,12 +19,12 @@ use redis::Redis;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The RESP port for Redis commands; by default the port below the gRPC port of --address
+    /// The RESP port for Redis commands. Defaults to the port just below the gRPC port in --address
     #[arg(long, value_name = "HOST:PORT")]
     resp_address: Option<String>,
 }
 
-/// Commands of the shell; `exit` or Ctrl-D ends it.
+/// The shell's commands. Type `exit` or press Ctrl-D to quit.
 #[derive(Debug, Parser)]
 #[command(
     name = "",
@@ -32,7 +32,7 @@ pub(crate) struct Options {
     after_help = "Redis commands work too, as in redis-cli: set greeting hello EX 60"
 )]
 pub(crate) struct ShellLine {
-    /// The format of the output
+    /// The output format
     #[arg(short, long, global = true, value_enum)]
     pub(crate) output: Option<Format>,
     #[command(subcommand)]
@@ -43,26 +43,26 @@ impl ShellLine {
     /// Parses a command without the leading `flin`.
     ///
     /// # Errors
-    /// [`Failure::Usage`], and [`Failure::Invalid`] for a command that would read the standard
-    /// input, as the shell does.
+    /// Returns [`Failure::Usage`] if the command is malformed, or [`Failure::Invalid`] if it would
+    /// read standard input, which the shell itself reads.
     pub(crate) fn parse(words: &[String]) -> Result<ShellLine> {
         let line = ShellLine::try_parse_from(words)?;
         if line.command.reads_stdin() {
-            let words = "the commands come from the standard input: name a file instead of -";
-            return Err(Failure::Invalid(words.to_owned()));
+            let message = "the commands come from the standard input: name a file instead of -";
+            return Err(Failure::Invalid(message.to_owned()));
         }
         Ok(line)
     }
 }
 
-/// Runs one command per line. A script ends at the first failure.
+/// Runs one command per line. A script stops at the first failure.
 ///
 /// # Errors
-/// [`Failure::Script`], [`Failure::Input`], and those of connecting.
+/// Returns [`Failure::Script`] or [`Failure::Input`], or fails if the connection cannot be opened.
 pub(crate) async fn run(target: &Target, output: Format, options: Options) -> Result<()> {
     let connection = Connection::open(target).await?;
-    let beside = || target.resp_address().unwrap_or_default();
-    let mut redis = Redis::new(options.resp_address.unwrap_or_else(beside), target)?;
+    let default_address = || target.resp_address().unwrap_or_default();
+    let mut redis = Redis::new(options.resp_address.unwrap_or_else(default_address), target)?;
 
     let is_script = !io::stdin().is_terminal();
     let lines: Box<dyn Iterator<Item = io::Result<(u64, String)>>> = if is_script {
@@ -71,17 +71,19 @@ pub(crate) async fn run(target: &Target, output: Format, options: Options) -> Re
         let prompt = Prompt::new(target.address())?;
         Box::new(prompt.zip(1..).map(|(line, number)| Ok((number, line?))))
     };
+
     for line in lines {
         let (number, line) =
             line.map_err(|source| Failure::Input { name: "the commands".into(), source })?;
         if matches!(line.trim(), "exit" | "quit") {
             break;
         }
-        let done = tokio::select! {
-            done = act(&connection, &mut redis, output, &line) => done,
+
+        let result = tokio::select! {
+            result = act(&connection, &mut redis, output, &line) => result,
             _ = ctrl_c(), if !is_script => Ok(()),
         };
-        match done {
+        match result {
             Err(failure) if is_script && failure.exit_code() != 0 => {
                 return Err(Failure::Script { number, source: Box::new(failure) });
             }

@@ -1,4 +1,4 @@
-//! The prompt on a terminal: history, and completion of commands and options.
+//! The interactive prompt, with history and completion of commands and options.
 
 use std::env;
 use std::io;
@@ -15,10 +15,10 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 use super::ShellLine;
 
-/// In the home directory. Lines that begin with a space are not written there.
+/// The name of the history file in the home directory. Lines that start with a space are not saved.
 const HISTORY_FILE: &str = ".flin_history";
 
-/// The lines typed at the prompt.
+/// An iterator over the lines typed at the prompt.
 pub(super) struct Prompt {
     text: String,
     editor: Editor<Completion, DefaultHistory>,
@@ -26,7 +26,7 @@ pub(super) struct Prompt {
 }
 
 impl Prompt {
-    /// A prompt that names `address`.
+    /// Creates a prompt that displays `address`.
     pub(super) fn new(address: &str) -> io::Result<Prompt> {
         let config = Config::builder()
             .auto_add_history(true)
@@ -34,11 +34,13 @@ impl Prompt {
             .completion_type(CompletionType::List)
             .build();
         let mut editor = Editor::with_config(config).map_err(io::Error::other)?;
+
         let mut commands = ShellLine::command();
         commands.build();
         editor.set_helper(Some(Completion(commands)));
+
         let history = env::home_dir().unwrap_or_default().join(HISTORY_FILE);
-        // There is none the first time.
+        // Ignore errors, because the file does not exist on first use.
         let _ = editor.load_history(&history);
         Ok(Prompt { text: format!("flin {address}> "), editor, history })
     }
@@ -51,7 +53,7 @@ impl Iterator for Prompt {
         loop {
             return match self.editor.readline(&self.text) {
                 Ok(line) => {
-                    // In a pod there may be no home to write to.
+                    // Ignore errors, because a pod may have no writable home directory.
                     let _ = self.editor.append_history(&self.history);
                     Some(Ok(line))
                 }
@@ -67,20 +69,24 @@ impl Iterator for Prompt {
 struct Completion(clap::Command);
 
 impl Completion {
-    /// Where the last word of `line` begins, and its completions.
+    /// Returns the offset of the last word in `line`, and the completions for that word.
     fn of(&self, line: &str) -> (usize, Vec<String>) {
         let start = line.rfind(' ').map_or(0, |space| space + 1);
         let (before, word) = line.split_at(start);
+
         let mut command = &self.0;
         for word in before.split_whitespace() {
             command = command.find_subcommand(word).unwrap_or(command);
         }
+
         let commands = command.get_subcommands().map(|command| command.get_name().to_owned());
         let options = command.get_arguments().filter_map(clap::Arg::get_long);
         let options = options.map(|name| format!("--{name}")).filter(|_| word.starts_with('-'));
-        // Commands of Redis are completed in capital letters, so that they do not hide the others.
+        // Redis commands are completed in uppercase, so that they do not crowd out the `flin`
+        // commands.
         let redis = flin_commands::Command::all().iter().map(|command| command.name.to_uppercase());
         let redis = redis.filter(|_| before.trim().is_empty() && !word.is_empty());
+
         let names = commands.chain(options).chain(redis).filter(|name| name.starts_with(word));
         (start, names.map(|name| name + " ").collect())
     }

@@ -1,4 +1,5 @@
-//! Redis commands in the shell: sent to the RESP port, and answered as `redis-cli` does.
+//! Redis commands in the shell. They are sent to the RESP port, and their replies are printed as in
+//! `redis-cli`.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
@@ -18,18 +19,20 @@ use crate::data::Data;
 use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print, write};
 
-/// How long a connection may take.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The words of `line` if it is a Redis command. `cluster` begins commands of this program and of
-/// Redis; there the second word tells which.
+/// Splits `line` into words if it is a Redis command. Both `flin` and Redis have a `cluster`
+/// command, so in that case the second word decides.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a quote that is not closed, and for commands whose replies never end.
+/// Returns [`Failure::Invalid`] for an unclosed quote, and for commands that stream replies
+/// indefinitely.
 pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>> {
     let mut plain = line.split_whitespace();
     let first = plain.next().unwrap_or_default();
     let second = plain.next().unwrap_or_default();
+
     let Some(command) = Command::find(first.as_bytes()) else { return Ok(None) };
     if let Some(own) = ShellLine::command().find_subcommand(first)
         && (own.find_subcommand(second).is_some()
@@ -37,17 +40,19 @@ pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>> {
     {
         return Ok(None);
     }
+
     if matches!(command.name, "monitor" | "subscribe" | "psubscribe" | "ssubscribe") {
         let name = command.name.to_uppercase();
         return Err(Failure::Invalid(format!("{name} streams its replies: use redis-cli for it")));
     }
+
     let mut input = BytesMut::from(line.trim());
     input.extend_from_slice(b"\r\n");
     let words = RequestDecoder::new(Limits::default()).decode(&mut input);
     words.map_err(|error| Failure::Invalid(error.to_string()))
 }
 
-/// The RESP port of a node, connected to at the first command.
+/// A client for a node's RESP port. It connects when the first command is run.
 pub(super) struct Redis {
     address: String,
     connector: Connector,
@@ -63,21 +68,24 @@ impl Redis {
         Ok(Redis { address, connector: target.connector()?, user, password, connection: None })
     }
 
-    /// Sends a command, and prints the reply.
+    /// Sends a command and prints the reply.
     ///
     /// # Errors
-    /// [`Failure::ConnectResp`], [`Failure::Unclear`] when the connection breaks,
-    /// [`Failure::Password`], and [`Failure::Reply`] when the reply is an error.
+    /// Returns [`Failure::ConnectResp`] or [`Failure::Password`] if connecting fails,
+    /// [`Failure::Unclear`] if the connection breaks, or [`Failure::Reply`] if the reply is an
+    /// error.
     pub(super) async fn run(&mut self, words: Vec<Bytes>, format: Format) -> Result<()> {
-        // A command that is interrupted takes its connection along, for its reply is still to come.
+        // Take the connection out of `self`, so that it is dropped if the command is interrupted.
+        // Otherwise, the next command would read the interrupted command's reply.
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().await?,
         };
         let reply = connection.call(&words).await.map_err(|error| self.broken(&error))?;
         self.connection = Some(connection);
+
         match reply {
-            Value::Error(words) => Err(Failure::Reply(words.into_owned())),
+            Value::Error(message) => Err(Failure::Reply(message.into_owned())),
             reply if format == Format::Table && !io::stdout().is_terminal() => {
                 write(&[&raw(&reply)[..], b"\n"].concat())
             }
@@ -86,7 +94,7 @@ impl Redis {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        // A blocking command may wait for ever.
+        // Disable the I/O timeout, because a blocking command may wait forever.
         let options = client::Options {
             connect_timeout: CONNECT_TIMEOUT,
             io_timeout: Duration::MAX,
@@ -98,6 +106,7 @@ impl Redis {
             Ok(connection) => connection,
             Err(error) => return Err(Failure::ConnectResp { address, reason: error.to_string() }),
         };
+
         let Some(password) = self.password.clone() else { return Ok(connection) };
         match connection.log_in(self.user.clone(), password).await {
             Ok(Value::Error(words)) => Err(Failure::Password { address, words: words.into() }),
@@ -111,7 +120,7 @@ impl Redis {
     }
 }
 
-/// A reply for a terminal, or for programs.
+/// A reply that can be printed for a terminal or serialized.
 struct Reply(Value);
 
 impl Printable for Reply {
@@ -138,7 +147,7 @@ impl Serialize for Reply {
     }
 }
 
-/// The elements of an array, or of what is one in RESP2.
+/// Returns the elements of an array, or of a value that RESP2 represents as an array.
 fn items(value: &Value) -> Vec<Value> {
     match value {
         Value::Array(items) | Value::Set(items) | Value::Push(items) => items.clone(),
@@ -149,10 +158,10 @@ fn items(value: &Value) -> Vec<Value> {
     }
 }
 
-/// Appends a reply as `redis-cli` shows it on a terminal. Lines after the first begin with
-/// `indent`.
+/// Appends a reply to `out`, formatted as `redis-cli` shows it on a terminal. Every line after the
+/// first starts with `indent`.
 fn describe(value: &Value, indent: &str, out: &mut String) {
-    // Writing to a string does not fail.
+    // Writing to a string cannot fail.
     let _ = match value {
         Value::Simple(text) => writeln!(out, "{text}"),
         Value::Error(text) => writeln!(out, "(error) {text}"),
@@ -167,6 +176,7 @@ fn describe(value: &Value, indent: &str, out: &mut String) {
             if items.is_empty() {
                 out.push_str("(empty array)\n");
             }
+
             let width = items.len().to_string().len();
             let deeper = format!("{indent}{:1$}", "", width + 2);
             for (item, number) in items.iter().zip(1..) {
@@ -179,8 +189,8 @@ fn describe(value: &Value, indent: &str, out: &mut String) {
     };
 }
 
-/// Bytes in double quotes, with the escapes of `redis-cli`, which differ from those of Rust in
-/// three bytes.
+/// Formats bytes as a double-quoted string with `redis-cli` escapes, which differ from Rust's
+/// escapes for three byte values.
 fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for byte in bytes {
@@ -195,8 +205,8 @@ fn quoted(bytes: &[u8]) -> String {
     text
 }
 
-/// A reply as `redis-cli` writes it to a file or another program: bytes as they are, elements on
-/// lines.
+/// Formats a reply as `redis-cli` does when it writes to a file or a pipe, with raw bytes and one
+/// element per line.
 fn raw(value: &Value) -> Vec<u8> {
     match value {
         Value::Simple(text) | Value::Error(text) => text.as_bytes().to_vec(),

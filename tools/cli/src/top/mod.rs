@@ -1,4 +1,4 @@
-//! `flin top`: the overview of the console in a terminal.
+//! The `flin top` command, a terminal version of the console's overview.
 
 mod sample;
 mod screen;
@@ -21,40 +21,44 @@ use crate::watch::parse_every;
 use sample::Sample;
 use screen::Screen;
 
-/// How long the screen waits for a key before it looks for a new sample.
+/// How long the screen waits for a key press before it checks for a new sample.
 const KEY_WAIT: Duration = Duration::from_millis(100);
 
-/// How often to ask, and for how long.
+/// The options for `flin top`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How often, as in 2s
+    /// The refresh interval, such as 2s
     #[arg(long = "every", value_name = "TIME", default_value = "1s", value_parser = parse_every)]
     every_ms: u64,
-    /// Print so many summaries and end, also in a terminal
+    /// Print this many summaries and exit, even on a terminal
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
 
 type Samples = Receiver<Result<Sample>>;
 
-/// Shows the cluster until the user quits. When it stops to respond, that is shown and it goes on.
+/// Shows the cluster until the user quits. If the cluster stops responding, shows the error and
+/// keeps polling.
 ///
 /// # Errors
-/// Those of the first request, and of the terminal.
+/// Fails if the first request fails, or on a terminal error.
 pub(crate) async fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
     let connection = Connection::open(target).await?;
     let first = match Sample::take(&connection).await {
         Ok(first) => first,
         Err(failure) => return Err(connection.explain(failure).await),
     };
+
     let (sender, samples) = mpsc::channel(1);
     let mut sampler = JoinSet::new();
     let every = Duration::from_millis(options.every_ms);
     sampler.spawn(take_samples(connection, every, sender));
+
     if !io::stdout().is_terminal() || format != Format::Table || options.count.is_some() {
         print_item(&first.summary(), format)?;
         return print_summaries(samples, format, options.count.unwrap_or(u64::MAX) - 1).await;
     }
+
     let mut terminal = ratatui::try_init()?;
     let shown = show(&mut terminal, Screen::new(target.address(), first), samples);
     ratatui::restore();

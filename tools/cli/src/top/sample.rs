@@ -1,4 +1,4 @@
-//! The cluster at one moment, and its summary in one line.
+//! A snapshot of the cluster, and its one-line summary.
 
 use flin_proto::admin::{Backlog, Cluster, Partition};
 use serde::Serialize;
@@ -9,10 +9,10 @@ use crate::failure::Result;
 use crate::output::Printable;
 use crate::units::{microseconds, seconds};
 
-/// The most queues, and the most groups.
+/// The maximum number of queues to fetch, which is also the limit for consumer groups.
 const BACKLOG_ROWS: u32 = 200;
 
-/// What a node has said.
+/// The cluster state that a node reported at one point in time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sample {
     pub(super) cluster: Cluster,
@@ -20,7 +20,7 @@ pub(super) struct Sample {
     pub(super) backlog: Backlog,
 }
 
-/// The sums of a [`Sample`].
+/// The totals of a [`Sample`].
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Summary {
@@ -28,20 +28,21 @@ pub(super) struct Summary {
     pub(super) problems: Vec<String>,
     pub(super) reads_per_second: u64,
     pub(super) writes_per_second: u64,
-    /// That of the slowest node.
+    /// The p99 latency of the slowest node.
     pub(super) p99_us: u64,
     pub(super) connections: u64,
     ready_messages: u64,
     dead_messages: u64,
-    /// That of the group that is furthest behind.
+    /// The lag of the consumer group that is furthest behind.
     lag_ms: u64,
-    /// Why messages and lag may be too low.
+    /// The reasons that the message counts and the lag may be too low.
     gaps: Vec<String>,
     pub(super) raft_groups: RaftGroupsStatus,
 }
 
 impl Sample {
-    /// A backlog that cannot be had, as from a node of version 0.1.0, is a gap.
+    /// Takes a sample. If the backlog is unavailable, for example from a 0.1.0 node, this is
+    /// recorded as a gap instead of failing.
     pub(super) async fn take(connection: &Connection) -> Result<Sample> {
         let (cluster, partitions, backlog) = tokio::join!(
             connection.cluster(),
@@ -62,18 +63,23 @@ impl Sample {
         if self.backlog.queues.len() >= BACKLOG_ROWS as usize {
             gaps.push(format!("Only the first {BACKLOG_ROWS} queues are counted."));
         }
+
         Summary {
             gaps,
             raft_groups: RaftGroupsStatus::of(&self.cluster),
             time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             problems: problems(&self.cluster),
-            reads_per_second: partitions().map(|it| u64::from(it.reads_per_second)).sum(),
-            writes_per_second: partitions().map(|it| u64::from(it.writes_per_second)).sum(),
-            p99_us: members().map(|it| it.p99_us).max().unwrap_or(0),
-            connections: members().map(|it| it.connections).sum(),
-            ready_messages: self.backlog.queues.iter().map(|it| it.ready).sum(),
-            dead_messages: self.backlog.queues.iter().map(|it| it.dead).sum(),
-            lag_ms: self.backlog.groups.iter().map(|it| it.lag_ms).max().unwrap_or(0),
+            reads_per_second: partitions()
+                .map(|partition| u64::from(partition.reads_per_second))
+                .sum(),
+            writes_per_second: partitions()
+                .map(|partition| u64::from(partition.writes_per_second))
+                .sum(),
+            p99_us: members().map(|member| member.p99_us).max().unwrap_or(0),
+            connections: members().map(|member| member.connections).sum(),
+            ready_messages: self.backlog.queues.iter().map(|queue| queue.ready).sum(),
+            dead_messages: self.backlog.queues.iter().map(|queue| queue.dead).sum(),
+            lag_ms: self.backlog.groups.iter().map(|group| group.lag_ms).max().unwrap_or(0),
         }
     }
 }

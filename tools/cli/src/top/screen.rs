@@ -1,4 +1,4 @@
-//! What `flin top` shows, and what keys do to it.
+//! The `flin top` screen and its key bindings.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -16,21 +16,21 @@ use ratatui::widgets::{self, Block, Paragraph, RenderDirection, Row, Sparkline, 
 use super::sample::Sample;
 use super::tables::{Cell, Table, tables};
 
-/// The most samples in the chart; no terminal is wider.
+/// The maximum number of samples in the chart. No terminal is wider than this.
 const CHART_SAMPLES_MAX: usize = 1_000;
-/// From this width on two tables stand side by side.
+/// The minimum terminal width at which two tables are shown side by side.
 const TWO_COLUMNS_WIDTH: u16 = 120;
 const HELP: &str = "Tab table  ↑↓ scroll  s sort  / filter  q quit";
 
-/// The last sample, and how the user looks at it.
+/// The latest sample, and the user's view settings.
 #[derive(Default)]
 pub(super) struct Screen {
     address: String,
     sample: Sample,
     earlier_backlog: Backlog,
-    /// Operations per second, the newest first.
+    /// The history of operations per second, newest first.
     operations: VecDeque<u64>,
-    /// Why the sample is old.
+    /// The error that prevented the sample from being refreshed.
     failure: Option<String>,
     selected: usize,
     views: [TableView; 4],
@@ -40,7 +40,7 @@ pub(super) struct Screen {
 
 #[derive(Clone, Copy, Default)]
 struct TableView {
-    /// How often the sort has moved to the next column.
+    /// The number of times that the user has moved the sort to the next column.
     sort_steps: usize,
     first_row: usize,
 }
@@ -52,7 +52,8 @@ impl Screen {
         screen
     }
 
-    /// Takes the next sample. Without one the last stays, with the reason.
+    /// Replaces the current sample. If sampling failed, keeps the previous sample and records the
+    /// error.
     pub(super) fn update(&mut self, sample: Result<Sample, String>) {
         self.failure = sample.as_ref().err().cloned();
         let Ok(sample) = sample else { return };
@@ -60,17 +61,19 @@ impl Screen {
         self.operations.truncate(CHART_SAMPLES_MAX - 1);
         self.operations.push_front(summary.reads_per_second + summary.writes_per_second);
         let before = std::mem::replace(&mut self.sample, sample).backlog;
-        // A node repeats a backlog until it has the next.
+        // A node returns the same backlog until it has computed a new one, so only keep the
+        // previous backlog if it is actually older.
         if before.time_ms != self.sample.backlog.time_ms {
             self.earlier_backlog = before;
         }
     }
 
-    /// Breaks when the user quits.
+    /// Handles a key press. Returns `Break` if the user quits.
     pub(super) fn press(&mut self, key: KeyEvent) -> ControlFlow<()> {
         let view = self.selected;
         let tables = self.views.len();
         let view = &mut self.views[view];
+
         match key.code {
             KeyCode::Char('c') if key.modifiers == KeyModifiers::CONTROL => {
                 return ControlFlow::Break(());
@@ -100,6 +103,7 @@ impl Screen {
         let rows = [Length(1), Length(1), Length(2), Fill(1), Length(hint_lines), Length(1)];
         let [health, load, chart, body, advice, footer] =
             Layout::vertical(rows).areas(frame.area());
+
         let state = match &self.failure {
             Some(failure) => format!("no new data: {}", failure.replace('\n', "; ")).red(),
             None if summary.problems.is_empty() => summary.health().green(),
@@ -110,9 +114,11 @@ impl Screen {
         let groups = summary.raft_groups.summary();
         frame.render_widget(Line::from(format!("{}  Raft groups {groups}", summary.load())), load);
         frame.render_widget(Paragraph::new(hints).wrap(Wrap { trim: true }).yellow(), advice);
+
         let shown = self.operations.iter().take(chart.width.into());
         let operations = Sparkline::default().data(shown).direction(RenderDirection::RightToLeft);
         frame.render_widget(operations.cyan(), chart);
+
         let areas = if body.width >= TWO_COLUMNS_WIDTH {
             let halves = Layout::vertical([Fill(1); 2]).areas::<2>(body);
             let [[a, b], [c, d]] = halves.map(|half| Layout::horizontal([Fill(1); 2]).areas(half));
@@ -123,6 +129,7 @@ impl Screen {
         for (index, table) in tables(&self.sample, &self.earlier_backlog).into_iter().enumerate() {
             self.draw_table(frame, index, table, areas[index]);
         }
+
         let line = match self.is_typing || !self.filter.is_empty() {
             true => format!("filter: {}  (Enter keeps it, Esc clears it)", self.filter),
             false => format!("{HELP}  {}", self.sample.backlog.gaps.join(" ")),
@@ -139,6 +146,7 @@ impl Screen {
         // The border and the header take two lines.
         view.first_row =
             view.first_row.min(rows.len().saturating_sub(area.height.saturating_sub(2).into()));
+
         let is_number =
             |column: usize| rows.first().is_some_and(|row| row[column].number.is_some());
         let header = columns.iter().enumerate().map(|(column, name)| {
@@ -149,6 +157,7 @@ impl Screen {
             let widest = rows.iter().map(|row| row[column].text.chars().count()).max().unwrap_or(0);
             if is_number(column) { Length(widest.max(name.len()) as u16) } else { Fill(1) }
         });
+
         let border = if index == self.selected { Style::new().cyan() } else { Style::new().dim() };
         let block = Block::new().borders(widgets::Borders::TOP).border_style(border);
         let block = block.title(format!("{title} ({}) ", rows.len()));
@@ -188,7 +197,7 @@ mod tests {
         Sample { cluster: healthy(), partitions: Vec::new(), backlog }
     }
 
-    /// The lines of the screen, with single spaces.
+    /// Returns the lines on the screen, with whitespace collapsed to single spaces.
     fn lines(screen: &mut Screen, width: u16, height: u16) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame)).unwrap();

@@ -8,16 +8,16 @@ use crate::cluster::state_name;
 use crate::output::NONE;
 use crate::units::{bytes, microseconds, seconds};
 
-/// Rows of cells, with a title.
+/// A table with a title and rows of cells.
 pub(super) struct Table {
     pub(super) title: &'static str,
     pub(super) columns: &'static [&'static str],
-    /// The column that it is sorted by at first.
+    /// The column that the table is initially sorted by.
     pub(super) first_sort: usize,
     pub(super) rows: Vec<Vec<Cell>>,
 }
 
-/// Cells are ordered by their numbers, the highest first, and then by their texts.
+/// A table cell. Cells are sorted by number in descending order, and then by text.
 pub(super) struct Cell {
     pub(super) text: String,
     pub(super) number: Option<i64>,
@@ -25,10 +25,11 @@ pub(super) struct Cell {
 }
 
 impl Cell {
-    /// Control characters, which a terminal would obey, are escaped.
+    /// Creates a text cell. Control characters are escaped so that the terminal does not interpret
+    /// them.
     fn text(text: &str) -> Cell {
         let escape =
-            |it: char| if it.is_control() { it.escape_default().to_string() } else { it.into() };
+            |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
         Cell { text: text.chars().map(escape).collect(), number: None, needs_attention: false }
     }
 
@@ -45,10 +46,11 @@ impl Cell {
     }
 }
 
-/// Nodes, partitions, queues and groups. `before` is an earlier backlog, for the growth of queues.
+/// Builds the tables for nodes, partitions, queues and consumer groups. `before` is an earlier
+/// backlog, which is used to compute queue growth.
 pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
     let Sample { cluster, partitions, backlog } = sample;
-    let members = cluster.members.iter().filter(|it| it.state() != State::Replaced);
+    let members = cluster.members.iter().filter(|member| member.state() != State::Replaced);
     let elapsed_ms = backlog.time_ms.saturating_sub(before.time_ms);
     [
         Table {
@@ -61,13 +63,13 @@ pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
             title: "Partitions",
             columns: &["PARTITION", "LEADER", "OPS/S", "WRITES/S", "DATA", "GROUP"],
             first_sort: 2,
-            rows: partitions.iter().map(|it| partition(it, cluster)).collect(),
+            rows: partitions.iter().map(|info| partition(info, cluster)).collect(),
         },
         Table {
             title: "Queues",
             columns: &["QUEUE", "GROWTH/S", "READY", "LEASED", "DELAYED", "DEAD"],
             first_sort: 1,
-            rows: backlog.queues.iter().map(|it| queue(it, before, elapsed_ms)).collect(),
+            rows: backlog.queues.iter().map(|info| queue(info, before, elapsed_ms)).collect(),
         },
         Table {
             title: "Groups",
@@ -93,11 +95,11 @@ fn node(member: &Member) -> Vec<Cell> {
 
 fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
     let leader = cluster.member(partition.leader);
-    // A node of 0.2.0 lists no Raft groups: each partition is one.
+    // A 0.2.0 node does not list Raft groups, because each partition is its own group.
     let group =
         if cluster.raft_groups.is_empty() { partition.partition } else { partition.raft_group };
     vec![
-        // The lowest first.
+        // Negate the number so that the lowest partition sorts first.
         Cell { number: Some(-i64::from(partition.partition)), ..Cell::count(partition.partition) },
         Cell::text(leader.map_or(NONE, |member| &member.name)).alert_if(leader.is_none()),
         Cell::count(u64::from(partition.reads_per_second) + u64::from(partition.writes_per_second)),
@@ -108,8 +110,10 @@ fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
 }
 
 fn queue(queue: &QueueBacklog, before: &Backlog, elapsed_ms: u64) -> Vec<Cell> {
-    let earlier =
-        before.queues.iter().find(|it| (it.database, &it.name) == (queue.database, &queue.name));
+    let earlier = before
+        .queues
+        .iter()
+        .find(|other| (other.database, &other.name) == (queue.database, &queue.name));
     let growth = earlier.filter(|_| elapsed_ms > 0).map_or(0, |earlier| {
         (queue.ready.cast_signed() - earlier.ready.cast_signed()) * 1_000 / elapsed_ms.cast_signed()
     });

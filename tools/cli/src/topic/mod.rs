@@ -1,5 +1,5 @@
-//! `flin topic`: topics, their settings and their entries. A stream can be used wherever a topic
-//! can.
+//! The `flin topic` commands, which manage topics, their settings and their entries. A stream can
+//! be used wherever a topic is expected.
 
 mod place;
 mod publish;
@@ -20,59 +20,59 @@ use crate::output::{Format, NONE, Printable, columns, facts, known, or_none, pri
 use crate::units::{bytes, parse_bytes, parse_ms, seconds};
 pub(crate) use place::{Id, StartPosition};
 
-/// What to do with a topic.
+/// The subcommands of `flin topic`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     /// List the names of all topics
     List,
-    /// Create a topic; one that exists stays as it is
+    /// Create a topic. An existing topic is left unchanged
     Create {
-        /// Its name
+        /// The topic name
         topic: Data,
-        /// Over how many streams its entries are spread; this cannot be changed later
+        /// The number of streams that the entries are spread across. This cannot be changed later
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=256))]
         shards: u32,
         #[command(flatten)]
         keep: Keep,
     },
-    /// Show the settings and shards of a topic
+    /// Show a topic's settings and shards
     Show {
-        /// Its name
+        /// The topic name
         topic: Data,
     },
-    /// Change how much a topic keeps; what is not named stays
+    /// Change a topic's retention settings. Settings that are not specified keep their values
     Configure {
-        /// Its name
+        /// The topic name
         topic: Data,
         #[command(flatten)]
         keep: Keep,
     },
-    /// Add entries, and print where each of them is
+    /// Add entries, and print the id and stream of each
     Publish(publish::Publish),
     /// Print entries, oldest first
     Read(read::Read),
-    /// Remove a topic with its groups and entries
+    /// Delete a topic, including its consumer groups and entries
     Delete {
-        /// Its name
+        /// The topic name
         topic: Data,
         #[command(flatten)]
         confirmation: Confirmation,
     },
 }
 
-/// How much is kept.
+/// A topic's retention settings.
 #[derive(Debug, Args)]
 pub(crate) struct Keep {
-    /// About how many entries of each shard are kept; 0: all
+    /// The approximate number of entries to keep per shard. 0 means unlimited
     #[arg(long, value_name = "NUMBER")]
     max_length: Option<u64>,
-    /// How long entries are kept, as in 7d; 0: for ever
+    /// How long entries are kept, such as 7d. 0 means forever
     #[arg(long = "retention", value_name = "TIME", value_parser = parse_ms)]
     retention_ms: Option<u64>,
-    /// About how many bytes of each shard are kept, as in 1GiB; 0: all
+    /// The approximate number of bytes to keep per shard, such as 1GiB. 0 means unlimited
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     max_bytes: Option<u64>,
-    /// Whether only the last entry of each key is kept
+    /// Whether to keep only the latest entry for each key
     #[arg(long, value_name = "BOOL")]
     compact: Option<bool>,
 }
@@ -83,12 +83,12 @@ impl From<Keep> for StreamSettings {
     }
 }
 
-/// Runs a command, and prints its result.
+/// Runs a command and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`](crate::failure::Failure::Invalid) for a topic that is not there,
-/// [`Failure::Unconfirmed`](crate::failure::Failure::Unconfirmed),
-/// [`Failure::Input`](crate::failure::Failure::Input), and those of the connection.
+/// Returns [`Failure::Invalid`](crate::failure::Failure::Invalid) if the topic does not exist. Can
+/// also return [`Failure::Unconfirmed`](crate::failure::Failure::Unconfirmed),
+/// [`Failure::Input`](crate::failure::Failure::Input) or a connection error.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     let topic = match task {
@@ -124,7 +124,7 @@ async fn find(connection: &Connection, topic: &Data) -> Result<Topic> {
     connection.answer(connection.streams().get_topic(request).await)
 }
 
-/// A topic, or a stream.
+/// The settings and shards of a topic or stream.
 #[derive(Debug, Serialize)]
 struct TopicOverview {
     name: Data,

@@ -5,13 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::units::parse_ms;
 
-/// The id of an entry, which is also the position after it. The default is the start of the stream.
+/// An entry id, which also denotes the position just after that entry. The default value is the
+/// start of the stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{ms}-{number}")]
 pub(crate) struct Id {
-    /// When it was added, in milliseconds since 1970.
+    /// The time at which the entry was added, in milliseconds since the Unix epoch.
     ms: u64,
-    /// Tells those of one millisecond apart.
+    /// A sequence number that distinguishes entries added in the same millisecond.
     number: u64,
 }
 
@@ -25,12 +26,12 @@ impl FromStr for Id {
     }
 }
 
-/// Where to begin to read.
+/// The position to start reading from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartPosition {
-    /// With what comes after this entry.
+    /// Start after this entry.
     After(Id),
-    /// With what comes from now on.
+    /// Start with the next entry that is added.
     Now,
 }
 

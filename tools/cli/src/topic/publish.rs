@@ -1,4 +1,5 @@
-//! `flin topic publish`: entries from the command line, or from lines of JSON.
+//! The `flin topic publish` command, which publishes entries from the command line or from JSON
+//! lines.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -23,14 +24,14 @@ use crate::failure::{Failure, Result};
 use crate::input::{Lines, Source, VALUE_BYTES_MAX};
 use crate::output::{Format, Printable, print_item};
 
-/// The most entries of one call.
+/// The maximum number of entries per call.
 const ENTRIES_MAX: usize = 10_000;
-/// The longest key that nodes accept.
+/// The maximum key size that nodes accept.
 const KEY_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct Publish {
-    /// A topic, or a stream, which its first entry creates
+    /// A topic or a stream. If neither exists, the first entry creates a stream
     topic: Data,
     /// The fields of one entry
     #[arg(
@@ -39,22 +40,23 @@ pub(crate) struct Publish {
         value_parser = OsStringValueParser::new().try_map(parse_field)
     )]
     fields: Vec<Field>,
-    /// Take entries from a file, each a JSON object on a line of its own; - is the standard input
+    /// Read entries from a file with one JSON object per line, or from standard input if the file
+    /// is -
     #[arg(long, conflicts_with = "fields")]
     pub(crate) file: Option<Source>,
-    /// Entries with the same key are in the same shard, in order
+    /// The entry key. Entries with the same key go to the same shard, in order
     #[arg(long)]
     key: Option<Data>,
-    /// The field whose value is the key
+    /// The field whose value is used as the key
     #[arg(long, value_name = "FIELD", conflicts_with = "key")]
     key_field: Option<Data>,
 }
 
 impl Publish {
-    /// Publishes, and prints the place of each entry once it has one.
+    /// Publishes the entries, and prints each entry's position as soon as it is assigned.
     ///
     /// # Errors
-    /// [`Failure::Input`], [`Failure::InvalidLine`], and those of the connection.
+    /// Returns [`Failure::Input`], [`Failure::InvalidLine`] or a connection error.
     pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let is_new = !self.exists(connection).await?;
         let published = self.publish(connection, format).await;
@@ -84,26 +86,29 @@ impl Publish {
         let mut entries = Vec::new();
         while let Some(line) = lines.next() {
             let (number, line) = line.map_err(|error| source.failure(error))?;
-            let wrong = self.read_entry(&line).map(|entry| entries.push(entry)).err();
-            // Lines that come fast go out together, and one that comes alone goes out at once.
+            let line_error = self.read_entry(&line).map(|entry| entries.push(entry)).err();
+
+            // Batch lines that arrive quickly, but send a line immediately if no other line is
+            // waiting.
             let more = lines.has_buffered_line() && entries.len() < ENTRIES_MAX;
-            if !entries.is_empty() && (wrong.is_some() || !more) {
+            if !entries.is_empty() && (line_error.is_some() || !more) {
                 self.send(connection, format, mem::take(&mut entries)).await?;
             }
-            if let Some(words) = wrong {
+            if let Some(words) = line_error {
                 return Err(Failure::InvalidLine { number, words, is_checked_first: false });
             }
         }
         Ok(())
     }
 
-    /// Finds a bad line before anything is published, unless the input is a pipe and can be read
-    /// only once.
+    /// Validates all lines before anything is published. Does nothing if the input is a pipe, which
+    /// can only be read once.
     fn check_lines(&self, source: &Source, mut file: &File) -> Result<()> {
         let failure = |error| source.failure(error);
         if !file.metadata().map_err(failure)?.is_file() {
             return Ok(());
         }
+
         let start = file.stream_position().map_err(failure)?;
         for line in Lines::new(file) {
             let (number, line) = line.map_err(failure)?;
@@ -126,6 +131,7 @@ impl Publish {
             }
             (None, None) => Bytes::new(),
         };
+
         let strings = fields.iter().flat_map(|field| [&field.name, &field.value]);
         if key.len() > KEY_BYTES_MAX || strings.map(Bytes::len).any(|bytes| bytes > VALUE_BYTES_MAX)
         {
@@ -162,15 +168,16 @@ fn read_object(line: &[u8]) -> Result<Vec<Field>, String> {
             "it has zero bytes; save it as UTF-8, or as UTF-16 with a byte order mark".to_owned()
         );
     }
-    // It counts lines too, and knows only this one.
-    let words = |error: serde_json::Error| error.to_string().replace("line 1 column", "column");
+    // Remove the line number from parser errors, because the parser sees only this line and always
+    // reports line 1.
+    let describe = |error: serde_json::Error| error.to_string().replace("line 1 column", "column");
     let mut json = serde_json::Deserializer::from_slice(line);
-    let fields = json.deserialize_map(Fields).map_err(words)?;
-    json.end().map(|()| fields).map_err(words)
+    let fields = json.deserialize_map(Fields).map_err(describe)?;
+    json.end().map(|()| fields).map_err(describe)
 }
 
-/// Reads the fields of a JSON object, in their order. The value of a string or of [`Data`] is its
-/// bytes, any other is the JSON text.
+/// A visitor that reads the fields of a JSON object in order. A string or [`Data`] value becomes
+/// its bytes, and any other value becomes its JSON text.
 struct Fields;
 
 impl<'de> Visitor<'de> for Fields {
@@ -194,7 +201,7 @@ impl<'de> Visitor<'de> for Fields {
     }
 }
 
-/// Where an entry is.
+/// The position of a published entry.
 #[derive(Debug, Serialize)]
 struct Published {
     stream: Data,

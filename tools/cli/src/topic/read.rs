@@ -1,4 +1,4 @@
-//! `flin topic read`: prints entries, and follows new ones.
+//! The `flin topic read` command, which prints entries and can follow new ones.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -16,27 +16,27 @@ use crate::data::Data;
 use crate::failure::Result;
 use crate::output::{Format, Printable, print_item};
 
-/// How long one request waits for new entries.
+/// How long a single request waits for new entries.
 const WAIT_MS: u64 = 10_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Read {
-    /// A topic or a stream; `orders[0]` is the first shard of `orders`
+    /// A topic or a stream. For example, `orders[0]` is the first shard of `orders`
     topic: Data,
-    /// Where to begin: `beginning`, `now`, a time ago as in 10m, or behind an id
+    /// Where to start: `beginning`, `now`, a time ago such as 10m, or an entry id to start after
     #[arg(long, value_name = "PLACE", default_value = "beginning")]
     since: StartPosition,
-    /// Go on with new entries, until you interrupt it
+    /// Keep printing new entries until you interrupt the command
     #[arg(short, long)]
     follow: bool,
 }
 
 impl Read {
-    /// Prints existing entries, the oldest of all shards first, and then new ones if `follow` is
+    /// Prints the existing entries of all shards, oldest first, and then new entries if `follow` is
     /// set.
     ///
     /// # Errors
-    /// Those of the connection.
+    /// Fails on a connection error.
     pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let shards = find(connection, &self.topic).await?.shards.into_iter();
         let mut cursors: Vec<_> =
@@ -47,6 +47,7 @@ impl Read {
         if !self.follow {
             return Ok(());
         }
+
         let mut waiting: JoinSet<_> = cursors.into_iter().map(Cursor::wait).collect();
         while let Some(woken) = waiting.join_next().await {
             let mut cursor = woken.expect("a cursor neither panics nor is it aborted")?;
@@ -59,7 +60,8 @@ impl Read {
     }
 }
 
-/// The oldest entry that is not printed yet; `None` once all are that existed at the start.
+/// Returns the oldest entry that has not been printed yet, or `None` once all entries that existed
+/// at the start have been printed.
 async fn oldest(cursors: &mut [Cursor]) -> Result<Option<EntryRow>> {
     for cursor in cursors.iter_mut() {
         if cursor.page.is_empty() && id(&cursor.after) < cursor.last {
@@ -71,15 +73,15 @@ async fn oldest(cursors: &mut [Cursor]) -> Result<Option<EntryRow>> {
     Ok(oldest.and_then(Cursor::take))
 }
 
-/// The position in a shard.
+/// The read position in a shard.
 struct Cursor {
     connection: Connection,
     stream: Bytes,
     /// The id of the last entry that was fetched.
     after: String,
-    /// The id of the last entry that existed at the start.
+    /// The id of the last entry that existed when the command started.
     last: Id,
-    /// Fetched entries that are not printed yet.
+    /// The entries that have been fetched but not printed yet.
     page: VecDeque<Entry>,
 }
 
@@ -103,13 +105,13 @@ impl Cursor {
         self.page = self.connection.answer(streams.fetch(request).await)?.entries.into();
         match self.page.back() {
             Some(entry) => self.after.clone_from(&entry.id),
-            // The rest has been removed meanwhile.
+            // The remaining entries were removed in the meantime.
             None => self.last = Id::default(),
         }
         Ok(())
     }
 
-    /// Waits for new entries; there may be none after [`WAIT_MS`].
+    /// Waits up to [`WAIT_MS`] for new entries. The page is empty if none arrive.
     async fn wait(mut self) -> Result<Cursor> {
         self.fetch(WAIT_MS).await?;
         Ok(self)
@@ -123,12 +125,12 @@ impl Cursor {
     }
 }
 
-/// The id of an entry, or that of a stream without any.
+/// Parses an entry id. An empty stream has no last id, and yields the default id.
 fn id(text: &str) -> Id {
     text.parse().unwrap_or_default()
 }
 
-/// An entry.
+/// An entry, prepared for output.
 #[derive(Debug, Serialize)]
 struct EntryRow {
     id: String,
@@ -136,8 +138,8 @@ struct EntryRow {
     fields: Vec<Field>,
 }
 
-/// A list of these is what `from_entries` of `jq` makes an object of. An entry may have two fields
-/// with the same name.
+/// A field of an entry. Fields are printed as a list, because an entry may have two fields with the
+/// same name. `from_entries` in `jq` converts the list to an object.
 #[derive(Debug, Serialize)]
 struct Field {
     name: Data,

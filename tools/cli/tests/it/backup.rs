@@ -1,10 +1,11 @@
-//! `flin backup` on a stored backup: the output and the exit codes that the operator relies on.
+//! Tests `flin backup` against a stored backup, checking the output and exit codes that the
+//! operator relies on.
 
 use serde_json::Value;
 
 use crate::{command, failure};
 
-/// The exit code, and the last line of the output.
+/// Runs a command, and returns its exit code and the last line of its output as JSON.
 fn run(line: &str, key: &str) -> (i32, Value) {
     let sample =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/backup/tests/stored-data/format-1");
@@ -28,15 +29,18 @@ fn list_needs_no_key_and_shows_how_far_the_log_reaches() {
 fn verify_needs_the_key_and_writes_its_error_to_the_result_file() {
     let (code, verified) = run("backup verify sample -o json", "a passphrase for tests");
     assert_eq!((code, verified["keys"].as_u64()), (0, Some(7)));
-    for (key, words) in [("a wrong passphrase", "another key"), ("", "at least 12")] {
+    for (key, expected) in [("a wrong passphrase", "another key"), ("", "at least 12")] {
         let (code, result) = run("backup verify --result-file /dev/stdout", key);
-        assert!(code == 65 && result["error"].as_str().unwrap().contains(words), "{code} {result}");
+        assert!(
+            code == 65 && result["error"].as_str().unwrap().contains(expected),
+            "{code} {result}"
+        );
     }
 }
 
 #[test]
 fn wrong_arguments_say_what_is_expected() {
-    for (line, words) in [
+    for (line, expected) in [
         ("backup list", "--store"),
         ("backup list --store gs://bucket", "s3://BUCKET"),
         ("backup prune --store nowhere", "--keep"),
@@ -44,7 +48,7 @@ fn wrong_arguments_say_what_is_expected() {
         ("backup restore --time 2026-03-01T12:00", "its zone"),
     ] {
         let (code, message) = failure(line);
-        assert!(code == 2 && message.contains(words), "{line}: {code} {message}");
+        assert!(code == 2 && message.contains(expected), "{line}: {code} {message}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! `flin backup` against a node without keys: what ends a command, and what does not.
+//! Tests `flin backup` against a node with no keys, checking which errors stop a command and which
+//! do not.
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -25,7 +26,7 @@ const CLUSTER_ID: &str = "00000000-0000-0000-0000-000000000007";
 struct Fixture {
     address: String,
     store: PathBuf,
-    /// With it the node answers every call.
+    /// If set, the node fails every call with this code.
     refusal: Arc<Mutex<Option<Code>>>,
 }
 
@@ -34,11 +35,13 @@ impl Fixture {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
+
         let refusal = Arc::new(Mutex::new(None));
         let shared = refusal.clone();
         let check = move |request: Request<()>| {
             shared.lock().unwrap().map_or(Ok(request), |code| Err(Status::new(code, "no")))
         };
+
         thread::spawn(|| {
             tokio::runtime::Runtime::new().unwrap().block_on(async {
                 let incoming =
@@ -54,6 +57,7 @@ impl Fixture {
                     .unwrap();
             });
         });
+
         let name = format!("flin-cli-store-{}-{}", std::process::id(), address.port());
         Fixture { address: address.to_string(), store: std::env::temp_dir().join(name), refusal }
     }
@@ -64,7 +68,7 @@ impl Fixture {
         command
     }
 
-    /// The result of a command that goes well.
+    /// Runs a command that is expected to succeed, and returns its result.
     fn result(&self, task: &str) -> Value {
         let output = self.command(task).output().unwrap();
         assert!(output.status.success(), "{task}: {output:?}");
@@ -165,11 +169,11 @@ fn watch_says_when_the_backup_is_gone() {
     node.result("create --name daily");
     let mut watch = node.command("watch daily --every 100ms").spawn().unwrap();
     let lines = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
-    let mut looks = lines.map(|line| serde_json::from_str::<Value>(&line).unwrap());
-    let first = looks.next();
+    let mut reports = lines.map(|line| serde_json::from_str::<Value>(&line).unwrap());
+    let first = reports.next();
 
     fs::remove_dir_all(&node.store).unwrap();
-    let gone = looks.take(600).find(|look| look["exists"] == false);
+    let gone = reports.take(600).find(|report| report["exists"] == false);
     watch.kill().unwrap();
     watch.wait().unwrap();
     assert_eq!(first.unwrap()["exists"], true);
@@ -183,6 +187,7 @@ fn running_archive_ends_when_its_credentials_are_refused() {
         let mut archive = node.command("archive --every 100ms").spawn().unwrap();
         let mut lines = BufReader::new(archive.stdout.take().unwrap()).lines().map(Result::unwrap);
         assert!(lines.any(|line| line.contains("archived_until")));
+
         *node.refusal.lock().unwrap() = Some(code);
         let mut errors = BufReader::new(archive.stderr.take().unwrap()).lines().map(Result::unwrap);
         let advice = errors.find(|line| line.contains("start again")).unwrap();

@@ -1,4 +1,4 @@
-//! Defects of members, and `flin cluster reset-time`.
+//! Tests for member defects and `flin cluster reset-time`.
 
 use flin_proto::admin::{Cluster, Defect, Member};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::{answer, command, failure};
 
 const TIME_AHEAD: &str = "the time of partitions on demo-0 is ahead";
 
-/// The address of the only node of a cluster whose time is ahead.
+/// Starts a single-node cluster whose time is ahead, and returns the node's address.
 fn node_ahead(feature_level: u32) -> String {
     let defects = vec![Defect { reason: "TimeAhead".into(), message: TIME_AHEAD.into() }];
     serve(Cluster {
@@ -54,8 +54,9 @@ fn programs_read_how_far_the_time_was_ahead() {
 #[test]
 fn time_cannot_be_reset_before_the_upgrade() {
     for (level, cause) in [(2, "runs a version before 0.4.0"), (3, "is not finalized")] {
-        let (code, words) = failure(&format!("--address {} cluster reset-time", node_ahead(level)));
-        assert_eq!(code, 11, "{words}");
-        assert!(words.contains(cause), "{words}");
+        let (code, message) =
+            failure(&format!("--address {} cluster reset-time", node_ahead(level)));
+        assert_eq!(code, 11, "{message}");
+        assert!(message.contains(cause), "{message}");
     }
 }

@@ -1,5 +1,6 @@
-//! The JSON that programs read: its names, their order, and where it has `null`. A version may add
-//! names. 0.3.0 prints all of these but `defects`, `stalled`, `transfers` and `zones`.
+//! Tests that the JSON output is stable, including its field names, their order and where it
+//! contains `null`. A new version may add fields. Version 0.3.0 prints all of these fields except
+//! `defects`, `stalled`, `transfers` and `zones`.
 
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, Handover, Member, RaftGroup, Rebalance, RebalanceSettings};
@@ -24,13 +25,14 @@ const QUEUE_SETTINGS: &str = r#"
     "maxDeliveries": 0, "visibilityMs": 0, "retentionMs": 0, "maxLength": 5, "dropOldest": false,
     "deduplicationMs": 0, "shards": 0, "retryDelayMs": 0, "retryDelayMaxMs": 0"#;
 
-/// Checks what `flin` prints for `line`, apart from white space.
+/// Checks the JSON that `flin` prints for `line`, ignoring whitespace.
 fn assert_json(line: &str, expected: &str) {
     let compact = |json: &str| json.split_whitespace().collect::<String>();
     assert_eq!(compact(&answer(&format!("{line} -o json"))), compact(expected), "{line}");
 }
 
-/// The command line of `flin cluster TASK` for a cluster of one node, which splits its Raft group.
+/// Starts a single-node cluster that is splitting its Raft group, and returns the arguments for
+/// running `flin cluster TASK` against it.
 fn cluster(task: &str) -> String {
     let member = Member {
         node_id: 1,

@@ -1,7 +1,7 @@
-//! The program `flin` against a node that keeps everything in memory: what it is told, what it
-//! answers, and how it ends.
+//! Tests that run the `flin` binary against an in-memory node, and check its requests, output and
+//! exit codes.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line, which is all that a test needs.
 #![allow(clippy::unwrap_used)]
 
 mod backup;
@@ -22,7 +22,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 use std::thread;
 
-/// The address of the node, which all tests share.
+/// The address of the node that all tests share.
 static NODE: LazyLock<String> = LazyLock::new(|| {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -36,7 +36,7 @@ static NODE: LazyLock<String> = LazyLock::new(|| {
     address
 });
 
-/// The address of a RESP port, which all tests share.
+/// The address of the RESP port that all tests share.
 static RESP: LazyLock<String> = LazyLock::new(|| {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -44,7 +44,7 @@ static RESP: LazyLock<String> = LazyLock::new(|| {
     address
 });
 
-/// `flin` with the arguments of `line`, and nothing to read.
+/// Builds a `flin` command with the arguments in `line` and empty standard input.
 fn command(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_flin"));
     command.env_clear().env("FLIN_ADDRESS", &*NODE).args(line.split_whitespace());
@@ -52,14 +52,14 @@ fn command(line: &str) -> Command {
     command
 }
 
-/// What `flin` says when it reads `input`.
+/// Runs `flin` with `input` on standard input, and returns its output.
 fn run_with_input(line: &str, input: &[u8]) -> Output {
     let mut child = command(line).stdin(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input).unwrap();
     child.wait_with_output().unwrap()
 }
 
-/// What `flin` answers to a command that goes well.
+/// Runs a command that is expected to succeed, and returns its standard output.
 fn answer(line: &str) -> String {
     output_of(line, command(line).output().unwrap())
 }
@@ -70,7 +70,7 @@ fn output_of(line: &str, output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The exit code and the words of a command that fails.
+/// Runs a command that is expected to fail, and returns its exit code and error message.
 fn failure(line: &str) -> (i32, String) {
     let output = command(line).output().unwrap();
     assert!(output.stdout.is_empty(), "{line}: {output:?}");

@@ -2,9 +2,12 @@ use crate::{RESP, failure};
 
 #[test]
 fn address_of_the_resp_port_is_named_as_such() {
-    let (code, words) = failure(&format!("--address {} cluster status", *RESP));
-    assert_eq!(code, 2, "{words}");
-    assert!(words.contains(&format!("{} is the RESP port", *RESP)), "{words}");
+    let (code, message) = failure(&format!("--address {} cluster status", *RESP));
+    assert_eq!(code, 2, "{message}");
+    assert!(message.contains(&format!("{} is the RESP port", *RESP)), "{message}");
     let port: u16 = RESP.rsplit_once(':').unwrap().1.parse().unwrap();
-    assert!(words.contains(&format!("the gRPC port, usually 127.0.0.1:{}", port + 1)), "{words}");
+    assert!(
+        message.contains(&format!("the gRPC port, usually 127.0.0.1:{}", port + 1)),
+        "{message}"
+    );
 }

@@ -7,9 +7,9 @@ fn partly_refused_push_fails_and_names_what_was_not_added() {
     let output = command("queue push small two three").output().unwrap();
     assert_eq!(output.status.code(), Some(11));
     assert_eq!(output.stdout, b"1 message added\n");
-    let words = String::from_utf8(output.stderr).unwrap();
-    assert!(words.contains("queue `small` is full (max-length 2)"), "{words}");
-    assert!(words.contains("not added: `three`"), "{words}");
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(message.contains("queue `small` is full (max-length 2)"), "{message}");
+    assert!(message.contains("not added: `three`"), "{message}");
 }
 
 #[test]

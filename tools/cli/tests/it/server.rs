@@ -1,4 +1,5 @@
-//! A node that keeps keys and topics in memory, as far as `flin` asks for them.
+//! A fake node that keeps keys, queues and topics in memory. It implements only the calls that
+//! `flin` makes.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -25,7 +26,7 @@ use tonic::{Request, Response, Status};
 
 type RpcResult<T> = Result<Response<T>, Status>;
 
-/// Serves until the test is over.
+/// Serves gRPC requests until the tests finish.
 pub(crate) async fn serve(listener: TcpListener) {
     let server = Server::builder()
         .add_service(KeysServer::new(MemoryKeys::default()))
@@ -34,7 +35,7 @@ pub(crate) async fn serve(listener: TcpListener) {
     server.serve_with_incoming(TcpIncoming::from(listener)).await.unwrap();
 }
 
-/// Answers SET and GET of one value in RESP until the test is over.
+/// Serves RESP `SET` and `GET` commands for a single value until the tests finish.
 pub(crate) fn serve_resp(listener: &std::net::TcpListener) {
     for stream in listener.incoming() {
         let mut stream = stream.unwrap();
@@ -76,9 +77,9 @@ struct MemoryKeys(Mutex<BTreeMap<Bytes, (Bytes, Option<u64>)>>);
 impl Keys for MemoryKeys {
     async fn get(&self, request: Request<GetRequest>) -> RpcResult<GetResponse> {
         let found = self.0.lock().unwrap().get(&request.into_inner().key).cloned();
-        let known = found.is_some();
+        let exists = found.is_some();
         let (value, ttl_ms) = found.unwrap_or_default();
-        ok(GetResponse { found: known, value, ttl_ms })
+        ok(GetResponse { found: exists, value, ttl_ms })
     }
 
     async fn set(&self, request: Request<SetRequest>) -> RpcResult<SetResponse> {
@@ -97,8 +98,9 @@ impl Keys for MemoryKeys {
 
     async fn delete(&self, request: Request<DeleteRequest>) -> RpcResult<DeleteResponse> {
         let mut keys = self.0.lock().unwrap();
-        let known = request.into_inner().keys.into_iter().filter(|key| keys.remove(key).is_some());
-        ok(DeleteResponse { deleted: known.count() as u64 })
+        let removed =
+            request.into_inner().keys.into_iter().filter(|key| keys.remove(key).is_some());
+        ok(DeleteResponse { deleted: removed.count() as u64 })
     }
 
     async fn increment(&self, request: Request<IncrementRequest>) -> RpcResult<IncrementResponse> {
@@ -119,7 +121,7 @@ impl Keys for MemoryKeys {
             key: key.clone(),
             value: value.clone(),
         };
-        // A page may be shorter than it was asked for.
+        // A page may contain fewer pairs than were requested.
         let pairs = range.by_ref().take(limit.min(10) as usize).map(pair).collect();
         ok(ScanResponse { pairs, next: range.next().map(|(key, _)| key.clone()) })
     }
@@ -140,7 +142,7 @@ impl Keys for MemoryKeys {
     }
 }
 
-/// Queues whose messages are never taken.
+/// In-memory queues whose messages are never taken.
 #[derive(Default)]
 struct MemoryQueues(Mutex<BTreeMap<Bytes, MemoryQueue>>);
 
@@ -161,12 +163,12 @@ impl Queues for MemoryQueues {
     async fn push(&self, request: Request<PushRequest>) -> RpcResult<PushResponse> {
         let PushRequest { queue, messages, .. } = request.into_inner();
         let ids = self.queue(queue, |queue| {
-            let most = match queue.settings.max_length() {
+            let capacity = match queue.settings.max_length() {
                 0 => usize::MAX,
-                most => most as usize,
+                capacity => capacity as usize,
             };
             let mut push = |message: push_request::Message| {
-                if queue.messages.len() >= most {
+                if queue.messages.len() >= capacity {
                     return 0;
                 }
                 queue.messages.push(message.payload);
@@ -234,7 +236,8 @@ impl Queues for MemoryQueues {
     }
 }
 
-/// Ids are counted over all streams, so that tests know the order of entries.
+/// In-memory streams. Ids come from one counter shared by all streams, so that tests know the order
+/// of entries.
 #[derive(Default)]
 struct MemoryStreams {
     state: Mutex<State>,
@@ -246,7 +249,7 @@ struct State {
     last: u64,
     streams: BTreeMap<Bytes, Vec<Entry>>,
     topics: BTreeMap<Bytes, Topic>,
-    /// By topic.
+    /// The consumer group of each topic.
     groups: BTreeMap<Bytes, TopicGroup>,
 }
 
@@ -269,7 +272,7 @@ impl State {
     }
 }
 
-/// The first part of an id, which tells them apart here.
+/// Returns the millisecond part of an id, which is unique on this fake node.
 fn ms(id: &str) -> u64 {
     id.split_once('-').map_or(0, |(ms, _)| ms.parse().unwrap())
 }
@@ -287,6 +290,7 @@ impl Streams for MemoryStreams {
         let mut state = self.state.lock().unwrap();
         let shards = state.topics.get(&name).map_or(1, |topic| topic.shards.len());
         let mut places = Vec::new();
+
         for entry in entries {
             state.last += 1;
             let id = format!("{}-0", state.last);
@@ -297,6 +301,7 @@ impl Streams for MemoryStreams {
             state.streams.entry(stream.clone()).or_default().push(entry);
             places.push(Place { stream, id });
         }
+
         self.published.notify_waiters();
         ok(PublishResponse { places })
     }
@@ -306,9 +311,10 @@ impl Streams for MemoryStreams {
         let behind = || {
             let state = self.state.lock().unwrap();
             let entries = state.streams.get(&stream).into_iter().flatten();
-            // Two at a time are as many as make a good answer here.
+            // Return at most two entries, so that readers have to fetch several pages.
             entries.filter(|entry| ms(&entry.id) > ms(&after)).take(2).cloned().collect::<Vec<_>>()
         };
+
         let wait = async {
             loop {
                 let published = self.published.notified();
@@ -319,6 +325,7 @@ impl Streams for MemoryStreams {
                 published.await;
             }
         };
+
         let entries = tokio::time::timeout(Duration::from_millis(wait_ms), wait).await;
         ok(FetchResponse { entries: entries.unwrap_or_default() })
     }
@@ -331,6 +338,7 @@ impl Streams for MemoryStreams {
             Shard { stream, ..Shard::default() }
         };
         let shards: Vec<_> = (0..shards).map(shard).collect();
+
         let member = Member { name: "worker-1".into(), shards: 1, idle_ms: 2_000 };
         let position = Position { owner: "worker-1".into(), lag: 7, ..Position::default() };
         let group =

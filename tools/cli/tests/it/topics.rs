@@ -22,11 +22,13 @@ fn programs_find_every_answer_under_its_name() {
         "shards": [empty]
     });
     assert_eq!(read(&settings), topic);
+
     let published = read(&answer("topic publish names a=1 -o json"));
     let id = &published["id"];
     assert_eq!(published, json!({"stream": "names[0]", "id": id}));
     let entry = json!({"id": id, "stream": "names[0]", "fields": [{"name": "a", "value": "1"}]});
     assert_eq!(read(&answer("topic read names -o json")), entry);
+
     let group = json!({
         "name": "billing", "lag": 7,
         "members": [{"name": "worker-1", "shards": 1, "idleMs": 2_000}],
@@ -66,7 +68,7 @@ fn line_that_is_no_entry_is_named_and_all_before_it_are_published() {
     assert_eq!(values, ["1", "2"]);
 }
 
-/// Publishes a file with this content, which is named or is the standard input.
+/// Publishes a file with this content, passing it either by name or as standard input.
 fn publish_file(topic: &str, content: &[u8], is_standard: bool) -> std::process::Output {
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(topic);
     std::fs::write(&path, content).unwrap();
@@ -129,9 +131,9 @@ fn publishing_to_a_mistyped_topic_says_that_it_created_a_stream() {
 fn topic_is_deleted_only_with_consent() {
     answer("topic create old --shards 1");
     answer("topic publish old a=1");
-    let (code, words) = failure("topic delete old");
+    let (code, message) = failure("topic delete old");
     assert_eq!(code, 11);
-    assert!(words.contains("its entries (1)") && words.contains("--yes"), "{words}");
+    assert!(message.contains("its entries (1)") && message.contains("--yes"), "{message}");
     assert!(answer("topic show old").contains("old[0]"));
     answer("topic delete old --yes");
     assert_eq!(failure("topic show old").0, 2);

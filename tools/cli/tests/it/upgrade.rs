@@ -1,5 +1,5 @@
-//! The versions of nodes, and the end of an upgrade. Each test has a node of its own, because the
-//! end is for ever.
+//! Tests for node versions and finalizing an upgrade. Each test has its own node, because
+//! finalizing is irreversible.
 
 use std::sync::Mutex;
 use std::thread;
@@ -16,15 +16,17 @@ use crate::{answer, failure};
 
 type RpcResult<T> = Result<Response<T>, Status>;
 
-/// A node that knows the versions of its cluster.
+/// A fake admin service that knows the versions of its cluster's nodes.
 pub struct FakeAdmin(pub Mutex<Cluster>);
 
-/// What another command asks for, at the same time as the first change that the node gets.
+/// The changes requested by another command, which runs concurrently with the first change that the
+/// node receives.
 const OTHER_DRAINED: u64 = 5;
 const OTHER_MAX_MOVES: u32 = 9;
 
 impl FakeAdmin {
-    /// Replaces settings, and tells `change` whether the other command comes second and undoes it.
+    /// Replaces the settings, and tells `change` whether the other command's write arrives second
+    /// and overwrites this write.
     fn replace(&self, change: impl FnOnce(&mut Cluster, bool)) {
         let mut cluster = self.0.lock().unwrap();
         assert!(cluster.feature_level < 4, "this would undo the other command");
@@ -34,7 +36,8 @@ impl FakeAdmin {
     }
 }
 
-/// The address of a node of a cluster with these versions, which uses feature level 1.
+/// Starts a node in a cluster at feature level 1 whose members run these versions, and returns its
+/// address.
 fn node_of(versions: &[&str]) -> String {
     let member = |(node_id, version): (u64, &&str)| Member {
         node_id,
@@ -44,6 +47,7 @@ fn node_of(versions: &[&str]) -> String {
         feature_level: if *version == "0.1.0" { 1 } else { 2 },
         ..Member::default()
     };
+
     let cluster = Cluster {
         cluster_id: "00000000-0000-0000-0000-000000000007".to_owned(),
         formed: true,
@@ -82,16 +86,16 @@ impl Admin for FakeAdmin {
     ) -> RpcResult<FinalizeUpgradeResponse> {
         let mut cluster = self.0.lock().unwrap();
         if let Some(older) = cluster.members.iter().find(|member| member.feature_level == 1) {
-            let words =
+            let message =
                 format!("{} runs Flin {}, which is older than others", older.name, older.version);
-            return Err(Status::failed_precondition(words));
+            return Err(Status::failed_precondition(message));
         }
         (cluster.feature_level, cluster.oldest_version) = (2, "0.2.0".to_owned());
         Ok(Response::new(FinalizeUpgradeResponse { feature_level: 2 }))
     }
 
-    /// All partitions are a day ahead while a member has a defect. Below feature level 3 the node
-    /// is too old to know the call.
+    /// Reports all partitions as one day ahead while any member has a defect. Below feature level
+    /// 3, the node is too old to implement this call.
     async fn reset_time(&self, request: Request<ResetTimeRequest>) -> RpcResult<ResetTimeResponse> {
         let mut cluster = self.0.lock().unwrap();
         assert_eq!(request.into_inner().cluster_id, cluster.cluster_id);
@@ -100,6 +104,7 @@ impl Admin for FakeAdmin {
             3 => return Err(Status::failed_precondition("the upgrade is not finalized")),
             _ => {}
         }
+
         let mut response = ResetTimeResponse::default();
         if cluster.members.iter().any(|member| !member.defects.is_empty()) {
             response = ResetTimeResponse { partitions: cluster.partitions, ahead_ms: 86_400_000 };
@@ -220,18 +225,18 @@ fn upgrade_is_finalized_once_and_repeating_it_is_no_error() {
 #[test]
 fn refusal_names_the_older_node_and_says_what_is_missing() {
     let node = node_of(&["0.2.0", "0.1.0", "0.2.0"]);
-    let (code, words) = failure(&format!("--address {node} cluster finalize"));
-    assert_eq!(code, 11, "{words}");
-    assert!(words.contains("refused: demo-1 runs Flin 0.1.0"), "{words}");
-    assert!(words.contains("when every node runs the new version"), "{words}");
+    let (code, message) = failure(&format!("--address {node} cluster finalize"));
+    assert_eq!(code, 11, "{message}");
+    assert!(message.contains("refused: demo-1 runs Flin 0.1.0"), "{message}");
+    assert!(message.contains("when every node runs the new version"), "{message}");
 }
 
 #[test]
 fn node_of_the_first_release_cannot_finalize() {
     let node = serve(Cluster { formed: true, ..Cluster::default() });
-    let (code, words) = failure(&format!("--address {node} cluster finalize"));
-    assert_eq!(code, 11, "{words}");
-    assert!(words.contains("runs the first release of Flin"), "{words}");
+    let (code, message) = failure(&format!("--address {node} cluster finalize"));
+    assert_eq!(code, 11, "{message}");
+    assert!(message.contains("runs the first release of Flin"), "{message}");
 }
 
 #[test]
@@ -245,9 +250,9 @@ fn status_names_the_nodes_of_each_version() {
 #[test]
 fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
     let older = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
-    let (code, words) = failure(&format!("--address {older} cluster raft-groups --set 2"));
-    assert_eq!(code, 11, "{words}");
-    assert!(words.contains("flin cluster finalize"), "{words}");
+    let (code, message) = failure(&format!("--address {older} cluster raft-groups --set 2"));
+    assert_eq!(code, 11, "{message}");
+    assert!(message.contains("flin cluster finalize"), "{message}");
 
     let node = serve(Cluster { feature_level: 3, partitions: 64, ..Cluster::default() });
     let fixed = |option: &str| {

@@ -16,8 +16,8 @@ fn answer_comes_again_with_what_is_new() {
 
 #[test]
 fn nothing_is_changed_again_and_again() {
-    let (code, words) = failure("watch kv increment visits");
+    let (code, message) = failure("watch kv increment visits");
     assert_eq!(code, 2);
-    assert!(words.contains("changes nothing"), "{words}");
+    assert!(message.contains("changes nothing"), "{message}");
     assert_eq!(failure("watch kv gte visits").0, 2);
 }

@@ -1,4 +1,4 @@
-//! The plugin with `tests/bin/kubectl` in place of kubectl.
+//! Tests for the plugin, with `tests/bin/kubectl` standing in for kubectl.
 
 use std::fs;
 use std::process::Command;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 struct Namespace(TempDir);
 
 impl Namespace {
-    /// Has the cluster `demo`, of whose two nodes the second has crashed.
+    /// Creates a namespace with the two-node cluster `demo`, whose second node has crashed.
     fn new() -> Self {
         let namespace = Self(TempDir::new().expect("there is a temporary folder"));
         namespace.list(
@@ -22,6 +22,7 @@ impl Namespace {
                 ]},
             }]),
         );
+
         let pod = |number| {
             json!({
                 "metadata": {"name": format!("demo-{number}"), "labels": {"app.kubernetes.io/component": "node"}},
@@ -74,6 +75,7 @@ fn status_shows_nodes_and_the_resources_of_this_cluster() {
             {"metadata": {"name": "foreign"}, "spec": {"cluster": "other"}},
         ]),
     );
+
     let tree = "\
 shop/demo: Degraded, ready 1/2
 ├─ nodes
@@ -106,6 +108,7 @@ fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
     namespace.put("previous", &at(2, "t  INFO last words"));
     namespace.list("operators", json!([{"metadata": {"name": "operator"}}]));
     namespace.put("logs-operator", &(at(3, &pass("shop")) + &at(3, &pass("shop-2"))));
+
     let expected = [
         "demo-1 t  INFO last words",
         &format!("operator {}", pass("shop")),
@@ -119,6 +122,7 @@ fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
 fn backup_takes_store_pod_and_class_of_the_schedule_but_not_its_retention() {
     let namespace = Namespace::new();
     assert!(namespace.run("backup").unwrap_err().contains("has no FlinBackupSchedule"));
+
     let labels = json!({"flin.io/operator-class": "canary"});
     let schedule = |name| {
         json!({
@@ -128,6 +132,7 @@ fn backup_takes_store_pod_and_class_of_the_schedule_but_not_its_retention() {
     };
     namespace.list("get-flinbackupschedules", json!([schedule("daily"), schedule("weekly")]));
     assert!(namespace.run("backup").unwrap_err().contains("daily, weekly"));
+
     namespace.run("backup --schedule weekly").unwrap();
     let backup: Value = serde_json::from_str(&namespace.read("created")).unwrap();
     assert_eq!(
@@ -163,7 +168,9 @@ fn bundle_has_no_credentials() {
     );
     namespace.list("get-flinusers", json!([{"spec": {"cluster": "demo", "rules": [">hunter2"]}}]));
     namespace.put("logs-demo-0", "t cannot reach https://me:a/b@hunter2@store/path");
+
     namespace.run("bundle -o out").unwrap();
+
     let files = fs::read_dir(namespace.0.path().join("out")).unwrap();
     let all: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
     assert!(!all.contains("hunter2"), "{all}");

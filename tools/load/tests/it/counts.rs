@@ -1,4 +1,4 @@
-//! The measurements agree with what the server has received.
+//! Tests that the measurements match the requests that the server received.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -44,8 +44,8 @@ fn every_request_of_a_fixed_rate_is_sent() {
 
 #[test]
 fn requests_that_were_due_but_never_sent_are_in_the_latencies() {
-    // The server responds only to the probe, so each connection sends one pipeline, and the rest is
-    // never sent.
+    // The server responds only to the probe, so each connection sends one pipeline and the
+    // remaining requests are never sent.
     let server = Server::with(|_, request| match &request[0][..] {
         b"PING" => Behavior::Normal,
         _ => Behavior::Disconnect,
@@ -57,6 +57,7 @@ fn requests_that_were_due_but_never_sent_are_in_the_latencies() {
         end: End::After(Duration::from_millis(200)),
         ..plan(&server.address, 0)
     };
+
     let measurements = run_plan(&plan).measurements;
     let failed = measurements.errors.values().map(|failed| failed.count).sum::<u64>();
     assert!(measurements.late > 0 && measurements.late + failed >= 200, "{measurements:?}");
@@ -75,6 +76,7 @@ fn requests_go_to_the_leaders_of_their_keys() {
             _ => Behavior::Reply(Value::error("MOVED 1 127.0.0.1:1")),
         })
     });
+
     let range = |half: i64| {
         let port = servers[half as usize].address.rsplit_once(':').unwrap().1.parse().unwrap();
         let leader = Value::Array(vec![Value::text("127.0.0.1"), Value::Integer(port)]);
@@ -82,12 +84,14 @@ fn requests_go_to_the_leaders_of_their_keys() {
         Value::Array(ends.into_iter().chain([leader]).collect())
     };
     slots.set(Value::Array(vec![range(0), range(1)])).unwrap();
+
     let plan = Plan {
         cluster: true,
         distribution: KeyDistribution::Sequential,
         ..plan(&servers[1].address, 5_000)
     };
     let outcome = run_plan(&plan);
+
     assert!(outcome.measurements.errors.is_empty(), "{:?}", outcome.measurements.errors);
     assert_eq!((outcome.measurements.all().answered, outcome.measurements.misses), (5_000, 0));
     let keys = servers.map(|server| server.store.lock().unwrap().values.len());

@@ -1,4 +1,4 @@
-//! Errors are counted with their messages, or reported before the run starts.
+//! Tests that errors are either counted with their messages or reported before the run starts.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -28,8 +28,9 @@ fn errors_are_counted_by_kind() {
 fn broken_connection_reconnects_and_its_requests_count_as_errors() {
     let hung_up = std::sync::atomic::AtomicBool::new(false);
     let server = Server::with(move |store, _| {
-        let now = store.sets == 500 && !hung_up.swap(true, std::sync::atomic::Ordering::SeqCst);
-        if now { Behavior::Disconnect } else { Behavior::Normal }
+        let should_disconnect =
+            store.sets == 500 && !hung_up.swap(true, std::sync::atomic::Ordering::SeqCst);
+        if should_disconnect { Behavior::Disconnect } else { Behavior::Normal }
     });
     let plan = Plan { verify: true, ..plan(&server.address, 2_000) };
     let measurements = run_plan(&plan).measurements;
@@ -57,7 +58,8 @@ fn wrong_address_and_password_are_reported_before_the_run() {
     let address = listener.local_addr().unwrap().to_string();
     let other = std::thread::spawn(move || {
         let (mut client, _) = listener.accept().unwrap();
-        // If unread data is left when the connection closes, the response is lost.
+        // Read the request first, because closing a connection with unread data would lose the
+        // response.
         assert!(client.read(&mut [0; 100]).unwrap() > 0);
         client.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
     });
@@ -79,8 +81,8 @@ fn inconsistent_plan_is_rejected_with_a_remedy() {
         (Plan { connections: 1, ..base() }, "each thread needs one"),
         (Plan { prefix: "{a}".to_owned(), ..base() }, "braces"),
     ];
-    for (plan, words) in rows {
+    for (plan, expected) in rows {
         let failure = run(&plan, |_| {}).unwrap_err().to_string();
-        assert!(failure.contains(words), "{failure}");
+        assert!(failure.contains(expected), "{failure}");
     }
 }

@@ -1,6 +1,7 @@
-//! The load generator against a small server that records its requests and can misbehave.
+//! Tests that run the load generator against a small server that records requests and can
+//! misbehave.
 
-// A test that unwraps fails with the line it stands on, which is all that a test needs.
+// Tests may unwrap, because the panic reports the failing line, which is all that a test needs.
 #![allow(clippy::unwrap_used)]
 
 mod counts;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use flin_load::{End, KeyDistribution, Outcome, Plan, run};
 
-/// A plan with this many requests, half of them reads, and no warm-up.
+/// Returns a plan with this many requests, half of them reads, and no warm-up.
 fn plan(server: &str, requests: u64) -> Plan {
     Plan {
         servers: vec![server.to_owned()],

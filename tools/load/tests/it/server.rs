@@ -1,4 +1,4 @@
-//! A server that keeps every value of a key and can misbehave.
+//! A test server that keeps every value written to a key, and can be told to misbehave.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -9,17 +9,17 @@ use std::thread;
 use bytes::{Bytes, BytesMut};
 use flin_resp::{Limits, Protocol, RequestDecoder, Value};
 
-/// How the server reacts to a request.
+/// The server's reaction to a request.
 pub enum Behavior {
-    /// It executes the request.
+    /// Execute the request.
     Normal,
-    /// It returns this reply and changes nothing.
+    /// Return this reply without changing anything.
     Reply(Value),
-    /// It closes the connection without a response.
+    /// Close the connection without responding.
     Disconnect,
 }
 
-/// The data and the counters of a server.
+/// A server's data and request counters.
 #[derive(Default)]
 pub struct Store {
     pub values: BTreeMap<Bytes, Vec<Bytes>>,
@@ -35,18 +35,20 @@ pub struct Server {
 type Rule = dyn Fn(&Store, &[Bytes]) -> Behavior + Send + Sync;
 
 impl Server {
-    /// A server that always executes requests.
+    /// Starts a server that executes every request.
     pub fn correct() -> Server {
         Server::with(|_, _| Behavior::Normal)
     }
 
-    /// A server that reacts as `rule` decides. It runs until the process ends.
+    /// Starts a server that reacts to each request as `rule` decides. It runs until the process
+    /// exits.
     pub fn with(rule: impl Fn(&Store, &[Bytes]) -> Behavior + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let store = Arc::new(Mutex::new(Store::default()));
         let shared: _ = store.clone();
         let rule: Arc<Rule> = Arc::new(rule);
+
         thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream = stream.unwrap();
@@ -74,6 +76,7 @@ fn serve(mut stream: TcpStream, store: &Mutex<Store>, rule: &Rule) -> Option<()>
             };
             reply.encode(Protocol::Resp2, &mut output);
         }
+
         stream.write_all(&output.split()).ok()?;
         let mut piece = [0; 4096];
         let count = stream.read(&mut piece).ok().filter(|count| *count > 0)?;
@@ -86,7 +89,7 @@ impl Store {
         match &request[0][..] {
             b"SET" => {
                 self.sets += 1;
-                // A copy, so that the whole input buffer is not kept.
+                // Copy the value, so that it does not keep the whole input buffer alive.
                 let value = Bytes::copy_from_slice(&request[2]);
                 self.values.entry(request[1].clone()).or_default().push(value);
                 Value::OK

@@ -1,4 +1,4 @@
-//! Wrong reads are detected, and correct ones are not reported.
+//! Tests that incorrect reads are detected and that correct reads are not reported.
 
 use flin_load::{Outcome, Plan};
 use flin_resp::Value;
@@ -13,8 +13,8 @@ fn verified(server: Server) -> Outcome {
     outcome
 }
 
-/// Sometimes returns what `fault` makes of the old values of a key, if it was written more than
-/// once.
+/// Starts a server that sometimes replies to a read with `fault` applied to the key's value
+/// history, if the key was written more than once.
 fn faulty_server(fault: fn(&[bytes::Bytes]) -> Value) -> Server {
     Server::with(move |store: &Store, request| match &request[0][..] {
         b"GET" if store.sets % 50 == 7 => match store.values.get(&request[1]) {

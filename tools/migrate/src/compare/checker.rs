@@ -1,4 +1,4 @@
-//! Reads keys of the target over several connections, and checks them against fingerprints.
+//! Reads the target's keys over several connections, and checks them against fingerprints.
 
 use std::collections::HashMap;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -22,23 +22,23 @@ use crate::source::scan::{self, Description, Form, now_ms};
 use crate::threads::{join, root_cause};
 
 const CONNECTIONS: usize = 4;
-/// The size of the values of one batch, which also bounds that of its fingerprints.
+/// The target size of the values in one batch, which also bounds the size of its fingerprints.
 const BATCH_BYTES_GOAL: u64 = 4 << 20;
-/// How far the clocks of the nodes of one cluster may differ.
+/// The maximum assumed clock skew between the nodes of one cluster.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
 pub(super) type Expect<'a> = &'a mut dyn FnMut(Fingerprint) -> Result;
 
-/// The difference of each key of a batch, whose keys are of one database.
+/// The difference for each key in a batch. All keys in a batch belong to the same database.
 type Differences = Vec<Option<Difference>>;
 
 pub(super) struct Checker<'a> {
     target: &'a Endpoint,
     monitor: &'a Monitor,
-    /// How far the fastest clock of a server may be ahead of ours.
+    /// How far the fastest server clock may be ahead of the local clock.
     lead_ms: u64,
     has_exact_expiries: bool,
-    /// The server from which a key that differs only in its details is copied again.
+    /// The server from which to recopy keys that differ only in their details.
     mend_from: Option<&'a Endpoint>,
 }
 
@@ -57,12 +57,13 @@ impl<'a> Checker<'a> {
             let probe = client.call(0, request!["PEXPIRETIME", ""])?;
             has_exact_expiries &= !matches!(probe, Value::Error(reason) if is_forbidden(&reason));
         }
+
         lead_ms += CLOCK_SKEW_MS;
         Ok(Self { target, monitor, lead_ms, has_exact_expiries, mend_from: None })
     }
 
-    /// Checks every key that `source` has now. If it `mends`, a key that differs only in its
-    /// details is copied again first.
+    /// Checks every key that `source` currently has. If `mends` is true, keys that differ only in
+    /// their details are copied again first.
     pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings> {
         Checker { mend_from: mends.then_some(source), ..*self }.check(|expect| {
             let mut printer = Fingerprinter::default();
@@ -74,7 +75,7 @@ impl<'a> Checker<'a> {
         })
     }
 
-    /// Checks the fingerprints that `source` passes on, except those of keys that were named as
+    /// Checks the fingerprints that `source` produces, except for keys that were reported as
     /// omitted.
     pub(super) fn check(&self, source: impl FnOnce(Expect<'_>) -> Result) -> Result<Findings> {
         thread::scope(|scope| {
@@ -83,11 +84,12 @@ impl<'a> Checker<'a> {
                 (sender, scope.spawn(move || self.work(prints)))
             };
             let (senders, workers): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
+
             let result = source(&mut |print| {
                 if self.monitor.is_omitted(print.key.database, &print.key.name) {
                     return Ok(());
                 }
-                // Two copies of a key go to the same worker, in their order.
+                // Route by key name, so that two copies of a key reach the same worker in order.
                 let worker = xxh3_64(&print.key.name) as usize % CONNECTIONS;
                 senders[worker].send(print).map_err(|_| Error::Aborted)
             });
@@ -104,11 +106,13 @@ impl<'a> Checker<'a> {
         let mut prints = prints.into_iter().peekable();
         let mut batch = Vec::new();
         let mut bytes = 0;
+
         while let Some(print) = prints.next() {
             let ends_database =
                 prints.peek().is_none_or(|next| next.key.database != print.key.database);
             bytes += print.bytes + print.key.name.len() as u64;
             batch.push(print);
+
             if ends_database || batch.len() >= SCAN_KEYS || bytes >= BATCH_BYTES_GOAL {
                 let differences = self.check_batch(&mut client, &batch)?;
                 self.monitor.update(|progress| progress.compared += batch.len() as u64);
@@ -122,11 +126,14 @@ impl<'a> Checker<'a> {
         Ok(findings)
     }
 
-    /// Compares a batch, and once more after it has mended some of its keys.
+    /// Compares a batch. If any keys are repaired by copying them again, compares the batch a
+    /// second time.
     fn check_batch(&self, client: &mut Client, batch: &[Fingerprint]) -> Result<Differences> {
         let differences = self.differences(client, batch)?;
-        let inexact =
-            batch.iter().zip(&differences).filter(|(_, one)| **one == Some(Difference::Details));
+        let inexact = batch
+            .iter()
+            .zip(&differences)
+            .filter(|(_, difference)| **difference == Some(Difference::Details));
         let inexact: Vec<_> = inexact.map(|(print, _)| print.key.name.clone()).collect();
         let Some(source) = self.mend_from.filter(|_| !inexact.is_empty()) else {
             return Ok(differences);
@@ -147,7 +154,7 @@ impl<'a> Checker<'a> {
             kind: KINDS[print.kind].to_owned(),
             bytes: print.bytes,
         };
-        // Of two copies of a key, the later one says how it is read.
+        // If a key appears twice, the later copy determines how it is read.
         let latest: HashMap<_, _> = batch.iter().map(|print| (&print.key.name, print)).collect();
         let keys = latest.into_values().map(describe).collect();
 
@@ -164,7 +171,7 @@ impl<'a> Checker<'a> {
         Ok(batch.iter().map(|print| print.difference(actual.get(&print.key.name), clock)).collect())
     }
 
-    /// Finds the keys of the target that no shard of the source has.
+    /// Finds the keys in the target that no source shard has.
     pub(super) fn find_extra_keys(&self, sources: &[Endpoint]) -> Result<Findings> {
         let mut sources: Vec<_> = sources.iter().map(Client::lazy).collect();
         let mut findings = Findings::default();
@@ -190,7 +197,8 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Those of the keys that a server does not have. A shard redirects the keys of other shards.
+/// Returns the keys in `names` that the server does not have. A shard redirects keys that belong to
+/// other shards, which counts as not having them.
 fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
     let replies = server.pipeline(database, &for_each_key("EXISTS", &names))?;
     let mut absent = Vec::new();
@@ -206,7 +214,8 @@ fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<B
     Ok(absent)
 }
 
-/// A key that the user may not read is not known to differ.
+/// Fails if the user was not allowed to read the key, because it is then unknown whether the key
+/// differs.
 fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result {
     match &print.failure {
         Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
@@ -214,7 +223,7 @@ fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result {
     }
 }
 
-/// The time in a reply to `TIME`.
+/// Parses a `TIME` reply into milliseconds since the Unix epoch.
 fn unix_ms(reply: Value) -> Option<u64> {
     let number = |part| parse_number::<u64>(&reply::string(part)?);
     let [seconds, microseconds] = reply::tuple(reply)?;

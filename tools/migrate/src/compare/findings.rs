@@ -9,7 +9,7 @@ use super::fingerprint::Difference;
 use crate::error::{Error, Result};
 use crate::monitor::{Monitor, Notice, key_name};
 
-/// Further keys are only counted.
+/// The maximum number of keys that are reported by name. Any further keys are only counted.
 const NAMED_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -19,11 +19,12 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Sets the result for a key. A scan can return a key twice, and then the later copy counts.
+    /// Records the result for a key. A scan can return a key twice, in which case the later result
+    /// wins.
     pub(super) fn set(&mut self, key: &Key, difference: Option<Difference>) {
         self.named.remove(&(key.database, key.name.clone()));
         if let Some(difference) = difference {
-            // The name is copied, because it is a slice of a large buffer.
+            // Copy the name, because it is a slice that would keep a large buffer alive.
             self.add((key.database, Bytes::copy_from_slice(&key.name)), difference);
         }
     }
@@ -49,13 +50,13 @@ impl Findings {
         self.named.len() as u64 + self.unnamed
     }
 
-    /// The name of one of the keys.
+    /// Returns the name of one of the keys that differ.
     pub(super) fn example(&self) -> String {
         let first = self.named.keys().next();
         first.map(|(database, name)| key_name(*database, name)).unwrap_or_default()
     }
 
-    /// Names the keys, and fails if there are any.
+    /// Reports the keys that differ, and fails if there are any.
     pub(super) fn report(&self, monitor: &Monitor) -> Result {
         for ((database, name), difference) in &self.named {
             monitor.notify(Notice::Differs(format!("{}: {difference}", key_name(*database, name))));

@@ -1,35 +1,35 @@
-//! Reduces a key to a few numbers that do not depend on its encoding or on the order of a hash or
-//! set.
+//! Key fingerprints, which reduce a key to a few numbers that do not depend on its encoding or on
+//! the element order of a hash or set.
 
 use flin_rdb::{Element, Event, Group, Key};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The names of the types as `TYPE` returns them.
+/// The type names, as returned by `TYPE`.
 pub(super) const KINDS: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 
-/// A key as a comparison sees it. Each hash is the sum of those of the elements.
+/// A summary of a key for comparison. Each hash is the sum of the elements' hashes.
 ///
-/// It leaves out what differs between correct copies: consumers without pending entries, the times
-/// of deliveries, and how many entries a group has read.
+/// A fingerprint omits data that can differ between correct copies: consumers without pending
+/// entries, delivery times, and the number of entries that a consumer group has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
     pub(super) key: Key,
-    /// The position of its type in [`KINDS`].
+    /// The index of the key's type in [`KINDS`].
     pub(super) kind: usize,
-    /// About its size.
+    /// The key's approximate size.
     pub(super) bytes: u64,
-    /// All that does not expire by itself and is no detail.
+    /// The hash of all data except expiring fields and details.
     pub(super) content: u64,
-    /// What replaying the same writes need not reproduce: the bytes of a HyperLogLog, computed
-    /// scores, and the counters of a stream and of its deliveries.
+    /// The hash of data that replaying the same writes may not reproduce exactly: a HyperLogLog's
+    /// bytes, computed scores, and a stream's entry and delivery counters.
     pub(super) details: u64,
-    /// The time and the hash of each field that expires, sorted.
+    /// The expiry time and hash of each expiring field, sorted.
     pub(super) expiring: Vec<(u64, u64)>,
-    /// Why it could not be read.
+    /// The error, if the key could not be read.
     pub(super) failure: Option<String>,
 }
 
-/// Turns events into fingerprints.
+/// A builder that turns events into fingerprints.
 #[derive(Default)]
 pub(crate) struct Fingerprinter {
     current: Fingerprint,
@@ -37,7 +37,8 @@ pub(crate) struct Fingerprinter {
 }
 
 impl Fingerprinter {
-    /// Returns the fingerprint at the end of a key, unless the key vanished while it was read.
+    /// Processes an event. Returns the fingerprint at the end of a key, unless the key disappeared
+    /// while it was being read.
     pub(crate) fn push(&mut self, event: &Event) -> Option<Fingerprint> {
         match event {
             Event::Key(key) => {
@@ -62,7 +63,7 @@ impl Fingerprinter {
             Element::String(value) => ("string", hash(0, [value]), 0),
             Element::Item(item) => ("list", hash(self.elements, [item]), 0),
             Element::Member(member) => ("set", hash(0, [member]), 0),
-            // The sum makes the two zeros equal.
+            // Adding 0.0 turns -0.0 into 0.0, so that both hash the same.
             Element::Scored(member, score) => {
                 ("zset", hash(0, [member]), hash((score + 0.0).to_bits(), [member]))
             }
@@ -71,7 +72,7 @@ impl Fingerprinter {
                 self.current.expiring.push((*ms, hash(0, [name, value])));
                 ("hash", 0, 0)
             }
-            // It only tells the encoding.
+            // This element only describes the encoding.
             Element::ExpiringHash => return,
             Element::Entry(id, fields) => {
                 ("stream", hash(hash(0, [id.0.to_le_bytes()]), fields), 0)
@@ -85,6 +86,7 @@ impl Fingerprinter {
                 ("stream", content, details)
             }
         };
+
         let print = &mut self.current;
         print.kind = KINDS.iter().position(|known| *known == kind).expect("all types are listed");
         print.content = print.content.wrapping_add(content);
@@ -94,7 +96,7 @@ impl Fingerprinter {
     }
 }
 
-/// The content and the details of a group.
+/// Returns the content hash and the details hash of a consumer group.
 fn group_hashes(group: &Group) -> (u64, u64) {
     let seed = hash(0, [&group.name[..], &group.last_id.0.to_le_bytes()]);
     let mut content = seed;
@@ -110,12 +112,13 @@ fn group_hashes(group: &Group) -> (u64, u64) {
 }
 
 fn hash(seed: u64, parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 {
-    // The seed is hashed first, because similar seeds and similar short inputs can cancel out.
+    // Hash the seed first, because similar seeds and similar short inputs can cancel each other
+    // out.
     let start = xxh3_64_with_seed(&seed.to_le_bytes(), 0);
     parts.into_iter().fold(start, |hash, part| xxh3_64_with_seed(part.as_ref(), hash))
 }
 
-/// How a key of the target differs from that of the source.
+/// The way in which a key in the target differs from the same key in the source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Difference {
     #[error("the target does not have it")]
@@ -134,17 +137,18 @@ pub(super) enum Difference {
     Unreadable(String),
 }
 
-/// What a comparison knows about time.
+/// The time information that a comparison uses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
-    /// What expires until this Unix time may be gone on one side only.
+    /// The Unix time up to which expiring data may already be gone on one side but not the other.
     pub(super) horizon_ms: u64,
-    /// Redis 6 tells only the time that is left, so there it counts only whether a key expires.
+    /// Whether expiry times can be compared exactly. Redis 6 only reports the remaining TTL, so in
+    /// that case the comparison only checks whether a key expires at all.
     pub(super) is_exact: bool,
 }
 
 impl Fingerprint {
-    /// How `actual`, the key of the same name in the target, differs from this one.
+    /// Returns how `actual`, the target's key with the same name, differs from this key.
     pub(super) fn difference(&self, actual: Option<&Self>, clock: Clock) -> Option<Difference> {
         let is_due = self.key.expiry_ms.is_some_and(|ms| ms <= clock.horizon_ms.cast_signed());
         let lasting = |print: &Self| {
@@ -161,7 +165,7 @@ impl Fingerprint {
             (expected, actual) => expected == actual,
         };
         match self.failure.as_ref().or(actual.failure.as_ref()) {
-            // It may have expired between two pages.
+            // The key may have expired between two pages.
             _ if is_due && has_same_expiry => None,
             Some(reason) if reason.starts_with("WRONGTYPE") => Some(Difference::Kind),
             Some(reason) => Some(Difference::Unreadable(reason.clone())),

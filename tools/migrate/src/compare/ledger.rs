@@ -1,4 +1,5 @@
-//! Remembers the fingerprints of the keys that were copied, in a temporary file once they are many.
+//! A record of the fingerprints of the copied keys, which spills to a temporary file when it grows
+//! large.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 
@@ -9,7 +10,7 @@ use super::fingerprint::{Fingerprint, Fingerprinter};
 
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 
-/// The source as it was read. A failure of its file does not stop the copy.
+/// A record of the source as it was read. An error in the ledger's file does not stop the copy.
 pub(crate) struct Ledger {
     printer: Fingerprinter,
     file: io::Result<BufWriter<SpooledTempFile>>,
@@ -30,7 +31,7 @@ impl Ledger {
         }
     }
 
-    /// The fingerprints, in the order in which their keys were read.
+    /// Returns the fingerprints in the order in which their keys were read.
     pub(super) fn into_fingerprints(
         self,
     ) -> io::Result<impl Iterator<Item = io::Result<Fingerprint>>> {

@@ -1,17 +1,19 @@
-//! Compares source and target at the end of a migration.
+//! Compares the source and the target at the end of a migration.
 //!
-//! Both are read with the commands that applications use, so that a mistake of the RDB decoder or
-//! of the replay shows as a difference. What the target has to equal depends on the source:
+//! Both sides are read with the same commands that applications use, so that a bug in the RDB
+//! decoder or in the replay shows up as a difference. The target's expected contents depend on the
+//! source:
 //!
-//! | source | the target has to equal |
+//! | source | the target must match |
 //! |---|---|
-//! | a server that was followed | the server now; an empty target may not have gained other keys |
-//! | a server that is known to have had no writes | the server now |
-//! | another server | the server now, or else the [`Ledger`] of what was read from it |
-//! | a file | the file, read once more |
+//! | a server that was followed | its current state, with no extra keys if the target was empty |
+//! | a server that is known to have had no writes | its current state |
+//! | any other server | its current state, or failing that the [`Ledger`] of what was read from it |
+//! | a file | the file, read a second time |
 //!
-//! An exported file is read back, and has to equal the ledger. Keys that were named as omitted are
-//! skipped, and so is what has expired. If rights or temporary space are lacking, a notice says so.
+//! An exported file is read back and must match the ledger. Keys that were reported as omitted are
+//! skipped, as is any data that has expired. If the comparison lacks permissions or temporary
+//! space, a notice reports this.
 
 mod checker;
 mod findings;
@@ -34,7 +36,7 @@ use checker::{Checker, Expect};
 use findings::Findings;
 use fingerprint::{Clock, Difference, Fingerprint, Fingerprinter};
 
-/// Compares after the cut-over, when the source gets no more writes.
+/// Compares the source and target after the cut-over, when the source no longer receives writes.
 pub(crate) fn followed_server(sources: &[Endpoint], target: &Target, monitor: &Monitor) -> Result {
     conclude(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
@@ -46,8 +48,8 @@ pub(crate) fn followed_server(sources: &[Endpoint], target: &Target, monitor: &M
     })
 }
 
-/// Compares after a copy. `is_unwritten` tells whether the source is known to have had no writes
-/// since the copy began.
+/// Compares the source and target after a copy. `is_unwritten` returns whether the source is known
+/// to have received no writes since the copy started.
 pub(crate) fn copied_server(
     sources: &[Endpoint],
     ledgers: Vec<Ledger>,
@@ -59,13 +61,15 @@ pub(crate) fn copied_server(
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let compare_with_now = || {
             let mut parts = in_parallel(sources, |source| checker.check_server(source, false))?;
-            // If the source has fewer keys than were copied, they have expired or were deleted.
+            // If the source has fewer keys than were copied, some have expired or been deleted, so
+            // look for them in the target.
             let Progress { compared, keys, .. } = monitor.progress();
             if compared < keys && !target.replace {
                 parts.push(checker.find_extra_keys(sources)?);
             }
             Ok(Findings::merge(parts))
         };
+
         let reason = match compare_with_now() {
             Ok(findings) if findings.count() == 0 => return Ok(findings),
             Ok(findings) if is_unwritten()? => return Ok(findings),
@@ -98,11 +102,12 @@ pub(crate) fn imported_file(file: &mut dyn Read, target: &Endpoint, monitor: &Mo
     })
 }
 
-/// Compares an exported file with its ledger, which has the keys in the same order.
+/// Compares an exported file with its ledger, which lists the keys in the same order.
 pub(crate) fn exported_file(file: &mut dyn Read, ledger: Ledger, monitor: &Monitor) -> Result {
     // Nothing expires in a file.
     const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
     let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
+
     conclude(monitor, || {
         let prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
         let mut expected =
@@ -124,6 +129,7 @@ pub(crate) fn exported_file(file: &mut dyn Read, ledger: Ledger, monitor: &Monit
             findings.set(&actual.key, Some(Difference::Extra));
             Ok(())
         })?;
+
         for print in expected {
             findings.set(&print.map_err(Error::Ledger)?.key, Some(Difference::Missing));
         }
@@ -136,18 +142,22 @@ fn read_fingerprints(file: &mut dyn Read, visit: Expect<'_>) -> Result {
     read_file(file, |event| printer.push(&event).map_or(Ok(()), &mut *visit))
 }
 
-/// Runs a comparison, and reports what it has found or why it is not possible.
+/// Runs a comparison, and reports its findings or the reason that it is not possible.
 fn conclude(monitor: &Monitor, compare: impl FnOnce() -> Result<Findings>) -> Result {
     monitor.update(|progress| progress.stage = Stage::Comparing);
     let error = match compare() {
         Ok(findings) => return findings.report(monitor),
         Err(error) => error,
     };
+
+    // Missing permissions or an unusable ledger only skip the comparison. They do not fail the
+    // migration.
     match &error {
         Error::Refused { reason, .. } if is_forbidden(reason) => {}
         Error::Ledger(_) => {}
         _ => return Err(error),
     }
+
     monitor.update(|progress| progress.compared = 0);
     monitor.notify(Notice::NotCompared(error.to_string()));
     Ok(())

@@ -1,8 +1,9 @@
-//! Keeps keys from expiring in the target while it follows.
+//! Prevents keys from expiring in the target while it follows the source.
 //!
-//! The target is behind the source. If it expired keys by its own clock, it would lose a session
-//! that the source has just extended. So every expiry is postponed by a constant, the source's own
-//! deletions remove what expires, and the constant is subtracted at the cut-over.
+//! The target lags behind the source. If it expired keys by its own clock, it could lose a session
+//! that the source has just extended. Every expiry is therefore postponed by a constant. Expired
+//! keys are removed by the deletions that the source replicates, and the constant is subtracted
+//! again at the cut-over.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -14,11 +15,14 @@ use crate::client::{Client, SCAN_KEYS, for_each_key};
 use crate::error::Result;
 use crate::source::scan::{self, Form};
 
-/// About 220,000 years: no real expiry is mistaken for a postponed one.
+/// The delay added to key expiries. It is about 220,000 years, so that no real expiry is mistaken
+/// for a postponed one.
 const DELAY_MS: i64 = 7_000_000_000_000_000;
-/// Later times need no delay. This leaves room to add the current time to a relative one.
+/// The time from which expiries are distant enough to need no delay. The limit leaves headroom for
+/// adding the current time to a relative expiry.
 const POSTPONED_MS_MAX: i64 = 100_000_000_000_000;
-/// The same for fields, whose times end at 2^48 in Flin, and at 2^46 in Redis.
+/// The delay added to hash field expiries, whose times are limited to 2^48 in Flin and 2^46 in
+/// Redis.
 const FIELD_DELAY_MS: u64 = 1 << 47;
 const POSTPONED_FIELD_MS_MAX: u64 = 1 << 46;
 
@@ -29,7 +33,7 @@ pub(super) struct PostponedExpiries {
 }
 
 impl PostponedExpiries {
-    /// Postpones the expiry of a key or field that is copied.
+    /// Postpones the expiry of a key or field that is being copied.
     pub(super) fn postponed(&self, mut event: Event) -> Event {
         match &mut event {
             Event::Key(key) => key.expiry_ms = key.expiry_ms.map(|ms| self.postpone(ms, 1)),
@@ -49,7 +53,7 @@ impl PostponedExpiries {
         ms + FIELD_DELAY_MS
     }
 
-    /// Postpones an absolute or relative time, in units of `unit_ms`.
+    /// Postpones an absolute or relative time that is given in units of `unit_ms`.
     fn postpone(&self, time: i64, unit_ms: i64) -> i64 {
         if !(1..POSTPONED_MS_MAX / unit_ms).contains(&time) {
             return time;
@@ -58,30 +62,32 @@ impl PostponedExpiries {
         time + DELAY_MS / unit_ms
     }
 
-    /// Postpones the expiry that a write sets. Its `command` is in lower case.
+    /// Postpones the expiry that a write sets. `command` must be lowercase.
     pub(super) fn rewrite(&self, command: &[u8], request: &mut Vec<Bytes>) {
         if command == b"hpexpireat"
             && let Some(ms) = request.get(2).and_then(|ms| parse_number(ms))
         {
             request[2] = self.postpone_field(ms).to_string().into();
         }
+
         let Some((position, unit_ms)) = time_argument(command, request) else { return };
         if let Some(time) = request.get(position).and_then(|time| parse_number(time)) {
             request[position] = self.postpone(time, unit_ms).to_string().into();
         }
         if command.ends_with(b"expireat") {
-            // The source has found a condition such as GT to hold.
+            // Drop any condition such as `GT`, because the source has already checked it.
             request.truncate(3);
         }
     }
 
-    /// Gives all keys and fields of the target their real expiry.
+    /// Restores the real expiry of all keys and fields in the target.
     pub(super) fn restore(&self, target: &mut Client) -> Result {
         let of_keys = self.of_keys.load(Relaxed);
         let of_fields = self.of_fields.load(Relaxed);
         if !of_keys && !of_fields {
             return Ok(());
         }
+
         let mut reader = Client::lazy(&target.endpoint);
         target.scan(|target, database, names| {
             if of_fields {
@@ -115,6 +121,7 @@ fn restore_fields(
 ) -> Result {
     let mut hashes = scan::describe(reader, database, names)?;
     hashes.retain(|key| key.kind == "hash");
+
     let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
     let mut key = Bytes::new();
     let mut writes = Vec::new();
@@ -129,6 +136,7 @@ fn restore_fields(
             Event::Unsupported(reason) => return Err(target.endpoint.refused(reason)),
             _ => {}
         }
+
         if writes.len() >= SCAN_KEYS {
             target.execute(database, &std::mem::take(&mut writes))?;
         }
@@ -137,7 +145,7 @@ fn restore_fields(
     target.execute(database, &writes).map(drop)
 }
 
-/// The position of the expiry in a request, and its unit in milliseconds.
+/// Returns the position of the expiry argument in a request, and its unit in milliseconds.
 fn time_argument(command: &[u8], request: &[Bytes]) -> Option<(usize, i64)> {
     let option = |at: usize| match &request[at].to_ascii_lowercase()[..] {
         b"ex" | b"exat" => Some((at + 1, 1000)),

@@ -1,5 +1,5 @@
-//! Follows a source until the cut-over: its snapshot, its writes, and once more the keys whose
-//! writes could not be replayed (ADR 43).
+//! Follows a source until the cut-over, by loading its snapshot, replaying its writes, and
+//! recopying the keys whose writes could not be replayed (docs/internals/migration-design.md).
 
 mod expiry;
 mod recopy;
@@ -24,12 +24,12 @@ use expiry::PostponedExpiries;
 use replay::{Replayer, database_number};
 use stale::StaleKeys;
 
-/// A source without writes for this time is taken to have no more writers.
+/// How long a source must receive no writes before it is assumed to have no more writers.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// How often the source is asked for its position.
+/// How often to query the source's replication offset.
 const LAG_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the followers of all shards of a source share.
+/// The state shared by the followers of all of a source's shards.
 pub(crate) struct Followers<'a> {
     target: &'a Target,
     monitor: &'a Monitor,
@@ -45,11 +45,12 @@ impl<'a> Followers<'a> {
         Self { target, monitor, expiries, shards, complete }
     }
 
-    /// Follows one shard until the target has everything of all shards.
+    /// Follows one shard until the target has all data from all shards.
     pub(crate) fn follow(&self, source: &Endpoint) -> Result {
         let mut replica = Replica::start(source, true)?;
         self.monitor.set_source_stage(&source.address, Stage::Copying);
         let mut replayer = self.load_snapshot(source, &mut replica)?;
+
         let mut written_at = Instant::now();
         let mut is_complete = false;
         while !is_complete || self.complete.load(SeqCst) < self.shards {
@@ -61,17 +62,20 @@ impl<'a> Followers<'a> {
             } else if !is_complete {
                 recopy::copy_due(&mut replayer)?;
             }
+
             let was_complete = is_complete;
-            // The copies count only if the source was not written meanwhile.
+            // The recopied keys are only valid if the source received no writes in the meantime.
             if self.catch_up(&mut replica, &mut replayer)? {
                 (written_at, is_complete) = (Instant::now(), false);
             } else {
                 is_complete |= may_complete;
             }
             replayer.stale.settle();
+
             match (was_complete, is_complete) {
                 (false, true) => _ = self.complete.fetch_add(1, SeqCst),
-                // Once all were complete, the others have stopped to follow.
+                // Once all shards were complete, the other followers may have stopped, so it is too
+                // late to resume.
                 (true, false) if self.complete.fetch_sub(1, SeqCst) == self.shards => {
                     return Err(Error::Diverged("it was written during the cut-over".to_owned()));
                 }
@@ -81,7 +85,8 @@ impl<'a> Followers<'a> {
         Ok(())
     }
 
-    /// Lets the keys of the target expire. It is also due after a failure.
+    /// Restores the real expiry times of the target's keys. This must also be called after a
+    /// failure.
     pub(crate) fn finish(&self) -> Result {
         self.monitor.update(|progress| progress.stage = Stage::Finishing);
         self.expiries.restore(&mut Client::lazy(&self.target.endpoint))
@@ -93,10 +98,12 @@ impl<'a> Followers<'a> {
             stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
         };
         let mut database = 0;
+
         load(&self.target.endpoint, self.monitor, &mark, |emit| {
             replica.read_snapshot(|event| {
                 match &event {
-                    // A source that is a replica itself does not begin its writes with SELECT.
+                    // A source that is itself a replica does not start its write stream with
+                    // `SELECT`.
                     Event::Property(name, value) if name == "repl-stream-db" => {
                         database = database_number(Some(value))?
                     }
@@ -106,6 +113,7 @@ impl<'a> Followers<'a> {
                 emit(self.expiries.postponed(event))
             })
         })?;
+
         Ok(Replayer {
             source: Client::lazy(source),
             target: Client::lazy(&self.target.endpoint),
@@ -116,23 +124,25 @@ impl<'a> Followers<'a> {
         })
     }
 
-    /// Replays at least what the source has executed by now. Returns whether that had writes of
-    /// clients, or made keys stale.
+    /// Replays at least all writes that the source has executed so far. Returns whether they
+    /// included client writes or made any keys stale.
     fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool> {
         let info = replayer.source.text(request!["INFO", "replication"])?;
         if self.monitor.is_cutting_over() {
-            // A replica without its link is quiet, whatever its primary gets.
+            // A replica that has lost its link looks idle, even while its primary receives writes.
             check_link(&replayer.source.endpoint, &info)?;
         }
         let goal: u64 = info_field(&info, "master_repl_offset")
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| Error::Diverged("its INFO has no replication offset".to_owned()))?;
+
         let start = Instant::now();
         let mut has_changed = false;
         while replica.offset < goal || start.elapsed() < LAG_INTERVAL {
             self.monitor.check_aborted()?;
             let replayed = replayer.replay(replica.next_writes()?)?;
             has_changed |= replayed.writes > replayed.deletions || replayed.has_failures;
+
             let stage =
                 if self.monitor.is_cutting_over() { Stage::Draining } else { Stage::Following };
             let lag_bytes = goal.saturating_sub(replica.offset);

@@ -1,4 +1,5 @@
-//! Copies stale keys again: small ones while the source is followed, and the rest at the cut-over.
+//! Recopies stale keys. Small keys are copied while the source is being followed, and the rest at
+//! the cut-over.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -12,13 +13,13 @@ use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::scan::{self, Description, Form, PIPELINE_BYTES};
 
-/// The replay waits meanwhile, so no further batch begins after this time.
+/// The time after which a round starts no more batches. The replay is paused during a round.
 const ROUND_TIME: Duration = Duration::from_millis(250);
-/// The size of the values of one such batch.
+/// The maximum total size of the values in one batch.
 const BATCH_BYTES_MAX: u64 = 32 << 20;
 
-/// Copies some of the keys that are due. What cannot be copied stays stale and is not named,
-/// because it may be gone by the cut-over.
+/// Recopies some of the keys that are due. A key that cannot be copied stays stale and is not
+/// reported, because it may be deleted before the cut-over.
 pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
     let start = Instant::now();
     let silent = Monitor::default();
@@ -27,6 +28,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
         if due.is_empty() {
             break;
         }
+
         for (database, mut names) in due {
             let keys = scan::describe(&mut replayer.source, database, &names)?;
             let mut bytes = 0;
@@ -36,6 +38,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
                     bytes <= BATCH_BYTES_MAX
                 }
             });
+
             let large: HashSet<_> = large.into_iter().map(|key| key.name).collect();
             large.iter().for_each(|name| replayer.stale.insert(database, name));
             names.retain(|name| !large.contains(name));
@@ -45,7 +48,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
     Ok(())
 }
 
-/// Copies all stale keys, and the libraries.
+/// Recopies all stale keys and the function libraries.
 pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result {
     for (database, names) in replayer.stale.take_all() {
         for names in names.chunks(SCAN_KEYS) {
@@ -58,7 +61,8 @@ pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result
     })
 }
 
-/// Replaces `names` in the target; `keys` are those of them that the source has.
+/// Replaces the keys `names` in the target. `keys` describes the subset that still exists in the
+/// source.
 fn copy(
     replayer: &mut Replayer<'_>,
     database: u64,
@@ -66,12 +70,13 @@ fn copy(
     keys: Vec<Description>,
     monitor: &Monitor,
 ) -> Result {
-    // What the target refuses to delete, it does not have.
+    // Ignore error replies, because the target cannot have a key whose deletion it rejects.
     replayer.target.pipeline(database, &for_each_key("DEL", names))?;
     load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
         let emit = &mut |event| write(replayer.expiries.postponed(event));
         scan::read_described(&mut replayer.source, database, keys, Form::Dump, emit)
     })?;
+
     for name in names.iter().filter(|name| monitor.is_omitted(database, name)) {
         replayer.stale.insert(database, name);
     }

@@ -1,5 +1,6 @@
-//! Replays the writes of the source, each at most once. If one fails, has an unknown outcome or
-//! cannot be replayed, its keys become stale, and so do keys that are computed from stale ones.
+//! Replays the source's writes, each at most once. If a write fails, has an unknown outcome or
+//! cannot be replayed, its keys become stale. Keys that are computed from stale keys become stale
+//! too.
 
 use std::collections::BTreeMap;
 use std::{mem, thread};
@@ -17,8 +18,8 @@ use crate::client::{Client, PAUSE_MAX, concerns_key, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 
-/// A write of several keys is a transaction, for which a pipeline waits. If there is more than one
-/// among so many writes, a single transaction of all is faster.
+/// A multi-key write runs as a transaction, which stalls the pipeline. If there is more than one
+/// such write per this many writes, it is faster to send all writes as a single transaction.
 const WRITES_PER_TRANSACTION: usize = 50;
 
 pub(super) struct Replayer<'a> {
@@ -26,34 +27,35 @@ pub(super) struct Replayer<'a> {
     pub(super) target: Client,
     pub(super) expiries: &'a PostponedExpiries,
     pub(super) stale: StaleKeys,
-    /// The database that the source has selected.
+    /// The database that the source's write stream has selected.
     pub(super) database: u64,
-    /// Whether all keys of the target are from this source.
+    /// Whether all keys in the target come from this source.
     pub(super) owns_target: bool,
 }
 
-/// The numbers of replayed requests.
+/// The counts of replayed requests.
 #[derive(Default)]
 pub(super) struct Replayed {
     pub(super) writes: u64,
-    /// Those of the writes that a source also sends without clients, when something expires.
+    /// The number of writes that are deletions, which a source also sends without any clients when
+    /// data expires.
     pub(super) deletions: u64,
-    /// Whether the target was unavailable for some of them.
+    /// Whether the target was unavailable for some of the writes.
     pub(super) has_failures: bool,
 }
 
 struct Write {
-    /// The keys that it may change. No others become stale, because the target may have keys of its
-    /// own with their names.
+    /// The keys that the write may change. Only these keys can become stale, because the target may
+    /// have its own keys with the same names as other keys.
     written: Vec<Bytes>,
-    /// The keys that it only reads.
+    /// The keys that the write only reads.
     read: Vec<Bytes>,
-    /// `None` if it cannot be replayed.
+    /// The step to send, or `None` if the write cannot be replayed.
     step: Option<Step>,
 }
 
 impl Write {
-    /// A write that cannot be replayed.
+    /// Creates a write that cannot be replayed.
     fn of_keys(written: Vec<Bytes>) -> Self {
         Self { written, read: Vec::new(), step: None }
     }
@@ -63,7 +65,7 @@ impl Write {
     }
 }
 
-/// The writes of each database, in their order.
+/// The writes for each database, in order.
 type Pipelines = BTreeMap<u64, Vec<Write>>;
 
 impl Replayer<'_> {
@@ -73,7 +75,8 @@ impl Replayer<'_> {
         for request in requests {
             match &request[0].to_ascii_lowercase()[..] {
                 b"select" => self.database = database_number(request.get(1))?,
-                // The target has no clients yet that would need messages or isolation.
+                // Skip messages and transaction boundaries, because the target has no clients yet
+                // that would need messages or isolation.
                 b"ping" | b"replconf" | b"multi" | b"exec" | b"publish" | b"spublish"
                 | b"script" => {}
                 command => {
@@ -84,6 +87,7 @@ impl Replayer<'_> {
                 }
             }
         }
+
         replayed.has_failures = self.send(pipelines)?;
         self.stale.check().map(|()| replayed)
     }
@@ -124,30 +128,35 @@ impl Replayer<'_> {
                 };
                 let mut written = keys(true);
                 let mut read = keys(false);
-                // A step that only reads checks the keys of the next one, which are stale if it
-                // fails.
+
+                // A read-only step checks a precondition for the next step's keys, which become
+                // stale if the check fails.
                 if written.is_empty() {
                     written = mem::take(&mut read);
                 }
-                // A write without keys, such as `CLUSTER FLUSHSLOT`, can change any.
+                // A write without keys, such as `CLUSTER FLUSHSLOT`, can change any key.
                 if written.is_empty() {
                     return Err(not_replayable(request));
                 }
-                let other = other_database(&command, request)?;
-                if let Some(other) = other {
-                    pipelines.entry(other).or_default().push(Write::of_keys(written.clone()));
+
+                let other_db = other_database(&command, request)?;
+                if let Some(other_db) = other_db {
+                    pipelines.entry(other_db).or_default().push(Write::of_keys(written.clone()));
                     if command == b"copy" {
                         return Ok(());
                     }
                 }
+
                 self.expiries.rewrite(&command, request);
-                // SORT reads keys that it does not name, which may be stale.
+                // `SORT` can read keys that are not among its arguments, and those keys may be
+                // stale.
                 let is_replayable =
-                    other.is_none() && command != b"sort" && !exceeds_limits(request);
+                    other_db.is_none() && command != b"sort" && !exceeds_limits(request);
                 Write { written, read, step: is_replayable.then_some(step) }
             }
             _ => Write::of_keys(self.ask_for_keys(request)?),
         };
+
         pipelines.entry(self.database).or_default().push(write);
         Ok(())
     }
@@ -158,14 +167,14 @@ impl Replayer<'_> {
         keys.ok_or_else(|| not_replayable(request))
     }
 
-    /// Returns whether the target was unavailable.
+    /// Sends the writes and updates the stale keys. Returns whether the target was unavailable.
     fn send(&mut self, pipelines: Pipelines) -> Result<bool> {
         let mut has_failures = false;
         for (database, writes) in pipelines {
             let replies = match self.attempt(database, &writes) {
                 Err(Error::Unavailable { .. }) => {
                     has_failures = true;
-                    // This waits until the target is back.
+                    // This call retries until the target is available again.
                     self.target.call(0, request!["PING"])?;
                     Vec::new()
                 }
@@ -173,9 +182,10 @@ impl Replayer<'_> {
             };
             if replies.iter().any(|reply| transient_error(reply).is_some()) {
                 has_failures = true;
-                // Every write during an election makes more keys stale.
+                // Back off, because every write sent during an election makes more keys stale.
                 thread::sleep(PAUSE_MAX);
             }
+
             let mut replies = replies.iter();
             for write in writes {
                 self.track(database, &write, write.step.as_ref().and_then(|_| replies.next()))?;
@@ -184,13 +194,14 @@ impl Replayer<'_> {
         Ok(has_failures)
     }
 
-    /// Returns the replies to the writes that can be replayed.
+    /// Sends the writes that can be replayed, and returns their replies.
     fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>> {
         let requests = writes.iter().filter_map(|write| Some(&write.step.as_ref()?.request));
         let transactions = writes.iter().filter(|write| write.keys().count() > 1).count();
         if transactions * WRITES_PER_TRANSACTION <= writes.len() {
             return self.target.attempt(database, requests);
         }
+
         let multi = request!["MULTI"];
         let exec = request!["EXEC"];
         let mut replies =
@@ -201,8 +212,8 @@ impl Replayer<'_> {
         })
     }
 
-    /// Updates the stale keys after a write, which has no `reply` if it was not sent or its outcome
-    /// is unknown.
+    /// Updates the stale keys after a write. `reply` is `None` if the write was not sent or its
+    /// outcome is unknown.
     fn track(&mut self, database: u64, write: &Write, reply: Option<&Value>) -> Result {
         let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
         let are_stale = match write.step.as_ref().zip(reply) {
@@ -216,6 +227,7 @@ impl Replayer<'_> {
             Some((step, _)) if is(step, b"del") || is(step, b"unlink") => false,
             Some(_) => write.keys().any(|key| self.stale.contains(database, key)),
         };
+
         for key in &write.written {
             if are_stale {
                 self.stale.insert(database, key)
@@ -227,7 +239,7 @@ impl Replayer<'_> {
     }
 }
 
-/// The database that `MOVE` or `COPY` writes to.
+/// Returns the database that a `MOVE` or `COPY` writes to.
 fn other_database(command: &[u8], request: &[Bytes]) -> Result<Option<u64>> {
     let position = match command {
         b"move" => Some(2),

@@ -1,8 +1,8 @@
-//! The keys that may differ between source and target, and are copied again.
+//! Tracks the keys that may differ between the source and the target, and must be copied again.
 //!
-//! A copy is read at a later position of the source than the replay has reached, so the writes in
-//! between would take effect twice. A key is therefore stale until the replay has passed that
-//! position without meeting a write of it:
+//! A copy is read at a later source position than the replay has reached, so the writes in between
+//! would take effect twice. A key therefore stays stale until the replay has passed that position
+//! without encountering a write to the key:
 //!
 //! ```text
 //! insert -> waiting -> take -> copied -> settle -> (gone)
@@ -18,13 +18,14 @@ use crate::error::{Error, Result};
 
 const BYTES_MAX: usize = 256 << 20;
 const KEY_OVERHEAD_BYTES: usize = 80;
-/// A key that is written all the time waits twice as long after each copy, up to so many rounds.
+/// The maximum pause between two copies of a key, in rounds. For a key that is constantly written,
+/// the pause doubles after each copy.
 const PAUSE_ROUNDS_MAX: u64 = 256;
 
 #[derive(Default)]
 pub(super) struct StaleKeys {
     databases: BTreeMap<u64, BTreeMap<Bytes, Attempts>>,
-    /// The keys that were taken in this round.
+    /// The keys that were taken in the current round.
     taken: Vec<(u64, Bytes)>,
     round: u64,
     bytes: usize,
@@ -46,7 +47,7 @@ impl StaleKeys {
         } else if self.bytes > BYTES_MAX {
             self.has_overflowed = true;
         } else {
-            // The name is copied, because it is a slice of a large buffer.
+            // Copy the name, because it is a slice that would keep a large buffer alive.
             names.insert(Bytes::copy_from_slice(name), Attempts::default());
             self.bytes += KEY_OVERHEAD_BYTES + name.len();
         }
@@ -66,19 +67,19 @@ impl StaleKeys {
         self.databases.values().map(|names| names.len() as u64).sum()
     }
 
-    /// Fails if a key could not be remembered.
+    /// Fails if a stale key could not be recorded because the memory limit was reached.
     pub(super) fn check(&self) -> Result {
         let reason = "the writes of too many keys could not be replayed";
         if self.has_overflowed { Err(Error::Diverged(reason.to_owned())) } else { Ok(()) }
     }
 
-    /// Up to `count` keys of each database whose pause is over. The caller copies them, or inserts
-    /// them again.
+    /// Takes up to `count` keys per database whose pause has elapsed. The caller must either copy
+    /// them or insert them again.
     pub(super) fn take_due(&mut self, count: usize) -> Vec<(u64, Vec<Bytes>)> {
         self.take(self.round, count)
     }
 
-    /// As [`StaleKeys::take_due`], for all keys.
+    /// Takes all keys, like [`StaleKeys::take_due`] but regardless of their pauses.
     pub(super) fn take_all(&mut self) -> Vec<(u64, Vec<Bytes>)> {
         self.take(u64::MAX, usize::MAX)
     }
@@ -100,8 +101,8 @@ impl StaleKeys {
         taken
     }
 
-    /// Ends a round. The replay must have reached the position that the source had after the
-    /// copies.
+    /// Ends a round. The replay must have reached the position that the source was at after the
+    /// copies were read.
     pub(super) fn settle(&mut self) {
         for (database, name) in std::mem::take(&mut self.taken) {
             let attempts = self.databases.get(&database).and_then(|names| names.get(&name));

@@ -1,15 +1,15 @@
-//! Turns a write that the source has replicated into requests that Flin has.
+//! Translates a write that the source has replicated into requests that Flin supports.
 //!
-//! The source replicates only writes whose conditions held, so conditions are dropped. Where the
-//! requests have the same effect only in the usual case, their replies show whether it was that
-//! case.
+//! The source only replicates writes whose conditions were met, so conditions are dropped. Some
+//! translations only have the same effect in the common case, and their replies are checked to
+//! confirm that it applied.
 
 use bytes::Bytes;
 use flin_rdb::commands::Request;
 use flin_rdb::{parse_number, request};
 use flin_resp::Value;
 
-/// A trim that is not complete has removed exactly so many entries.
+/// The number of entries that an incomplete trim removes.
 const TRIMMED_MAX: i64 = 100_000;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) struct Step {
     pub(super) expected: Expected,
 }
 
-/// What the reply has to be for the step to have the effect that the write had in the source.
+/// The reply that a step must get in order to have the same effect as the write had in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expected {
     Success,
@@ -47,8 +47,8 @@ impl From<Request> for Step {
     }
 }
 
-/// The steps for a write whose `command` is in lower case. `None` if there are none with its
-/// effect; it then writes only the key that is its first argument.
+/// Returns the steps for a write. `command` must be lowercase. Returns `None` if no steps have the
+/// same effect, in which case the write only changes the key in its first argument.
 pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> {
     let unchanged = || vec![request.to_vec().into()];
     let [_, key, rest @ ..] = request else { return Some(unchanged()) };
@@ -61,22 +61,23 @@ pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> 
         b"xtrim" => Some(vec![StreamOptions::parse(key, rest)?.trim?]),
         b"xdelex" => Some(vec![[&request!["XDEL", key][..], ids(rest)?].concat().into()]),
         b"xackdel" => acknowledge_and_delete(key, rest),
-        // The producers of `XADD IDMP` are not copied.
+        // The producer state of `XADD IDMP` is not copied.
         b"xcfgset" | b"xidmprecord" => Some(Vec::new()),
-        // These can set an expiry that is not postponed, or have no counterpart.
+        // These commands can set an expiry that would not be postponed, or have no equivalent in
+        // Flin.
         b"restore" | b"restore-asking" | b"getex" | b"hgetex" | b"hexpire" | b"hexpireat"
         | b"hpexpire" | b"increx" | b"xnack" => None,
         _ => Some(unchanged()),
     }
 }
 
-/// `value [options]`
+/// Translates `SET`, whose arguments after the key are `value [options]`.
 fn set(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
     let (value, options) = arguments.split_first()?;
     Some(vec![[request!["SET", key, value], expiry_options(options)?].concat().into()])
 }
 
-/// `count key value [key value ...] [options]`
+/// Translates `MSETEX`, whose arguments are `count key value [key value ...] [options]`.
 fn set_many(arguments: &[Bytes]) -> Option<Vec<Step>> {
     let (pairs, options) = counted(arguments, 2)?;
     let options = expiry_options(options)?;
@@ -84,7 +85,7 @@ fn set_many(arguments: &[Bytes]) -> Option<Vec<Step>> {
     Some(pairs.chunks(2).map(set).collect())
 }
 
-/// The options of `SET` without the conditions.
+/// Returns the `SET` options with the conditions removed.
 fn expiry_options(mut options: &[Bytes]) -> Option<Vec<Bytes>> {
     let mut kept = Vec::new();
     while let Some(name) = options.first() {
@@ -99,7 +100,8 @@ fn expiry_options(mut options: &[Bytes]) -> Option<Vec<Bytes>> {
     Some(kept)
 }
 
-/// `[options] FIELDS count field value [field value ...] [options]`
+/// Translates `HSETEX`, whose arguments after the key are `[options] FIELDS count field value
+/// [field value ...] [options]`.
 fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
     let mut pairs = None;
     let mut expiry_ms = None;
@@ -116,11 +118,13 @@ fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
             _ => return None,
         }
     }
+
     let pairs = pairs?;
     let mut fields = request!["FIELDS", pairs.len() / 2];
     fields.extend(pairs.iter().step_by(2).cloned());
 
-    // `HSET` removes the expiry of a field.
+    // `HSET` removes a field's expiry, so `KEEPTTL` can only be replayed if none of the fields
+    // expire.
     let check = keeps_expiry.then(|| Step {
         request: [&request!["HPEXPIRETIME", key][..], &fields].concat(),
         expected: Expected::NoExpiringField,
@@ -130,15 +134,16 @@ fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
     Some(check.into_iter().chain([write]).chain(expire).collect())
 }
 
-/// `[options] id field value [field value ...]`. The trim is a step of its own, because the reply
-/// to `XADD` does not tell whether it was complete.
+/// Translates `XADD`, whose arguments after the key are
+/// `[options] id field value [field value ...]`. The trim is a separate step, because the `XADD`
+/// reply does not show whether it was complete.
 fn add_entry(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
     let StreamOptions { trim, rest } = StreamOptions::parse(key, arguments)?;
     let add = [&request!["XADD", key][..], rest].concat().into();
     Some([add].into_iter().chain(trim).collect())
 }
 
-/// The options of `XADD` and `XTRIM`, and the arguments behind them.
+/// The options of `XADD` and `XTRIM`, and the arguments that follow them.
 struct StreamOptions<'a> {
     trim: Option<Step>,
     rest: &'a [Bytes],
@@ -161,7 +166,8 @@ impl<'a> StreamOptions<'a> {
                     depends_on_groups = true;
                     rest
                 }
-                // The source has made an approximate trim exact, and replicas ignore its limit.
+                // The source has already converted an approximate trim to an exact one, and
+                // replicas ignore its limit.
                 (b"nomkstream" | b"keepref", rest)
                 | (b"limit" | b"idmpauto", [_, rest @ ..])
                 | (b"idmp", [_, _, rest @ ..]) => rest,
@@ -172,7 +178,8 @@ impl<'a> StreamOptions<'a> {
     }
 }
 
-/// `group [KEEPREF] IDS count id [id ...]`, which deletes only the entries that were pending.
+/// Translates `XACKDEL`, whose arguments after the key are `group [KEEPREF] IDS count id [id ...]`.
+/// The command only deletes entries that were pending.
 fn acknowledge_and_delete(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
     let (group, rest) = arguments.split_first()?;
     let ids = ids(rest)?;
@@ -183,7 +190,7 @@ fn acknowledge_and_delete(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>>
     Some(vec![acknowledge, [&request!["XDEL", key][..], ids].concat().into()])
 }
 
-/// The ids of `[KEEPREF] IDS count id [id ...]`.
+/// Extracts the ids from `[KEEPREF] IDS count id [id ...]`.
 fn ids(arguments: &[Bytes]) -> Option<&[Bytes]> {
     let options = usize::from(arguments.first()?.eq_ignore_ascii_case(b"keepref"));
     let (name, rest) = arguments[options..].split_first()?;
@@ -191,7 +198,8 @@ fn ids(arguments: &[Bytes]) -> Option<&[Bytes]> {
     (name.eq_ignore_ascii_case(b"ids") && rest.is_empty()).then_some(ids)
 }
 
-/// Splits a count with its items of `width` arguments each from what follows them.
+/// Parses a count followed by that many items of `width` arguments each. Returns the items and the
+/// remaining arguments.
 fn counted(arguments: &[Bytes], width: usize) -> Option<(&[Bytes], &[Bytes])> {
     let (count, rest) = arguments.split_first()?;
     rest.split_at_checked(parse_number::<usize>(count)?.checked_mul(width)?)

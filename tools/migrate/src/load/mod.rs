@@ -1,7 +1,7 @@
-//! Writes events to a server, in pipelines over several connections.
+//! Writes events to a server, using pipelines over several connections.
 //!
-//! A key is cut into pieces that can each be sent twice, so that a lost connection or a change of
-//! leaders does no harm. All pieces of a key use the same connection, one after the other.
+//! Each key is split into pieces that are safe to send twice, so that a lost connection or a leader
+//! change does no harm. All pieces of a key are sent in order over the same connection.
 
 mod piece;
 mod worker;
@@ -29,19 +29,20 @@ use worker::Worker;
 const CONNECTIONS: usize = 8;
 const SLOTS: usize = 16_384;
 
-/// The server that gets the data.
+/// The server that receives the data.
 #[derive(Clone)]
 pub struct Target {
-    /// Its address and credentials.
+    /// The server's address and credentials.
     pub endpoint: Endpoint,
-    /// Whether it may have keys already. Those with the name of a copied key are overwritten.
+    /// Whether the target may already contain keys. Keys with the same name as a copied key are
+    /// overwritten.
     pub replace: bool,
-    /// Whether it is compared with the source at the end.
+    /// Whether to compare the target with the source at the end.
     pub compare: bool,
 }
 
 impl Target {
-    /// Checks that it can be written.
+    /// Checks that the target can be written to.
     pub(crate) fn check(&self) -> Result {
         let mut client = Client::connect(&self.endpoint)?.require_single()?;
         if !self.replace && !client.databases()?.is_empty() {
@@ -50,22 +51,23 @@ impl Target {
         Ok(())
     }
 
-    /// Checks that no library among what `source` emits would replace another one of the target,
-    /// unless that is allowed.
+    /// Checks that no library emitted by `source` would replace a different library of the same
+    /// name in the target, unless replacing is allowed.
     pub(crate) fn check_libraries(&self, source: impl FnOnce(Emit<'_>) -> Result) -> Result {
-        let mut own = HashMap::new();
+        let mut existing = HashMap::new();
         if !self.replace {
             read_libraries(&mut Client::lazy(&self.endpoint), &mut |event| {
                 if let Event::Library(code) = event {
-                    own.insert(library_name(&code), code);
+                    existing.insert(library_name(&code), code);
                 }
                 Ok(())
             })?;
         }
+
         source(&mut |event| {
             let Event::Library(code) = event else { return Ok(()) };
             let name = library_name(&code);
-            match own.get(&name) {
+            match existing.get(&name) {
                 Some(other) if *other != code => {
                     Err(Error::OtherLibrary { address: self.endpoint.address.clone(), name })
                 }
@@ -75,7 +77,7 @@ impl Target {
     }
 }
 
-/// The first line of a library, such as `#!lua name=greetings`.
+/// Returns the first line of a library, such as `#!lua name=greetings`.
 fn shebang(code: &[u8]) -> String {
     code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string()
 }
@@ -87,8 +89,8 @@ fn library_name(code: &[u8]) -> String {
     words.find(|word| !word.is_empty()).unwrap_or_default().to_owned()
 }
 
-/// Writes what `source` emits, and returns when all of it is acknowledged. A key that cannot be
-/// written is removed, named to the monitor, and passed to `on_omitted`.
+/// Writes everything that `source` emits, and returns once all of it has been acknowledged. A key
+/// that cannot be written is deleted, reported to the monitor and passed to `on_omitted`.
 pub(crate) fn load(
     target: &Endpoint,
     monitor: &Monitor,
@@ -102,6 +104,7 @@ pub(crate) fn load(
             (Batcher { sender, pieces: Vec::new(), requests: 0, bytes: 0 }, worker)
         };
         let (batchers, workers): (_, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
+
         let mut loader = Loader { client: Client::lazy(target), monitor, batchers, current: None };
         let emitted = source(&mut |event| loader.write(event));
         let result = emitted.and_then(|()| loader.batchers.iter_mut().try_for_each(Batcher::flush));
@@ -146,12 +149,14 @@ impl Loader<'_> {
     }
 }
 
-/// Gives each connection a range of slots, so that its pipelines become few and large log entries.
+/// Returns the connection for a key. Each connection gets a contiguous range of slots, so that its
+/// pipelines turn into a few large log entries.
 fn connection_of(key: &Key) -> usize {
     usize::from(crc16::State::<crc16::XMODEM>::calculate(&key.name)) % SLOTS * CONNECTIONS / SLOTS
 }
 
-/// Collects the next pipeline of a connection: pieces of different keys of one database.
+/// A buffer for a connection's next pipeline, which holds pieces of different keys from one
+/// database.
 struct Batcher {
     sender: SyncSender<Vec<Piece>>,
     pieces: Vec<Piece>,

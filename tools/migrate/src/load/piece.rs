@@ -1,11 +1,11 @@
-//! Cuts a key into pieces of bounded size that can be repeated after an unknown outcome.
+//! Splits a key into pieces of bounded size that are safe to retry after an unknown outcome.
 //!
-//! | piece | why it can be repeated |
+//! | piece | why it is safe to retry |
 //! |---|---|
-//! | the first | it replaces the key |
-//! | of a set, hash or sorted set | adding an element twice changes nothing |
-//! | of a list | it first trims the list to the earlier pieces |
-//! | of a stream | it is a transaction, and ids cannot be added twice |
+//! | first piece of a key | it replaces the key |
+//! | later piece of a set, hash or sorted set | adding an element twice changes nothing |
+//! | later piece of a list | it first trims the list back to the earlier pieces |
+//! | later piece of a stream | it is a transaction, and ids cannot be added twice |
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, ValueWriter};
@@ -14,7 +14,7 @@ use flin_resp::Limits;
 
 use crate::error::Result;
 
-// The size of a piece, and of a pipeline.
+// The target size of a piece, which is also the target size of a pipeline.
 pub(super) const BYTES_GOAL: usize = 1 << 20;
 pub(super) const REQUESTS_GOAL: usize = 1_000;
 
@@ -26,7 +26,7 @@ pub(super) struct Piece {
     pub(super) is_last: bool,
     /// The length of the stream after this piece.
     pub(super) entries: usize,
-    /// Why the key cannot be written.
+    /// The reason that the key cannot be written, if any.
     pub(super) rejection: Option<String>,
 }
 
@@ -36,9 +36,9 @@ type Output<'a> = &'a mut dyn FnMut(Piece) -> Result;
 pub(super) struct Splitter {
     key: Key,
     writer: ValueWriter,
-    /// The size of the elements in the writer.
+    /// The size of the elements buffered in the writer.
     bytes: usize,
-    // What was sent so far.
+    // The number of pieces, list items and stream entries sent so far.
     pieces: usize,
     items: usize,
     entries: usize,
@@ -64,7 +64,8 @@ impl Splitter {
         self.rejection.get_or_insert(reason);
     }
 
-    /// Sends the rest. The expiry comes last, so that a key cannot expire between its pieces.
+    /// Sends the remaining pieces. The expiry is set last, so that a key cannot expire between its
+    /// pieces.
     pub(super) fn finish(mut self, send: Output<'_>) -> Result {
         let mut requests = self.writer.take();
         requests.extend(self.key.expiry_ms.map(|ms| request!["PEXPIREAT", self.key.name, ms]));
@@ -81,6 +82,7 @@ impl Splitter {
             let mebibytes = Limits::default().bulk_bytes_max >> 20;
             self.reject(format!("it has a string over {mebibytes} MiB, or too large an entry"));
         }
+
         let mut requests = requests.into_iter();
         while self.rejection.is_none() && requests.len() > 0 {
             let part = self.repeatable(requests.by_ref().take(REQUESTS_GOAL).collect());
@@ -95,6 +97,7 @@ impl Splitter {
         let command = requests[0][0].clone();
         let entries = requests.iter().take_while(|request| request[0] == "XADD").count();
         let items = if command == "RPUSH" { requests[0].len() - 2 } else { 0 };
+
         if self.pieces == 0 && command != "SET" {
             requests.insert(0, request!["DEL", name]);
         } else if items > 0 {
@@ -103,6 +106,7 @@ impl Splitter {
             requests.splice(entries..entries, [request!["EXEC"], request!["XLEN", name]]);
             requests.insert(0, request!["MULTI"]);
         }
+
         self.items += items;
         self.entries += entries;
         requests
@@ -121,7 +125,8 @@ impl Splitter {
     }
 }
 
-/// Whether a node would close the connection because of this request.
+/// Returns whether this request exceeds a node's limits, which would make the node close the
+/// connection.
 pub(crate) fn exceeds_limits(request: &[Bytes]) -> bool {
     const FRAMING_BYTES: usize = 16;
     let limits = Limits::default();

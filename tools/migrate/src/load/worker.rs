@@ -1,4 +1,4 @@
-//! Sends the pipelines of one connection, and checks every reply.
+//! A worker that sends one connection's pipelines and checks every reply.
 
 use std::sync::mpsc::Receiver;
 
@@ -15,7 +15,7 @@ pub(super) struct Worker<'a> {
     client: Client,
     monitor: &'a Monitor,
     on_omitted: &'a (dyn Fn(&Key) + Sync),
-    /// The key whose further pieces are dropped.
+    /// The omitted key whose remaining pieces are dropped.
     omitted: Option<Key>,
 }
 
@@ -36,37 +36,40 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Sends the pieces, and leaves those that have to be sent again.
+    /// Sends the pieces, and leaves only those that must be retried in `pieces`.
     fn attempt(&mut self, pieces: &mut Vec<Piece>) -> Result {
         self.monitor.check_aborted()?;
         let Some(first) = pieces.first() else { return Ok(()) };
         let requests = pieces.iter().flat_map(|piece| &piece.requests);
         let replies = self.client.attempt(first.key.database, requests)?;
+
         let mut rest = &replies[..];
         let mut result = Ok(());
-        let mut is_left = Vec::new();
+        let mut needs_retry = Vec::new();
         for piece in pieces.iter() {
-            let own = rest.split_off(..piece.requests.len()).expect("each request has a reply");
-            let transient = own.iter().find_map(transient_error);
-            is_left.push(transient.is_some());
-            match (transient, self.refusal(piece, own)) {
+            let piece_replies =
+                rest.split_off(..piece.requests.len()).expect("each request has a reply");
+            let transient = piece_replies.iter().find_map(transient_error);
+            needs_retry.push(transient.is_some());
+            match (transient, self.refusal(piece, piece_replies)) {
                 (Some(reason), _) => result = Err(self.client.endpoint.unavailable(reason)),
-                (None, refusal) => self.settle(piece, own, refusal?)?,
+                (None, refusal) => self.settle(piece, piece_replies, refusal?)?,
             }
         }
-        let mut is_left = is_left.into_iter();
-        pieces.retain(|_| is_left.next() == Some(true));
+
+        let mut needs_retry = needs_retry.into_iter();
+        pieces.retain(|_| needs_retry.next() == Some(true));
         result
     }
 
-    /// Why the key cannot be written.
+    /// Returns the reason that the key cannot be written, if any.
     fn refusal(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>> {
         for (request, reply) in piece.requests.iter().zip(replies) {
             match reply {
                 Value::Error(reason) if !concerns_key(reason) => {
                     return Err(self.client.endpoint.refused(reason));
                 }
-                // An earlier attempt has created the group.
+                // An earlier attempt already created the group.
                 Value::Error(reason) if reason.starts_with("BUSYGROUP") => {}
                 Value::Error(reason) if request[0] != "HPEXPIREAT" => {
                     return Ok(Some(reason.to_string()));
@@ -89,13 +92,14 @@ impl<'a> Worker<'a> {
             self.monitor.copied(piece.is_last.into(), piece.bytes);
             return Ok(());
         };
+
         self.monitor.omit_key(key, &reason);
         (self.on_omitted)(key);
         if !piece.is_last {
             self.omitted = Some(key.clone());
         }
         if !piece.is_first || !replies.iter().all(Value::is_error) {
-            // A part of a value must not pass for the whole.
+            // Delete the key, so that a partial value is not mistaken for a complete one.
             self.client.execute(key.database, &[request!["DEL", key.name]])?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Reads a Flin cluster with `EXPORT`, which lists keys in the order of its disks and includes the
-//! values of strings.
+//! Reads a Flin cluster with `EXPORT`, which lists keys in on-disk order and includes the values of
+//! strings.
 
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -16,17 +16,18 @@ use crate::threads::{join, root_cause};
 
 #[derive(Default)]
 struct Page {
-    /// Name, expiry and value.
+    /// The name, expiry and value of each string.
     strings: Vec<(Bytes, Option<i64>, Bytes)>,
     collections: Vec<Description>,
 }
 
-/// Version 0.1.0 does not have the command, and a user may lack the right to it.
+/// Returns whether `EXPORT` can be used. Version 0.1.0 does not have the command, and the user may
+/// lack permission to run it.
 pub(super) fn is_available(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && !client.call(0, request!["EXPORT", "0"])?.is_error())
 }
 
-/// Emits all keys. A thread fetches the next page meanwhile.
+/// Emits all keys, while a background thread prefetches the next page.
 pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
     let (sender, pages) = sync_channel(1);
     let mut fetching = Client::lazy(&client.endpoint);
@@ -34,6 +35,7 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
     let send = move |_: &mut Client, database, page| {
         sender.send((database, page)).map_err(|_| Error::Aborted)
     };
+
     thread::scope(|scope| {
         let fetcher = scope.spawn(move || fetching.walk(request, parse, send));
         let emitted = pages.into_iter().try_for_each(|(database, page)| {

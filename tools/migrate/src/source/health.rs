@@ -1,4 +1,4 @@
-//! Tells whether a source has all of its data, and whether that has changed.
+//! Checks whether a source has all of its data, and whether the data has changed.
 
 use flin_rdb::request;
 
@@ -6,22 +6,25 @@ use crate::client::{Client, info_field};
 use crate::endpoint::Endpoint;
 use crate::error::Result;
 
-/// The state of a source at one moment.
+/// The state of a source at one point in time.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// It changes with a restart. Each node of Flin has its own, so there it tells nothing.
+    /// The server's run id, which changes on restart. It is not used for Flin, where each node has
+    /// its own.
     run_id: Option<String>,
-    /// Counters of which one changes with every write, if the server has them. A save changes them
-    /// too.
+    /// A set of counters, at least one of which changes with every write, if the server has them. A
+    /// save also changes them.
     write_counters: Option<Vec<String>>,
 }
 
 impl Health {
-    /// Fails if the server would answer reads without having its data.
+    /// Captures the server's state. Fails if the server would serve reads without having all of its
+    /// data.
     pub(crate) fn check(client: &mut Client) -> Result<Self> {
         if client.is_flin()? {
             return Ok(Self { run_id: None, write_counters: None });
         }
+
         let info = client.text(request!["INFO"])?;
         let field = |name| info_field(&info, name);
         if [field("loading"), field("async_loading")].contains(&Some("1")) {
@@ -40,24 +43,25 @@ impl Health {
         let owned = |name| field(name).map(str::to_owned);
         let counters = ["rdb_changes_since_last_save", "rdb_last_save_time", "evicted_keys"];
         let counters: Option<Vec<_>> = counters.into_iter().map(owned).collect();
-        // Redis 6 does not count its saves.
+        // Redis 6 does not report `rdb_saves`.
         let write_counters =
             counters.map(|all| all.into_iter().chain(owned("rdb_saves")).collect());
         Ok(Self { run_id: owned("run_id"), write_counters })
     }
 
-    /// As [`Health::check`], and also fails after a restart, which ends a scan early.
-    /// Returns whether the server is known to have had no writes since this state.
+    /// Checks the server like [`Health::check`], and also fails if it has restarted, because a
+    /// restart cuts a scan short. Returns whether the server is known to have received no writes
+    /// since this state was captured.
     pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool> {
-        let now = Self::check(client)?;
-        if now.run_id != self.run_id {
+        let current = Self::check(client)?;
+        if current.run_id != self.run_id {
             return Err(client.endpoint.incomplete("it has restarted meanwhile\ncopy again"));
         }
-        Ok(now.write_counters.is_some() && now.write_counters == self.write_counters)
+        Ok(current.write_counters.is_some() && current.write_counters == self.write_counters)
     }
 }
 
-/// Fails if `info` is that of a replica that does not get the writes of its primary.
+/// Fails if `info` shows a replica that is not receiving its primary's writes.
 pub(crate) fn check_link(source: &Endpoint, info: &str) -> Result {
     if info_field(info, "master_link_status").is_none_or(|status| status == "up") {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The ways to read a server.
+//! The methods for reading data from a server.
 
 mod export;
 pub(crate) mod health;
@@ -12,18 +12,20 @@ use crate::client::Client;
 use crate::error::Result;
 use scan::{Emit, Form};
 
-/// How a server is read.
+/// The method used to read a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// At one moment, as a replica. If the server refuses that, it is scanned.
+    /// Read a point-in-time snapshot as a replica. If the server rejects replication, it is scanned
+    /// instead.
     Snapshot,
-    /// As a replica, with all later writes until [`crate::Monitor::cut_over`].
+    /// Read a snapshot as a replica, followed by all later writes until
+    /// [`crate::Monitor::cut_over`].
     Follow,
-    /// Key by key.
+    /// Read the keys one by one.
     Scan,
 }
 
-/// Emits all libraries and keys of a server, key by key.
+/// Emits all of a server's libraries and keys, one key at a time.
 pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result {
     scan::read_libraries(client, emit)?;
     read_all_keys(client, Form::Dump, emit)

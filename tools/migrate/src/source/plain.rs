@@ -1,11 +1,12 @@
-//! Reads small collections whole with the commands that applications use, such as `HGETALL`.
+//! Reads small collections in one request each, using the same commands as applications, such as
+//! `HGETALL`.
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
 use flin_rdb::{Element, parse_number, request};
 use flin_resp::Value;
 
-/// The request for all elements, if the type has one.
+/// Returns the request that reads all of a key's elements, if its type has one.
 pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
     match kind {
         "list" => Some(request!["LRANGE", name, "0", "-1"]),
@@ -16,7 +17,8 @@ pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
     }
 }
 
-/// The elements in the reply to [`request()`]. Fields have no expiry yet.
+/// Parses the elements in the reply to [`request()`]. Hash fields are returned without their
+/// expiry.
 pub(super) fn elements(kind: &str, reply: Value) -> Option<Vec<Element>> {
     let strings = reply::list(reply, reply::string)?;
     let pairs = strings.as_chunks().0.iter().cloned();
@@ -31,7 +33,7 @@ pub(super) fn elements(kind: &str, reply: Value) -> Option<Vec<Element>> {
     }
 }
 
-/// The request for the expiry times of `elements`, if they are fields.
+/// Returns the request for the expiry times of `elements`, if they are hash fields.
 pub(super) fn expiry_request(key: &Bytes, elements: &[Element]) -> Option<Request> {
     let name = |element: &Element| match element {
         Element::Field { name, .. } => Some(name.clone()),
@@ -42,9 +44,10 @@ pub(super) fn expiry_request(key: &Bytes, elements: &[Element]) -> Option<Reques
         .then(|| [request!["HPEXPIRETIME", key, "FIELDS", names.len()], names].concat())
 }
 
-/// The fields with the times in the reply to [`expiry_request`], without those that are gone.
+/// Adds the times from the reply to [`expiry_request`] to the fields, and drops fields that no
+/// longer exist.
 pub(super) fn with_expiries(fields: Vec<Element>, reply: Value) -> Option<Vec<Element>> {
-    // Servers without the command have no fields that expire.
+    // A server without this command cannot have expiring fields.
     if matches!(&reply, Value::Error(reason) if reason.starts_with("ERR")) {
         return Some(fields);
     }

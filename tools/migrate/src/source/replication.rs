@@ -1,4 +1,4 @@
-//! The replica's side of the replication of Redis: a snapshot, and then every write.
+//! The replica's side of Redis replication, which receives a snapshot and then every write.
 
 use std::io::{self, ErrorKind, Read};
 use std::time::{Duration, Instant};
@@ -12,9 +12,10 @@ use crate::connection::{Connection, REDIS_LIMITS, TIMEOUT};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 
-/// How long [`Replica::next_writes`] waits for the first one.
+/// How long [`Replica::next_writes`] waits for the first write.
 const POLL_TIME: Duration = Duration::from_millis(100);
-/// The most requests between two acknowledgements, without which the source drops a replica.
+/// The maximum number of requests between two acknowledgements. The source drops a replica that
+/// stops acknowledging.
 const REQUESTS_MAX: usize = 1_000;
 const BUFFER_HINT: &str = "its log says why; `client-output-buffer-limit replica` may be too low";
 
@@ -22,31 +23,34 @@ pub(crate) struct Replica {
     source: Endpoint,
     connection: Connection,
     replication_id: String,
-    /// The position after the last request that was returned.
+    /// The replication offset after the last request that was returned.
     pub(crate) offset: u64,
     decoder: RequestDecoder,
-    /// How much of the next request the decoder has taken.
+    /// The number of bytes of the next request that the decoder has already consumed.
     partial_bytes: usize,
     heard_at: Instant,
 }
 
 impl Replica {
-    /// Asks for a snapshot, and for the writes after it if it `follows`.
+    /// Requests a snapshot and, if `follows` is true, all writes after it.
     pub(crate) fn start(source: &Endpoint, follows: bool) -> Result<Self> {
         let mut connection = Connection::open(source)?;
-        // Proxies close the connection instead of refusing.
+        // Proxies close the connection instead of replying with an error.
         let reply = handshake(&mut connection, follows, &request!["PSYNC", "?", "-1"])
             .unwrap_or_else(|error| error.to_string());
+
         let position = reply.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
         let Some((id, Ok(offset))) = position.map(|(id, offset)| (id, offset.parse())) else {
             let reason = reply.trim_start_matches('-');
-            // A scan would succeed, and find old data or none.
+            // Do not fall back to a scan in these cases, because it would succeed but find stale
+            // data or none.
             let lacks_data = ["NOMASTERLINK ", "MASTERDOWN ", "LOADING "];
             if lacks_data.iter().any(|code| reason.starts_with(code)) {
                 return Err(source.incomplete(reason));
             }
             return Err(Error::NoReplication(reason.to_owned()));
         };
+
         Ok(Self {
             source: source.clone(),
             connection,
@@ -64,6 +68,7 @@ impl Replica {
         if !header.starts_with('$') {
             return Err(Error::NoReplication(header));
         }
+
         read_file(&mut self.connection, emit).map_err(|error| match error {
             Error::Rdb(flin_rdb::Error::Io(error)) => broken(error),
             Error::Rdb(flin_rdb::Error::NotRdb | flin_rdb::Error::Version(_)) => {
@@ -73,19 +78,21 @@ impl Replica {
             }
             other => other,
         })?;
-        // A snapshot that is not sent from a disk has a delimiter in place of a length.
+
+        // A diskless snapshot ends with a delimiter instead of starting with a length.
         let delimiter = header.strip_prefix("$EOF:").unwrap_or_default();
         self.heard_at = Instant::now();
         self.connection.read_exact(&mut vec![0; delimiter.len()]).map_err(broken)
     }
 
-    /// Acknowledges the earlier requests, and returns those that have arrived since.
+    /// Acknowledges the earlier requests, and returns the requests that have arrived since.
     pub(crate) fn next_writes(&mut self) -> Result<Vec<Request>> {
         let acknowledged = self.connection.send(&request!["REPLCONF", "ACK", self.offset]);
         let buffered = self.decode()?;
         if !buffered.is_empty() {
             return Ok(buffered);
         }
+
         match acknowledged.and_then(|()| self.connection.receive(POLL_TIME)) {
             Ok(()) => self.heard_at = Instant::now(),
             Err(error)
@@ -110,13 +117,14 @@ impl Replica {
         Ok(requests)
     }
 
-    /// Continues on a new connection, from the backlog of the source.
+    /// Resumes replication on a new connection, from the source's backlog.
     fn resume(&mut self) -> Result {
         self.connection = Connection::open(&self.source)?;
         let psync =
             request!["PSYNC", bytes::Bytes::from(self.replication_id.clone()), self.offset + 1];
         let reply = handshake(&mut self.connection, true, &psync)
             .map_err(|error| self.source.unavailable(error))?;
+
         match reply.strip_prefix("+CONTINUE").map(str::trim) {
             Some("") => {}
             Some(new_id) => new_id.clone_into(&mut self.replication_id),
@@ -126,16 +134,18 @@ impl Replica {
                 return Err(Error::Diverged(format!("{reason} ({BUFFER_HINT})")));
             }
         }
+
         (self.decoder, self.partial_bytes) = (RequestDecoder::new(REDIS_LIMITS), 0);
         self.heard_at = Instant::now();
         Ok(())
     }
 }
 
-/// Returns the reply to `psync`. Replication also works if the options before it are refused.
+/// Performs the replication handshake, and returns the reply to `psync`. Replication works even if
+/// the server rejects the preceding options.
 fn handshake(connection: &mut Connection, follows: bool, psync: &Request) -> io::Result<String> {
     connection.call(&request!["REPLCONF", "capa", "eof", "capa", "psync2"])?;
-    // Without it Valkey writes an older format, and fails if fields expire.
+    // Without this option, Valkey writes an older format, which fails if any fields have an expiry.
     connection.call(&request!["REPLCONF", "version", "9.0.0"])?;
     if !follows {
         connection.call(&request!["REPLCONF", "rdb-only", "1"])?;
@@ -144,7 +154,7 @@ fn handshake(connection: &mut Connection, follows: bool, psync: &Request) -> io:
     line(connection)
 }
 
-/// The next line with content. The source sends empty ones while it prepares a snapshot.
+/// Reads the next non-empty line. The source sends empty lines while it prepares a snapshot.
 fn line(connection: &mut Connection) -> io::Result<String> {
     let mut line = String::new();
     let mut byte = [0];

@@ -1,7 +1,7 @@
-//! Checks the rights of the source's user before anything is copied.
+//! Checks the source user's permissions before anything is copied.
 //!
-//! Each command is tried with harmless arguments, because `ACL DRYRUN` is a right of
-//! administrators. `PSYNC` has no harmless form, but a copy begins with it.
+//! Each command is tried with harmless arguments, because `ACL DRYRUN` requires admin permissions.
+//! `PSYNC` has no harmless form, but it is the first command of a copy anyway.
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
@@ -13,18 +13,18 @@ use crate::endpoint::Endpoint;
 use crate::error::{ACL_RULES, Result};
 use crate::monitor::{Monitor, Notice};
 
-/// Whether a follower needs these depends on writes that are yet to come. `TYPE` stands for all
-/// reads.
+/// The commands that a follower may need, depending on future writes. `TYPE` represents all read
+/// commands.
 const FOLLOWER_MAY_NEED: [&str; 4] = ["TYPE", "SELECT", "COMMAND GETKEYS", "FUNCTION LIST"];
 
-/// Fails if the user may not run a command without which this source cannot be copied.
+/// Fails if the user is not allowed to run a command that is required to copy this source.
 pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
     let mut client = Client::lazy(source);
     let mut info = |command| -> Result<String> {
         let reply = client.attempt(0, [&probe(command)])?.remove(0);
         Ok(String::from_utf8_lossy(&reply::string(reply).unwrap_or_default()).into_owned())
     };
-    // Flin is the source of exports, which need other rights.
+    // Skip Flin, which is only a source for exports, and those need different permissions.
     if info_field(&info("INFO server")?, "flin_version").is_some() {
         return Ok(());
     }
@@ -33,27 +33,29 @@ pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
     complaint(&mut client, &commands).map_or(Ok(()), |reason| Err(source.refused(reason)))
 }
 
-/// Tells at the start what could otherwise end a follower hours later.
+/// Warns at the start about missing permissions that could otherwise make a follower fail hours
+/// later.
 pub(crate) fn warn_follower(client: &mut Client, monitor: &Monitor) {
     if let Some(reason) = complaint(client, &FOLLOWER_MAY_NEED) {
         monitor.notify(Notice::LacksRights(reason));
     }
 }
 
-/// The commands that are sure to be needed for a server with this `INFO`. Those of the comparison
-/// are not among them: a copy is complete without it.
+/// Returns the commands that are definitely needed to copy a server with this `INFO`. The
+/// comparison's commands are not included, because a copy is complete without the comparison.
 fn needed(info: &str, method: Method) -> Vec<&'static str> {
     let is_cluster = info_field(info, "cluster_enabled") == Some("1");
     let has_libraries = info_field(info, "number_of_libraries").is_some_and(|count| count != "0");
     let last_database = info_databases(info).max();
     let scans_keys = method == Method::Scan && last_database.is_some();
+
     let commands = [
         ("PING", true),
         ("INFO", true),
         ("CLUSTER NODES", is_cluster),
         ("CLUSTER INFO", is_cluster),
         ("REPLCONF", method == Method::Follow),
-        // A snapshot contains the libraries, but a follower reads them at the cut-over.
+        // A snapshot contains the libraries, but a follower reads them again at the cut-over.
         ("FUNCTION LIST", has_libraries && method != Method::Snapshot),
         ("SCAN", scans_keys),
         ("TYPE", scans_keys),
@@ -62,14 +64,16 @@ fn needed(info: &str, method: Method) -> Vec<&'static str> {
     commands.into_iter().filter_map(|(command, is_needed)| is_needed.then_some(command)).collect()
 }
 
-/// Names those of the commands that the user may not run, and how to allow them.
+/// Returns a message that lists the commands that the user may not run and explains how to allow
+/// them, or `None` if none are denied.
 fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
     let probes: Vec<Request> = commands.iter().copied().map(probe).collect();
-    // A proxy may close the connection at a command that it does not know, which tells nothing of
-    // rights.
+    // Ignore connection errors. A proxy may close the connection on an unknown command, which says
+    // nothing about permissions.
     let replies = client.attempt(0, &probes).ok()?;
     let denied = commands.iter().zip(&replies).filter(|(_, reply)| denies_command(reply));
     let missing: Vec<&str> = denied.map(|(command, _)| *command).collect();
+
     let user = client.endpoint.user.as_deref().unwrap_or("default".as_bytes()).escape_ascii();
     (!missing.is_empty()).then(|| {
         format!(
@@ -80,7 +84,8 @@ fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
     })
 }
 
-/// Redis checks the number of arguments before the rights.
+/// Builds a harmless request for `command`. It needs valid arguments, because Redis checks the
+/// argument count before permissions.
 fn probe(command: &'static str) -> Request {
     let arguments = match command {
         "SELECT" | "SCAN" => "0",
@@ -92,7 +97,8 @@ fn probe(command: &'static str) -> Request {
     command.split_whitespace().chain(arguments.split_whitespace()).map(Bytes::from).collect()
 }
 
-/// A refused key does not count, because the user's patterns may match all keys that exist.
+/// Returns whether the reply denies the command itself. A denied key does not count, because the
+/// user's patterns may still match all existing keys.
 fn denies_command(reply: &Value) -> bool {
     matches!(reply, Value::Error(reason) if reason.starts_with("NOPERM ") && reason.contains(" to run "))
 }

@@ -1,4 +1,5 @@
-//! Reads a server with ordinary commands: small keys whole and in pipelines, large ones in pages.
+//! Reads a server with ordinary commands. Small keys are read whole in pipelines, and large keys
+//! are read in pages.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,24 +13,25 @@ use super::plain;
 use crate::client::{Client, for_each_key};
 use crate::error::{Error, Result};
 
-/// The size of the replies to one pipeline. Larger collections are read in pages.
+/// The target size of the replies to one pipeline. Larger collections are read in pages.
 pub(crate) const PIPELINE_BYTES: u64 = 4 << 20;
-/// The size that is assumed if the server does not tell it.
+/// The size assumed for a key if the server does not report it.
 const UNKNOWN_BYTES: u64 = 256 << 10;
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result;
 
-/// How small collections are read.
+/// The method used to read small collections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// With `DUMP`, at one moment.
+    /// Read atomically with `DUMP`.
     Dump,
-    /// With the commands that applications use, which do not share a mistake of the RDB decoder.
+    /// Read with the same commands as applications, which are not affected by bugs in the RDB
+    /// decoder.
     Plain,
 }
 
-/// Emits all keys, and how many the server hides from the user.
+/// Emits all keys, followed by the number of keys that the server hides from the user.
 pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
     let mut listed = BTreeMap::<u64, u64>::new();
     client.scan(|client, database, names| {
@@ -37,6 +39,7 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
         let keys = describe(client, database, &names)?;
         read_described(client, database, keys, form, emit)
     })?;
+
     if !may_hide_keys(client)? {
         return Ok(());
     }
@@ -50,8 +53,8 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
     Ok(())
 }
 
-/// Flin lists only the keys that the user's patterns match. A pattern that matches the empty name
-/// matches all others too.
+/// Returns whether the server may hide keys from the user. Flin only lists the keys that match the
+/// user's patterns, and a pattern that matches the empty name also matches every other name.
 fn may_hide_keys(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && client.call(0, request!["TYPE", ""])?.is_error())
 }
@@ -59,7 +62,7 @@ fn may_hide_keys(client: &mut Client) -> Result<bool> {
 pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result {
     let code = |library| reply::string(reply::field(&reply::items(library)?, "library_code")?);
     let libraries = match client.call(0, request!["FUNCTION", "LIST", "WITHCODE"])? {
-        // Redis 6 has none.
+        // Redis 6 does not support functions.
         Value::Error(reason) if reason.starts_with("ERR unknown command") => return Ok(()),
         Value::Error(reason) => Err(reason),
         libraries => reply::list(libraries, code).ok_or("they have no source code".into()),
@@ -70,7 +73,8 @@ pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result {
     }
 }
 
-/// Emits those of the keys that still exist. One that has another type by now is unsupported.
+/// Emits the keys that still exist. A key whose type has changed in the meantime is emitted as
+/// unsupported.
 pub(crate) fn read_described(
     client: &mut Client,
     database: u64,
@@ -102,7 +106,7 @@ pub(crate) struct Description {
     pub(crate) bytes: u64,
 }
 
-/// Describes those of the keys that exist.
+/// Returns the type and size of each key in `names` that exists.
 pub(crate) fn describe(
     client: &mut Client,
     database: u64,
@@ -128,19 +132,20 @@ pub(crate) fn describe(
     Ok(keys)
 }
 
-/// Flin executes a pipeline fastest if requests of a kind follow each other.
+/// Sorts strings first, because Flin executes a pipeline fastest when requests of the same kind are
+/// adjacent.
 fn strings_first(keys: &mut [Description]) {
     keys.sort_by_key(|key| key.kind != "string");
 }
 
-/// The elements of a key, if it can be read whole; empty if it does not exist.
+/// A key's elements, if the key can be read whole. The list is empty if the key does not exist.
 type Whole = Option<Vec<Element>>;
 
 struct KeyReader<'a> {
     client: &'a mut Client,
     database: u64,
     form: Form,
-    /// Redis 6 tells only the time that is left.
+    /// Whether the server supports `PEXPIRETIME`. Redis 6 only reports the remaining TTL.
     has_expire_time: bool,
     emit: Emit<'a>,
 }
@@ -154,14 +159,16 @@ impl KeyReader<'_> {
         };
         let requests: Vec<_> = keys.iter().map(|key| request![command, key.name]).collect();
         let expiries = self.client.execute(self.database, &requests)?;
+
         for ((key, value), expiry) in keys.iter().zip(values).zip(expiries) {
             let expiry_ms = match (&value, expiry) {
-                // It was deleted meanwhile.
+                // The key was deleted in the meantime.
                 (Some(elements), _) if elements.is_empty() => continue,
                 (_, Value::Integer(-2)) => continue,
                 (_, Value::Integer(ms @ 0..)) => Some(base_ms.saturating_add(ms)),
                 _ => None,
             };
+
             let database = self.database;
             let name = key.name.clone();
             (self.emit)(Event::Key(Key { database, name, expiry_ms }))?;
@@ -186,12 +193,14 @@ impl KeyReader<'_> {
             };
             whole.unwrap_or_else(|| request!["EXISTS", key.name])
         };
+
         let decode = |(key, reply): (&Description, Value)| match reply {
             Value::Null => Some(Vec::new()),
             Value::Bulk(value) if key.kind == "string" => Some(vec![Element::String(value)]),
             Value::Bulk(payload) => read_payload(&payload, DECODED_BYTES_MAX).ok(),
             other => plain::elements(&key.kind, other),
         };
+
         let replies =
             self.client.pipeline(self.database, &keys.iter().map(request).collect::<Vec<_>>())?;
         let mut values: Vec<_> = keys.iter().zip(replies).map(decode).collect();
@@ -213,7 +222,8 @@ impl KeyReader<'_> {
         Ok(())
     }
 
-    /// Pages also serve where `DUMP` is refused or has a newer format.
+    /// Emits a key's elements, reading them in pages if the key was not read whole. Paging is also
+    /// the fallback if `DUMP` is rejected or returns a newer format.
     fn read_value(&mut self, key: &Description, whole: Whole) -> Result<(), Stop> {
         match whole {
             Some(elements) => elements.into_iter().try_for_each(|element| self.emit(element)),
@@ -222,7 +232,7 @@ impl KeyReader<'_> {
     }
 }
 
-/// Why a value was not read to its end.
+/// The reason that a value was not read completely.
 enum Stop {
     Unreadable(String),
     Failed(Error),
@@ -248,7 +258,7 @@ impl ValueSource for KeyReader<'_> {
     }
 }
 
-/// The time of this machine in Unix milliseconds.
+/// Returns the local time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

@@ -5,14 +5,14 @@ use flin_rdb::request;
 use crate::client::Client;
 use crate::error::{Error, Result};
 
-/// A server with a part of the keys.
+/// A server that holds a subset of the keys.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Shard {
     pub(crate) address: String,
     slots: String,
 }
 
-/// The shards of the client's cluster. A single server is its own only shard.
+/// Returns the shards of the client's cluster. A standalone server is treated as a single shard.
 pub(crate) fn shards(client: &mut Client) -> Result<Vec<Shard>> {
     let address = client.endpoint.address.clone();
     if !client.is_cluster()? {
@@ -21,9 +21,10 @@ pub(crate) fn shards(client: &mut Client) -> Result<Vec<Shard>> {
     if client.is_flin()? {
         return Err(Error::ClusterTarget(address));
     }
+
     let nodes = client.text(request!["CLUSTER", "NODES"])?;
     let mut shards: Vec<_> = nodes.lines().filter_map(|line| primary(line, &address)).collect();
-    // Slots that are migrating are in brackets.
+    // `CLUSTER NODES` lists migrating slots in brackets.
     if shards.is_empty() || shards.iter().any(|shard| shard.slots.contains('[')) {
         return Err(Error::Resharding);
     }

@@ -1,10 +1,10 @@
-//! The tests that cargo runs.
+//! Runs the tests that are executed through `cargo test`.
 //!
-//! Every run selects the whole workspace and chooses tests by their names. With fewer packages
-//! cargo would unify features differently, and compile most crates once more.
+//! Every run selects the whole workspace and filters tests by name. With fewer packages, cargo
+//! would unify features differently, and recompile most crates.
 //!
 //! Tests that need root, a server or an old release are marked as ignored, so that a plain
-//! `cargo test` passes. They run here with all others.
+//! `cargo test` passes. This module runs them along with all the other tests.
 
 use anyhow::{Context, Result};
 
@@ -17,25 +17,26 @@ use crate::shell::Run;
 use crate::workspace::Workspace;
 use crate::{conda, parallel, released};
 
-/// A test that starts servers or other slow processes lies in a module of this name.
+/// The name of the module that contains tests that start servers or other slow processes.
 const PROCESSES: &str = "processes::";
 
-/// How many of those tests run at a time on each core. They mostly wait for elections and timeouts.
+/// The number of process tests to run concurrently per core. They spend most of their time waiting
+/// for elections and timeouts.
 const PROCESS_TESTS_PER_CORE: usize = 2;
 
-/// The modules whose nodes run from stored data. The data fixes their ports, so these tests run
-/// one at a time.
+/// The test modules whose nodes start from stored data. The data determines the nodes' ports, so
+/// these tests must run one at a time.
 const FIXED_PORTS: [&str; 2] = ["processes::stored_data::", "processes::upgrade::old_data::"];
 
-/// The tests that start no server, and the examples in comments.
+/// Runs the tests that start no server, and the doc tests.
 pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(of_workspace(workspace)?, &["--skip", PROCESSES], step)
 }
 
-/// The tests that [`unit`] leaves out, except the long ones.
+/// Runs the tests that [`unit`] skips, except for the long tests.
 ///
-/// The tests with [`FIXED_PORTS`] run in a second process. In the first one they would occupy all
-/// threads while they wait for each other.
+/// The tests in [`FIXED_PORTS`] run in a separate process. Otherwise, they would occupy all test
+/// threads while waiting for each other.
 pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let tests = of_workspace(workspace)?.arg("--tests");
     let run = |filters: &[&str], threads: usize, step: &Step| {
@@ -58,8 +59,8 @@ pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
     Ok(all)
 }
 
-/// The tests with `#[ignore = "long: ..."]`, each as a unit. Their output goes to the log
-/// immediately, so that they are not taken to hang.
+/// Runs the tests marked `#[ignore = "long: ..."]`, each as a unit. Their output is not captured
+/// but goes straight to the log, so that they are not mistaken for hung tests.
 pub(super) fn long(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
     let tests = of_workspace(workspace)?.arg("--tests");
     let list = tests.clone().args(["--", "--ignored", "--list"]).output()?;
@@ -76,12 +77,12 @@ pub(super) fn long(workspace: &Workspace, step: &Step, units: Units) -> Result<T
     Ok(all)
 }
 
-/// The tests of this program, in the profile that it is built in.
+/// Runs xtask's own tests, in the profile that xtask is built with.
 pub(super) fn xtask(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(cargo_without_rocksdb(workspace).args(["test", "--package", "xtask"]), &[], step)
 }
 
-/// `cargo test` of one package in the dev profile, with the user's `arguments`.
+/// Prepares a `cargo test` command for one package in the dev profile, with the user's `arguments`.
 pub(super) fn of_package(
     workspace: &Workspace,
     package: &str,
@@ -91,8 +92,8 @@ pub(super) fn of_package(
     Ok(tests.args(["test", "--package", package]).args(with_ignored_tests(arguments)))
 }
 
-/// Adds the ignored tests that are not long to the `arguments` of `cargo test`, unless those
-/// already say what to do with ignored tests.
+/// Extends the `cargo test` arguments to include all ignored tests except the long ones, unless
+/// `arguments` already specifies how to handle ignored tests.
 fn with_ignored_tests(arguments: &[String]) -> Vec<&str> {
     let mut arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     if arguments.contains(&"--ignored") || arguments.contains(&"--include-ignored") {
@@ -106,13 +107,13 @@ fn with_ignored_tests(arguments: &[String]) -> Vec<&str> {
     arguments
 }
 
-/// The arguments of a test program that select the ignored tests too, except the long ones.
+/// Returns the test harness arguments that include all ignored tests except the long ones.
 fn all_but_long_tests<'a>() -> impl Iterator<Item = &'a str> {
     let skips = long_tests::names().flat_map(|name| ["--skip", name]);
     std::iter::once("--include-ignored").chain(skips)
 }
 
-/// Adds the variables by which tests find other programs.
+/// Sets the environment variables that tests use to find external binaries.
 fn with_programs(workspace: &Workspace, tests: Run) -> Run {
     conda::with_servers(workspace, tests.env(released::VARIABLE, released::folder(workspace)))
 }

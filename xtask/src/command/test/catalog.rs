@@ -1,4 +1,4 @@
-//! The stages of `cargo xtask test`: the tier of each, what it needs, and what it runs.
+//! Defines the stages of `cargo xtask test`: each stage's tier, what it needs, and what it runs.
 
 use anyhow::{Context, Result};
 
@@ -11,19 +11,19 @@ use crate::server::ServerOptions;
 use crate::workspace::Workspace;
 use crate::{chart, console, docs, generated, gotools, lint, monitoring, porcupine, tidy, workers};
 
-/// How much is tested. Each tier includes those before it.
+/// How thoroughly to test. Each tier includes the tiers before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tier {
-    /// Before each commit.
+    /// Run before each commit.
     Fast,
-    /// Before each push.
+    /// Run before each push.
     Default,
-    /// Every night, and before a release. A change needs only the parts that cover it.
+    /// Run every night and before a release. A change only needs to pass the parts that cover it.
     Long,
 }
 
 impl Tier {
-    /// How many new seeds are simulated.
+    /// Returns the number of new seeds to simulate.
     pub(super) fn seeds(self) -> u64 {
         match self {
             Self::Fast => 10,
@@ -33,62 +33,64 @@ impl Tier {
     }
 }
 
-/// How long each fuzz target runs beyond its committed inputs.
+/// How long to fuzz each target after running its committed inputs.
 const FUZZ_SECONDS: u32 = 60;
 
-/// When a stage runs, which follows from what it needs.
+/// The phase in which a stage runs, which is determined by what the stage needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    /// It reads the sources, and needs no build.
+    /// Stages that only read the sources and need no build.
     Sources,
-    /// It needs the build, and keeps the CPUs busy. It runs concurrently with `Waiting`.
+    /// Stages that need the build and keep the CPUs busy. They run concurrently with `Waiting`.
     Busy,
-    /// It needs the build, and mostly waits for servers and other programs.
+    /// Stages that need the build and mostly wait for servers and other processes.
     Waiting,
-    /// It needs the build, and runs alone: it holds cargo's lock, or many nodes depend on timeouts.
+    /// Stages that need the build and must run alone, because they hold cargo's lock or run many
+    /// nodes that are sensitive to timeouts.
     Exclusive,
-    /// It only computes, so it gets the CPU time that the three phases above leave.
+    /// Purely CPU-bound stages, which use the CPU time left over by the three phases above.
     Background,
-    /// It needs the kind cluster.
+    /// Stages that need the kind cluster.
     Cluster,
 }
 
 /// What a stage does.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Action {
-    /// It passes or fails as a whole.
+    /// A check that passes or fails as a whole.
     Check(fn(&Workspace, &Step) -> Result<()>),
-    /// It counts its tests.
+    /// A set of tests whose results are counted individually.
     Tests(fn(&Workspace, &Step, &Scope) -> Result<Tests>),
 }
 
-/// How much a stage tests.
+/// The tests that a stage should run.
 #[derive(Debug)]
 pub(super) struct Scope<'a> {
     pub(super) tier: Tier,
-    /// The scenarios to run instead of those of the tier.
+    /// The scenarios to run instead of the tier's own scenarios.
     pub(super) scenarios: &'a [String],
     pub(super) units: Units<'a>,
 }
 
-/// A stage, and the first tier that runs it.
+/// A stage, and the first tier that includes it.
 #[derive(Debug)]
 pub(super) struct Stage {
     pub(super) name: &'static str,
     pub(super) tier: Tier,
     pub(super) phase: Phase,
     pub(super) action: Action,
-    /// Whether the long tier runs more of it, so that a shorter tier's run does not count there.
+    /// Whether the long tier runs more tests in this stage. If so, passing it in a shorter tier
+    /// does not count towards the long tier.
     pub(super) grows: bool,
 }
 
 impl Stage {
-    /// Whether it runs without servers, other languages, a browser and Docker.
+    /// Returns whether the stage can run without servers, other languages, a browser or Docker.
     pub(super) fn needs_only_a_compiler(&self) -> bool {
         self.tier == Tier::Fast || ["mutants", "fuzz"].contains(&self.name)
     }
 
-    /// Whether it runs the test programs of the workspace.
+    /// Returns whether the stage runs the workspace's test binaries.
     pub(super) fn runs_cargo_tests(&self) -> bool {
         ["unit-tests", "process-tests", "long-tests"].contains(&self.name)
     }
@@ -116,8 +118,8 @@ const fn tests(
     Stage { name, tier, phase, action: Action::Tests(run), grows: false }
 }
 
-/// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times
-/// from which the tiers were chosen.
+/// All stages. Within a phase, stages run in this order. `docs/internals/testing.md` lists the
+/// run times that the tier assignments are based on.
 pub(super) const STAGES: &[Stage] = {
     use Phase::{Background, Busy, Cluster, Exclusive, Sources, Waiting};
     use Tier::{Default, Fast, Long};
@@ -128,13 +130,14 @@ pub(super) const STAGES: &[Stage] = {
             cargo_tests::xtask(workspace, step)
         }),
         tests("unit-tests", Fast, Busy, |workspace, step, _| cargo_tests::unit(workspace, step)),
-        // Before the seeds, which take much longer and can be stopped between their units.
+        // Runs before the simulation, which takes much longer and can be stopped between units.
         tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
         tests("simulation", Fast, Background, |workspace, step, scope| {
             sim::stage(workspace, step, scope.tier.seeds(), scope.units)
         })
         .growing(),
-        // It has its own target directory, so no other stage waits for cargo's lock.
+        // This stage has its own target directory, so it doesn't block other stages on cargo's
+        // lock.
         check("fuzz-sources", Default, Background, fuzz::lint),
         check("clippy", Default, Exclusive, lint::clippy),
         tests("dependencies", Default, Exclusive, |workspace, step, _| {
@@ -196,12 +199,12 @@ pub(super) const STAGES: &[Stage] = {
     ]
 };
 
-/// The names of all stages, which together are the long tier.
+/// Returns the names of all stages, which together make up the long tier.
 fn all_names() -> Vec<&'static str> {
     STAGES.iter().map(|stage| stage.name).collect()
 }
 
-/// The stages with these names, or those of `tier` if there are no names.
+/// Returns the named stages, or all stages in `tier` if `names` is empty.
 pub(super) fn choose(tier: Tier, names: &[String]) -> Result<Vec<&'static Stage>> {
     for name in names {
         STAGES.iter().find(|stage| stage.name == name).with_context(|| {
@@ -244,10 +247,10 @@ mod tests {
 
     #[test]
     fn manual_lists_every_stage_with_its_tier() {
-        let page = include_str!("../../../../docs/internals/development.md");
+        let page = include_str!("../../../../docs/internals/testing.md");
         for Stage { name, tier, .. } in STAGES {
             let row = format!("| `{name}` | {} |", format!("{tier:?}").to_lowercase());
-            assert!(page.contains(&row), "docs/internals/development.md has no row {row}");
+            assert!(page.contains(&row), "docs/internals/testing.md has no row {row}");
         }
     }
 }

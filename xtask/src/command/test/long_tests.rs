@@ -1,6 +1,6 @@
-//! The tests with `#[ignore = "long: ..."]`, which only the long tier runs.
+//! Lists the tests marked `#[ignore = "long: ..."]`, which only run in the long tier.
 
-/// The parts of the stage `long-tests`, with the names of their test functions.
+/// The parts of the `long-tests` stage, each with the names of its test functions.
 pub(super) const PARTS: [(&str, &[&str]); 3] = [
     (
         "power-failures",
@@ -34,7 +34,7 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
     ),
 ];
 
-/// The names of all their test functions.
+/// Returns the function names of all long tests.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     PARTS.into_iter().flat_map(|(_, tests)| tests).copied()
 }

@@ -23,45 +23,48 @@ use crate::stages::Stages;
 use crate::workspace::{BuildMode, Workspace};
 use crate::{cargo, cluster, conda, gotools, parallel, released, rocksdb};
 
-/// The options that choose a run which skips nothing.
+/// The options that select a run which never skips tests that passed earlier.
 const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
 
-/// How much to test.
+/// Options of `test`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("long_tier").args(["long", "part"]))]
 pub(crate) struct Options {
-    /// Only format, tidy, the tests that start no server, and a few simulated clusters
+    /// Run only the format and tidy checks, the tests that start no server, and a few simulated
+    /// clusters
     #[arg(long, conflicts_with = "long_tier")]
     fast: bool,
-    /// Every stage, with more seeds and all scenarios. Skips what has passed on this commit
+    /// Run every stage, with more seeds and all scenarios. Skips tests that have already passed on
+    /// this commit
     #[arg(long)]
     long: bool,
-    /// Only these parts of the long tier, separated by commas (see docs/internals/development.md)
+    /// Run only these parts of the long tier, separated by commas (see
+    /// docs/internals/testing.md)
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["only", "scenario", "package"])]
     part: Vec<String>,
-    /// With --long or --part: forget what has passed of the chosen tests, and run them again
+    /// With --long or --part: run the selected tests again, even if they have already passed
     #[arg(long, requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
     restart: bool,
-    /// With --long or --part: begin nothing after this time, and fail if something is left
+    /// With --long or --part: start no more tests after this many minutes, and fail if any remain
     #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
     stop_after: Option<u32>,
-    /// Test as for a release: fully optimized, without conda-forge's RocksDB and Kubernetes
+    /// Test a release build: fully optimized, and without conda-forge's RocksDB and Kubernetes
     #[arg(long, conflicts_with = "package")]
     release: bool,
-    /// Only these stages, separated by commas; docs/internals/development.md lists them
+    /// Run only these stages, separated by commas (listed in docs/internals/testing.md)
     #[arg(long, value_name = "STAGE", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only these scenarios in the kind cluster, separated by commas
+    /// Run only these scenarios in the kind cluster, separated by commas
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["fast", "only"])]
     scenario: Vec<String>,
-    /// Fail if a test is skipped because the machine lacks something
+    /// Fail if a test is skipped because the host lacks a prerequisite
     #[arg(long)]
     deny_skips: bool,
-    /// Only the tests of this package, in the dev profile, which compiles a change soonest
+    /// Run only this package's tests, using the dev profile, which is the fastest to recompile
     #[arg(short, long, conflicts_with_all = ["fast", "long", "only", "scenario"])]
     package: Option<String>,
-    /// With --package: more arguments for `cargo test`, such as the name of a test
+    /// With --package: additional arguments for `cargo test`, such as the name of a test
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, requires = "package")]
     #[arg(conflicts_with_all = ["fast", "long", "part", "only", "scenario", "release"])]
     arguments: Vec<String>,
@@ -136,29 +139,30 @@ fn test_package(
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("conda packages", |step| conda::ensure(workspace, step))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
-    // Releases are not built here: that takes longer than a change of one package should. A test
-    // that needs one says so.
+
+    // Don't build the releases here, because that would make testing a single package too slow. A
+    // test that needs a release reports that it is missing.
     let tests = cargo_tests::of_package(workspace, package, arguments)?;
-    // Cargo and the tests have printed what is wrong.
+    // Cargo and the tests have already printed any errors.
     Ok(if tests.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The stages that were chosen, and their results so far.
+/// The selected stages, and their results so far.
 struct TestRun<'a> {
     workspace: &'a Workspace,
     progress: &'a Progress,
     chosen: Vec<&'static Stage>,
     tier: Tier,
-    /// The units of the chosen parts, if the run is limited to parts.
+    /// The units of the selected parts, if the run is limited to certain parts.
     units: Option<Vec<String>>,
-    /// The scenarios to run instead of those of the tier.
+    /// The scenarios to run instead of the tier's own scenarios.
     scenarios: Vec<String>,
     record: &'a Record,
     results: Stages<'a>,
 }
 
 impl TestRun<'_> {
-    /// Drops the stages that have passed earlier, so that nothing is installed or built for them.
+    /// Removes the stages that have already passed, so that nothing is installed or built for them.
     fn skip_passed(&mut self) {
         self.chosen.retain(|stage| {
             let passed = self.record.passed_earlier(stage.name);
@@ -178,20 +182,22 @@ impl TestRun<'_> {
         };
         parallel::join(|| self.run_phase(Phase::Background), foreground);
 
-        // The cluster comes last. It takes CPU time even while it is idle, and the low priority of
-        // the background stages has no effect against containers.
+        // Start the cluster last. It uses CPU time even when idle, and the low priority of the
+        // background stages has no effect relative to containers.
         if self.will_run(Phase::Cluster) && !self.results.group("up", || self.bring_up()) {
             return self.results.not_run("tests in kind", "there is no cluster");
         }
         self.run_phase(Phase::Cluster);
     }
 
-    /// Whether a stage of this phase or a later one was chosen, and may still begin.
+    /// Returns whether any selected stage is in this phase or a later one, and there is still time
+    /// to start it.
     fn will_run(&self, phase: Phase) -> bool {
         self.chosen.iter().any(|stage| stage.phase >= phase) && !self.record.is_time_up()
     }
 
-    /// Whether the chosen stages need no servers, and no program but the simulation.
+    /// Returns whether the selected stages need no servers and no binaries other than the
+    /// simulation.
     fn needs_only_a_compiler(&self) -> bool {
         self.chosen.iter().all(|stage| stage.needs_only_a_compiler())
     }
@@ -207,9 +213,9 @@ impl TestRun<'_> {
             return self.results.stopped(stage.name);
         }
 
-        let is_as_in_long_tier = !stage.grows || self.tier == Tier::Long;
+        let counts_for_long_tier = !stage.grows || self.tier == Tier::Long;
         let units =
-            if is_as_in_long_tier { self.record.units(stage.name) } else { Units::default() };
+            if counts_for_long_tier { self.record.units(stage.name) } else { Units::default() };
         let units = units.limited_to(self.units.as_deref());
         let scope = Scope { tier: self.tier, scenarios: &self.scenarios, units };
 
@@ -220,7 +226,7 @@ impl TestRun<'_> {
             }),
             Action::Tests(run) => self.results.tests(stage.name, |step| {
                 let result = run(self.workspace, step, &scope);
-                // Some scenarios do not make the whole stage.
+                // Running only some scenarios does not count as passing the whole stage.
                 if self.scenarios.is_empty() { units.finish(result) } else { result }
             }),
         };
@@ -229,7 +235,7 @@ impl TestRun<'_> {
     fn bring_up(&self) -> Result<()> {
         up::bring_up_for_tests(self.workspace, self.progress, Profile::Tested)?;
 
-        // A run that was killed has left the namespace of its scenario, with running pods.
+        // A killed run leaves its scenario's namespace behind, with pods still running.
         if self.tier == Tier::Long {
             self.progress.step("remove old namespaces", |step| {
                 scenarios::remove_namespaces(self.workspace, step)
@@ -238,7 +244,7 @@ impl TestRun<'_> {
         Ok(())
     }
 
-    /// Installs what the stages need. Returns whether that worked.
+    /// Installs the stages' prerequisites. Returns whether it succeeded.
     fn install(&self) -> bool {
         if self.needs_only_a_compiler() {
             return self.results.check("packages", |step| packages::ensure(step, Purpose::Build));
@@ -250,8 +256,8 @@ impl TestRun<'_> {
         })
     }
 
-    /// Compiles Flin and its tests, and at the same time Kubernetes if it is needed. Returns
-    /// whether tests can run.
+    /// Compiles Flin and its tests, while concurrently preparing Kubernetes if it is needed.
+    /// Returns whether the tests can run.
     fn compile(&self) -> bool {
         // The fuzz targets have their own build.
         if self.chosen.iter().all(|stage| stage.name == "fuzz") {
@@ -267,7 +273,7 @@ impl TestRun<'_> {
         let flin = || {
             progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
 
-            // One build of programs and tests keeps all cores busy until its end.
+            // Building binaries and tests together keeps all cores busy until the build finishes.
             let mut targets = if self.needs_only_a_compiler() {
                 vec!["--bin", "flin-sim"]
             } else {
@@ -284,13 +290,15 @@ impl TestRun<'_> {
                 })?;
             }
             if self.chosen.iter().any(|stage| stage.name == "mutants") {
-                // In the background this build would hold cargo's lock while other stages wait.
-                // If it fails here, it fails again in its stage, and counts then.
+                // Compile these up front, because a background build would hold cargo's lock and
+                // block other stages. Ignore failures, which will recur and be reported in the
+                // stage.
                 progress.step("compile mutants", |step| sim::compile_mutants(workspace, step)).ok();
             }
             Ok(())
         };
-        // If Kubernetes fails here, it fails again when the cluster starts, and counts then.
+
+        // Ignore a Kubernetes failure here. It will recur and be reported when the cluster starts.
         let kubernetes = || self.will_run(Phase::Cluster).then(kubernetes);
         self.results.group("compile", || up::both(kubernetes, flin)?.1)
     }

@@ -1,7 +1,8 @@
-//! The parts of the long tier. Each takes at most 45 minutes on two cores, without the build.
+//! Divides the long tier into parts. Each part takes at most 45 minutes on two cores, excluding the
+//! build.
 //!
-//! A part is a list of units. A unit is a whole stage, such as `clients`, or one of the scenarios,
-//! tests or batches of a stage, such as `scenarios/rollout`.
+//! A part is a list of units. A unit is either a whole stage, such as `clients`, or a single
+//! scenario, test or batch within a stage, such as `scenarios/rollout`.
 
 use anyhow::{Context, Result};
 
@@ -9,11 +10,11 @@ use super::catalog::{self, Tier};
 use super::long_tests;
 use crate::command::sim;
 
-/// The parts of the simulation share its batches evenly.
+/// The parts of the simulation. Its batches are divided evenly among them.
 const SIMULATION_PARTS: [&str; 4] =
     ["simulation-1", "simulation-2", "simulation-3", "simulation-4"];
 
-/// The parts that consist of whole stages, except `default`.
+/// The parts that consist of whole stages, other than the `default` part.
 const STAGE_PARTS: [(&str, &[&str]); 5] = [
     ("integrations", &["porcupine", "clients", "console", "monitoring"]),
     ("framework-suites", &["framework-suites"]),
@@ -22,7 +23,7 @@ const STAGE_PARTS: [(&str, &[&str]); 5] = [
     ("kind-soak", &["soak", "benchmarks", "docs-kubernetes"]),
 ];
 
-/// The parts of the stage `scenarios`, with the names of their scenarios.
+/// The parts of the `scenarios` stage, each with the names of its scenarios.
 const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
     (
         "kind-basics",
@@ -96,9 +97,9 @@ pub(super) struct Part {
     pub(super) units: Vec<String>,
 }
 
-/// All parts.
+/// Returns all parts.
 pub(super) fn all() -> Vec<Part> {
-    // The stages that grow in the long tier have parts of their own.
+    // Stages that grow in the long tier are excluded here, because they have their own parts.
     let default_stages = catalog::STAGES.iter().filter(|stage| stage.tier <= Tier::Default);
     let units = default_stages.filter(|stage| !stage.grows).map(|stage| stage.name.to_owned());
     let mut parts = vec![Part { name: "default", units: units.collect() }];
@@ -120,7 +121,7 @@ fn part(name: &'static str, prefix: &str, units: &[impl AsRef<str>]) -> Part {
     Part { name, units: units.collect() }
 }
 
-/// The units of the parts with these names.
+/// Returns the units of the named parts.
 pub(super) fn units_of(names: &[String]) -> Result<Vec<String>> {
     let parts = all();
     let mut units = Vec::new();
@@ -140,7 +141,8 @@ mod tests {
     use crate::shell::run;
     use crate::workspace::Workspace;
 
-    /// The lines of the Rust sources that `git grep` finds with these arguments.
+    /// Runs `git grep` with `arguments` on the given Rust source files, and returns the matching
+    /// lines.
     fn grep(arguments: &[&str], files: &str) -> Vec<String> {
         let git = run("git").dir(Workspace::open().unwrap().root);
         let search = git.args(["grep", "--untracked", "-h", "--no-line-number", "--no-color"]);
@@ -152,7 +154,7 @@ mod tests {
         Some(line.split_once(before)?.1.split_once(after)?.0)
     }
 
-    /// The units of the long tier, as the sources define them.
+    /// Returns the units of the long tier, as defined in the source code.
     fn units_in_the_sources() -> Vec<String> {
         let mut units = Vec::new();
         for line in grep(&["^        name: "], "e2e/src/scenario/catalog.rs") {
@@ -189,7 +191,7 @@ mod tests {
         assert_eq!(assigned, expected, "a part names a unit that does not exist");
     }
 
-    /// The default tier leaves out every test whose name contains the name of a long test.
+    /// The default tier skips every test whose name contains the name of a long test.
     #[test]
     fn no_other_function_contains_the_name_of_a_long_test() {
         for name in long_tests::names() {
@@ -206,7 +208,7 @@ mod tests {
 
     #[test]
     fn manual_lists_every_part() {
-        let page = include_str!("../../../../docs/internals/development.md");
+        let page = include_str!("../../../../docs/internals/testing.md");
         let (_, section) = page.split_once("### Parts of the long tier").unwrap();
         let (section, _) = section.split_once("\n#").unwrap();
 

@@ -1,4 +1,4 @@
-//! The end-to-end scenarios of `flin-e2e`, in a kind cluster that is up.
+//! Runs the end-to-end scenarios of `flin-e2e` in a running kind cluster.
 
 use std::slice;
 
@@ -12,21 +12,21 @@ use crate::shell::{self, Run};
 use crate::workspace::Workspace;
 use crate::{cluster, conda, released};
 
-/// How often the soak repeats the scenario `durability`.
+/// The number of times that the soak test repeats the `durability` scenario.
 const SOAK_ROUNDS: usize = 10;
 
-/// The scenarios that run BullMQ on this machine.
+/// The scenarios that run BullMQ on the host.
 const BULLMQ_SCENARIOS: [&str; 2] = ["scale-jobs", "scale-tied"];
 
-/// The label of the namespaces that scenarios and benchmarks create.
+/// The label on the namespaces that scenarios and benchmarks create.
 const LABEL: &str = "flin.io/e2e=true";
 
-/// Runs the scenarios with these names, or those of the default tier if there are no names.
+/// Runs the named scenarios, or the default tier's scenarios if `names` is empty.
 pub(super) fn run(workspace: &Workspace, step: &Step, names: &[String]) -> Result<Tests> {
     run_with(runner(workspace, false), workspace, step, names)
 }
 
-/// Runs the scenarios with these names, or all if there are no names. Each is a unit.
+/// Runs the named scenarios, or all scenarios if `names` is empty. Each scenario is a unit.
 pub(super) fn long(
     workspace: &Workspace,
     step: &Step,
@@ -37,12 +37,12 @@ pub(super) fn long(
 
     let mut all = Tests::default();
     for name in &names {
-        // Kubernetes removes the namespace of one scenario while the next one runs.
+        // Let Kubernetes delete each scenario's namespace while the next scenario runs.
         let runner = runner(workspace, true).arg("--no-wait");
         all += &units.run(name, || run_with(runner, workspace, step, slice::from_ref(name)));
     }
 
-    // A namespace that stays is a failure of the stage.
+    // The stage fails if a namespace cannot be deleted.
     if all.failed == 0 {
         remove_namespaces(workspace, step)?;
     }
@@ -62,7 +62,7 @@ pub(super) fn soak(workspace: &Workspace, step: &Step, units: Units) -> Result<T
     Ok(all)
 }
 
-/// Removes the namespaces of tests, and waits until they are gone.
+/// Deletes the test namespaces, and waits until they are gone.
 pub(super) fn remove_namespaces(workspace: &Workspace, step: &Step) -> Result<()> {
     cluster::kubectl(workspace)
         .args(["delete", "namespace", "--selector", LABEL, "--ignore-not-found", "--timeout=600s"])

@@ -1,9 +1,8 @@
-//! Import cycles: files of one crate that need each other can only be read, tested and changed
-//! together.
+//! Finds import cycles between the files of a crate. Files that depend on each other can only be
+//! read, tested and changed together.
 //!
-//! A file imports another one when it uses something that is defined there, whichever module hands
-//! the name on. A module and those inside of it may know each other, and code for tests may know
-//! everything.
+//! A file imports another file if it uses an item that is defined there, even through a re-export.
+//! A module and its submodules may use each other, and test code may use anything.
 
 mod modules;
 mod names;
@@ -14,16 +13,16 @@ use self::modules::{Module, Modules, Use, module_of};
 use super::SourceFile;
 use super::source::code;
 
-/// What a use is called for, by the use.
+/// The names of the used items, for each dependency between two modules.
 type Uses = BTreeMap<Use, BTreeSet<String>>;
 
-/// The cycles of all crates.
+/// Returns the import cycles in all crates.
 pub(super) fn check(files: &[SourceFile]) -> Vec<String> {
     find(files).into_iter().flat_map(|(_, cycles)| cycles).collect()
 }
 
-/// The cycles between the files of each crate, by the folder of the crate. Each import is in one
-/// cycle at most.
+/// Returns the import cycles between the files of each crate, along with the crate's directory.
+/// Each import appears in at most one cycle.
 pub(super) fn find(files: &[SourceFile]) -> Vec<(&str, Vec<String>)> {
     let mut crates: BTreeMap<&str, (Modules, BTreeMap<Module, &str>)> = BTreeMap::new();
     for file in files {
@@ -33,6 +32,7 @@ pub(super) fn find(files: &[SourceFile]) -> Vec<(&str, Vec<String>)> {
         modules.add(module.clone(), names::read(&code(&file.text)));
         paths.insert(module, &file.path);
     }
+
     let cycles = |(name, (modules, paths)): (_, (Modules, BTreeMap<Module, &str>))| {
         let mut uses = modules.uses();
         let mut cycles = Vec::new();
@@ -53,7 +53,7 @@ fn describe(cycle: &[Use], uses: &Uses, paths: &BTreeMap<Module, &str>) -> Strin
     format!("{}: import cycle{}", paths[&cycle[0].from], steps.collect::<String>())
 }
 
-/// The first of the shortest cycles.
+/// Returns the shortest cycle, or the first of them if there is a tie.
 fn shortest_cycle(uses: &Uses) -> Option<Vec<Use>> {
     let cycles = uses.keys().filter_map(|first| {
         let mut cycle = vec![first.clone()];
@@ -63,26 +63,31 @@ fn shortest_cycle(uses: &Uses) -> Option<Vec<Use>> {
     cycles.min_by_key(Vec::len)
 }
 
+/// Finds the shortest chain of uses that leads from `from` to `to`, using a breadth-first search.
 fn shortest_way(uses: &Uses, from: &Module, to: &Module) -> Option<Vec<Use>> {
     let mut reached_by: BTreeMap<&Module, &Use> = BTreeMap::new();
     let mut queue = VecDeque::from([from]);
     while let Some(module) = queue.pop_front() {
         let first = Use { from: module.clone(), to: Module::new() };
-        for step in uses.range(first..).map(|(step, _)| step).take_while(|s| s.from == *module) {
+        for step in
+            uses.range(first..).map(|(step, _)| step).take_while(|edge| edge.from == *module)
+        {
             if step.to != *from && !reached_by.contains_key(&step.to) {
                 reached_by.insert(&step.to, step);
                 queue.push_back(&step.to);
             }
         }
     }
-    let mut way = Vec::new();
-    let mut at = to;
-    while at != from {
-        let step = *reached_by.get(at)?;
-        way.insert(0, step.clone());
-        at = &step.from;
+
+    // Trace the path backwards from the destination.
+    let mut path = Vec::new();
+    let mut current = to;
+    while current != from {
+        let step = *reached_by.get(current)?;
+        path.insert(0, step.clone());
+        current = &step.from;
     }
-    Some(way)
+    Some(path)
 }
 
 #[cfg(test)]

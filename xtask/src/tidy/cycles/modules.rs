@@ -1,35 +1,37 @@
-//! The modules of one crate: which file defines the thing that a path names.
+//! Resolves paths within a crate to the file that defines the named item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::names::{Names, Path};
 
-/// Where a module is in its crate: the names from the root on. The root itself is empty.
+/// A module's path from the crate root. The root's own path is empty.
 pub(super) type Module = Vec<String>;
 
-/// How many names that only stand for another one are followed.
+/// The maximum number of imports and re-exports to follow when resolving a path.
 const ALIASES_MAX: usize = 16;
 
-/// The modules that have a file of their own, with what their code says.
+/// The modules that have their own file, each with the names that its code imports, uses and
+/// defines.
 #[derive(Debug, Default)]
 pub(super) struct Modules(BTreeMap<Module, Names>);
 
-/// What a path leads to.
+/// The result of resolving a path.
 #[derive(Debug, PartialEq, Eq)]
 enum Target {
     Module(Module),
-    /// Something that the file of this module defines, and its name.
+    /// An item, identified by the module whose file defines it and by its name.
     Item(Module, String),
 }
 
-/// One module uses something that another one defines.
+/// A dependency in which the module `from` uses an item that the module `to` defines.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Use {
     pub(super) from: Module,
     pub(super) to: Module,
 }
 
-/// The module whose code the file `path` holds, from the folder of the crate's root on.
+/// Returns the module that the file `path` defines. The path is relative to the directory of the
+/// crate root.
 pub(super) fn module_of(path: &str) -> Module {
     let path = path.strip_suffix(".rs").unwrap_or(path);
     let mut module: Module = path.split('/').map(str::to_owned).collect();
@@ -45,8 +47,8 @@ impl Modules {
         self.0.insert(module, names);
     }
 
-    /// Every use of one module's definitions by another that is neither inside of it nor around it,
-    /// with the names used.
+    /// Returns every dependency between two modules, along with the names used. Dependencies
+    /// between a module and its ancestors or descendants are excluded.
     pub(super) fn uses(&self) -> BTreeMap<Use, BTreeSet<String>> {
         let mut uses: BTreeMap<Use, BTreeSet<String>> = BTreeMap::new();
         for (from, names) in &self.0 {
@@ -54,7 +56,8 @@ impl Modules {
                 continue;
             }
             for path in names.imports.iter().map(|import| &import.path).chain(&names.paths) {
-                // A module that is imported says nothing yet; the paths that go through it do.
+                // Importing a module is not a dependency in itself. Only the paths that use its
+                // items are.
                 if let Some(Target::Item(to, name)) = self.target(from, path, 0)
                     && !from.starts_with(&to)
                     && !to.starts_with(from)
@@ -73,7 +76,8 @@ impl Modules {
         })
     }
 
-    /// What `path` in the code of `from` leads to; `None` outside of the crate.
+    /// Resolves `path` as written in the module `from`. Returns `None` if it points outside the
+    /// crate.
     fn target(&self, from: &Module, path: &Path, aliases: usize) -> Option<Target> {
         let (first, rest) = path.split_first()?;
         match first.as_str() {
@@ -96,26 +100,31 @@ impl Modules {
         }
     }
 
-    /// Whether `name` in the code of `module` is a module of the crate or was imported.
+    /// Returns whether `name` is a submodule of `module` or is imported into it.
     fn names_here(&self, module: &Module, name: &str) -> bool {
-        let imported =
-            self.0.get(module).is_some_and(|names| names.imports.iter().any(|i| i.name == name));
+        let imported = self
+            .0
+            .get(module)
+            .is_some_and(|names| names.imports.iter().any(|import| import.name == name));
         imported || self.0.contains_key(&inside(module, name))
     }
 
-    /// Follows `path` from `module` on, through names that only stand for something elsewhere.
+    /// Resolves `path` relative to `module`, following imports and re-exports.
     fn walk(&self, module: Module, path: &[String], aliases: usize) -> Option<Target> {
         let Some((name, rest)) = path.split_first() else { return Some(Target::Module(module)) };
+
         let names = self.0.get(&module)?;
         let child = inside(&module, name);
         if self.0.contains_key(&child) {
             return self.walk(child, rest, aliases);
         }
+
         if names.defined.contains(name) || aliases == ALIASES_MAX {
             return Some(Target::Item(module, name.clone()));
         }
+
         if let Some(import) = names.imports.iter().find(|import| import.name == *name) {
-            // An import that begins with its own name is one of another crate:
+            // An import whose path starts with its own name refers to another crate, as in
             // `use serde::ser as serde`.
             if import.path.first() == Some(name) {
                 return None;
@@ -123,6 +132,8 @@ impl Modules {
             let path = [&import.path[..], rest].concat();
             return self.target(&module, &path, aliases + 1);
         }
+
+        // The name may come from a glob import.
         for import in names.imports.iter().filter(|import| import.name == "*") {
             if let Some(Target::Module(inner)) = self.target(&module, &import.path, aliases + 1)
                 && inner != module
@@ -131,6 +142,7 @@ impl Modules {
                 return Some(Target::Item(inner, name.clone()));
             }
         }
+
         Some(Target::Item(module, name.clone()))
     }
 }

@@ -1,41 +1,45 @@
-//! The names that a file of Rust imports, uses by their path and defines. It knows just enough of
-//! the syntax.
+//! Extracts the names that a Rust file imports, refers to by path, and defines. The parser
+//! understands just enough syntax for this purpose.
 
 use std::collections::BTreeSet;
 
-/// A path in code, as in `crate::log::Segment`, without what follows a type in it.
+/// A path in code, such as `crate::log::Segment`, excluding any generic arguments and what follows
+/// them.
 pub(super) type Path = Vec<String>;
 
-/// `use path as name;`, or `use path::*;` with `*` as the name.
+/// An import: `use path as name;`, or `use path::*;` with `*` as the name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Import {
     pub(super) path: Path,
     pub(super) name: String,
 }
 
-/// What a file says about names, code for tests left out.
+/// The names that appear in a file, excluding test code.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     pub(super) imports: Vec<Import>,
-    /// Paths of at least two parts that are used outside of imports.
+    /// The paths with at least two segments that are used outside of imports.
     pub(super) paths: BTreeSet<Path>,
-    /// What the file defines outside of functions and impls.
+    /// The items that the file defines outside of functions and `impl` blocks.
     pub(super) defined: BTreeSet<String>,
-    /// The modules in files of their own that exist for tests only.
+    /// The test-only submodules that have their own files.
     pub(super) test_modules: BTreeSet<String>,
 }
 
-/// Reads `code`, which has no comments and no strings.
+/// Parses `code`, from which comments and strings must already have been removed.
 pub(super) fn read(code: &str) -> Names {
     let tokens = tokens(code);
     let mut names = Names::default();
     let mut depth = 0_usize;
-    // The depths at which modules with a body in this file began.
+    // The brace depths at which the enclosing inline modules started.
     let mut inner: Vec<usize> = Vec::new();
     let mut at = 0;
+
     while at < tokens.len() {
         let token = tokens[at];
         let before = at.checked_sub(1).map_or("", |before| tokens[before]);
+
+        // Skip test-only items, but remember the names of test modules.
         if tokens[at..].starts_with(&["#", "[", "cfg", "(", "test", ")", "]"]) {
             let item = at + 7;
             at = item_end(&tokens, item);
@@ -44,6 +48,7 @@ pub(super) fn read(code: &str) -> Names {
             }
             continue;
         }
+
         match token {
             "{" => depth += 1,
             "}" => {
@@ -90,7 +95,8 @@ pub(super) fn read(code: &str) -> Names {
     names
 }
 
-/// Makes a path from `inner` modules deep in a file one from the file itself.
+/// Rewrites a path that appears inside `inner` nested inline modules, so that it is relative to the
+/// file's own module.
 fn outward(path: &mut Path, inner: usize) {
     let up = path.iter().take_while(|part| *part == "super").count().min(inner);
     if up > 0 {
@@ -98,7 +104,8 @@ fn outward(path: &mut Path, inner: usize) {
     }
 }
 
-/// Where the item that begins at `start` ends: after its `;`, or after its body.
+/// Returns the index just past the item that begins at `start`, which ends with either a `;` or a
+/// body.
 fn item_end(tokens: &[&str], start: usize) -> usize {
     let mut depth = 0_usize;
     for (at, token) in tokens.iter().enumerate().skip(start) {
@@ -113,7 +120,7 @@ fn item_end(tokens: &[&str], start: usize) -> usize {
     tokens.len()
 }
 
-/// Reads one branch of `use a::{b, c as d, e::*}` from the front of `rest`.
+/// Parses one branch of a use tree such as `a::{b, c as d, e::*}` from the front of `rest`.
 fn tree(rest: &mut &[&str], before: &Path, imports: &mut Vec<Import>) {
     let mut path = before.clone();
     while let [token, tail @ ..] = *rest {
@@ -142,6 +149,7 @@ fn tree(rest: &mut &[&str], before: &Path, imports: &mut Vec<Import>) {
             break;
         }
     }
+
     let mut name = path.last().cloned().unwrap_or_default();
     if let ["as", alias, tail @ ..] = *rest {
         name = (*alias).to_owned();
@@ -154,7 +162,8 @@ fn is_name(token: &str) -> bool {
     token.starts_with(|c: char| c.is_alphabetic() || c == '_')
 }
 
-/// Names, `::`, and every other character that is no space by itself.
+/// Splits `code` into tokens: names, `::`, and individual punctuation characters. Whitespace and
+/// character literals are skipped.
 fn tokens(code: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     let mut rest = code;
@@ -177,14 +186,15 @@ fn tokens(code: &str) -> Vec<&str> {
     tokens
 }
 
-/// The length of the character in quotes, such as `'{'`, that `rest` begins with, or 0.
+/// Returns the length of the character literal, such as `'{'`, at the start of `rest`, or 0 if
+/// there is none.
 fn character_length(rest: &str) -> usize {
     let Some(body) = rest.strip_prefix('\'') else { return 0 };
     let escaped = usize::from(body.starts_with('\\'));
     let Some(value) = body[escaped..].chars().next() else { return 0 };
     match body[escaped + value.len_utf8()..].find('\'') {
         Some(0) => 2 + escaped + value.len_utf8(),
-        // As in `'\u{7f}'`.
+        // A longer escape sequence, such as `'\u{7f}'`.
         Some(more) if escaped > 0 => 2 + escaped + value.len_utf8() + more,
         _ => 0,
     }

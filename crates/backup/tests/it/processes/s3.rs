@@ -1,4 +1,4 @@
-//! Backups in a real S3 server, which checks signatures: `rclone serve s3` on loopback.
+//! Tests backups against a real S3 server that checks signatures: `rclone serve s3` on loopback.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -21,11 +21,12 @@ struct Server {
 }
 
 impl Server {
-    /// A server with the bucket `backups`. Skips the test if it is not installed.
+    /// Starts a server with a bucket named `backups`. Skips the test if rclone is not installed.
     fn start() -> Self {
         let Some(programs) = std::env::var_os("TEST_SERVERS") else {
             panic!("SKIPPED: rclone is missing; `cargo xtask test` installs it with micromamba");
         };
+
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("backups")).unwrap();
         let mut process = Command::new(Path::new(&programs).join("rclone"))
@@ -35,6 +36,7 @@ impl Server {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
+
         let mut log = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
         let port = log.find_map(|line| {
             line.split_once("http://127.0.0.1:")?.1.split('/').next()?.parse::<u16>().ok()
@@ -82,12 +84,14 @@ fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
         passphrase: Some(passphrase),
         ..Repository::new(server.store("backups/team a/demo", SECRET))
     };
+
     let source = Cluster::new(1);
     source.at(10).write(Write::set("a", "1"));
     repository.create(source.at(15), None).unwrap();
     source.at(20).write(Write::set("b", "1"));
     source.at(30).write(Write::set("c", "1"));
     Archiver::new(&repository, &source).round(|gap| panic!("{gap}")).unwrap();
+
     let target = Cluster::new(2);
     target.restore_from(&repository, Until::Time(25)).unwrap();
     assert_eq!(target.existing("abc"), "ab");

@@ -1,5 +1,5 @@
-//! What is sent to S3, and what its refusals mean: against a stand-in on loopback, for rules that
-//! rclone does not have.
+//! Tests the requests that are sent to S3 and how its rejections are interpreted. The tests use a
+//! mock server on loopback, because they cover rules that rclone does not implement.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -10,7 +10,8 @@ use tokio::runtime::Runtime;
 
 const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
 
-/// A store whose server answers the head of each request with a status and a body.
+/// Returns a store backed by a mock server. The server calls `answer` with the head of each request
+/// to get the response status and body.
 fn store(
     runtime: &Runtime,
     checksum: &str,
@@ -27,11 +28,13 @@ fn store(
             stream
                 .read_exact(&mut vec![0; length.map_or(0, |text| text.parse().unwrap())])
                 .unwrap();
+
             let (status, body) = answer(&head);
             let headers = format!("connection: close\r\netag: 1\r\ncontent-length: {}", body.len());
             write!(stream.get_mut(), "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}").unwrap();
         }
     });
+
     let variables = [
         ("AWS_ENDPOINT_URL", &*endpoint),
         ("AWS_ACCESS_KEY_ID", "id"),

@@ -1,4 +1,5 @@
-//! Archives that go on in other logs, have gaps, or are the wrong ones.
+//! Tests standbys with archives that continue in another log, have gaps, or are the wrong archive
+//! altogether.
 
 use flin_backup::{Archiver, Error, Round, Selection, Until};
 use flin_data::operation::Write;
@@ -8,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::store::MemoryStore;
 use crate::transactions::steps;
 
-/// A standby that has `a`, as of 10.
+/// Returns regions whose standby has caught up to 10 ms and contains key `a`.
 fn following() -> Regions {
     let regions = Regions::new();
     regions.set_and_archive("a", 10);
@@ -77,7 +78,7 @@ fn standby_begins_again_after_a_gap_once_there_is_a_newer_backup_and_says_so() {
     follow(&mut follower);
     assert!(follower.reloaded_because().unwrap().contains("a chunk is missing"));
 
-    // A transaction that creates its keys finds the stamps of removals that the source has.
+    // A transaction that creates its keys must find the same removal stamps as on the source.
     steps(&regions.source, 1, ["{a}new", "{b}new"]).iter().for_each(|(partition, write)| {
         regions.source.write_to(*partition, write.clone());
     });
@@ -125,7 +126,7 @@ fn standby_begins_again_if_retention_or_a_recovery_has_taken_its_log() {
     }
 }
 
-/// Replaces the source by its state before it had `a`, and writes that key `count` times.
+/// Rolls the source back to its state before `a` existed, then writes that key `count` times.
 fn roll_back(regions: &mut Regions, count: usize) {
     let partitions = regions.source.lock().groups.len();
     regions.source = Cluster::new(partitions.try_into().unwrap());
@@ -136,7 +137,7 @@ fn roll_back(regions: &mut Regions, count: usize) {
 
 #[test]
 fn standby_begins_again_after_a_rollback_of_its_source_however_far_that_has_come() {
-    // The new backup begins before, at or after the position of the standby.
+    // The new backup starts before, at or after the standby's position.
     for (before, after) in [(0, 1), (0, 3), (1, 0), (1, 2), (3, 0)] {
         let mut regions = following();
         roll_back(&mut regions, before);
@@ -156,7 +157,7 @@ fn standby_begins_again_after_a_rollback_of_its_source_however_far_that_has_come
 
 #[test]
 fn archiver_finds_a_rollback_that_has_reached_the_same_index_again() {
-    // The other history is younger, older, or of the same millisecond.
+    // The diverging write is newer than the original, older, or from the same millisecond.
     for time_ms in [20, 5, 10] {
         assert_eq!(crate::forks::gaps_after_rollback(time_ms), 1, "{time_ms}");
     }
@@ -173,7 +174,7 @@ fn log_that_two_copies_of_a_cluster_have_continued_is_neither_verified_nor_resto
         archiver.round(|gap| panic!("{gap}")).unwrap();
     }
 
-    // The first writer is further than the second.
+    // The first writer gets further ahead than the second.
     for (archiver, source, times_ms) in [(0, &regions.source, &[10, 11][..]), (1, &copy, &[20])] {
         for time_ms in times_ms {
             source.at(*time_ms).write(Write::set("a", time_ms.to_string()));
@@ -210,6 +211,7 @@ fn wrong_passphrase_another_cluster_and_a_newer_version_are_named_and_change_not
                 regions.store.open(None)
             }
         };
+
         let error = follower(&repository, &regions.standby).round().unwrap_err();
         assert_keeps_its_moment(&regions, &error, cause);
     }
@@ -238,6 +240,7 @@ fn long_archive_takes_several_rounds_and_a_second_archiver_that_is_behind_leaves
             archiver.round(|gap| panic!("{gap}")).unwrap();
         }
     };
+
     archive(&mut behind, 1..2);
     archive(&mut ahead, 2..40);
     let mut follower = regions.follower();

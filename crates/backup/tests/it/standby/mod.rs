@@ -1,5 +1,5 @@
-//! A standby has what a restore to the same moment has, whatever happens to its follower and its
-//! store.
+//! Tests that a standby holds the same data as a restore to the same point in time, whatever
+//! happens to its follower or its store.
 
 mod archives;
 mod promotions;
@@ -13,8 +13,8 @@ use flin_data::operation::Write;
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
 
-/// A source of two partitions, its store, and a cluster for its standby. `b` is in the first
-/// partition, and `a` in the second.
+/// A two-partition source cluster, its backup store, and a cluster to serve as its standby. Key `b`
+/// belongs to the first partition and key `a` to the second.
 struct Regions {
     source: Cluster,
     store: MemoryStore,
@@ -36,7 +36,7 @@ fn follow(follower: &mut Follower<'_>) {
 }
 
 impl Regions {
-    /// With a backup of the empty source.
+    /// Creates the regions with a backup of an empty source.
     fn new() -> Regions {
         Regions::of(Cluster::new(2))
     }
@@ -67,18 +67,22 @@ impl Regions {
         self.archive_at(time_ms);
     }
 
-    /// Promotes the standby without a store, and returns its moment.
+    /// Promotes the standby without access to the store, and returns the point in time it was
+    /// promoted at.
     fn promote(&self) -> u64 {
         follower(&MemoryStore::default().open(None), &self.standby).promote().unwrap().time_ms
     }
 
-    /// Promotes the standby, compares it with a restore to its moment, and returns that.
+    /// Promotes the standby, checks that it matches a restore to the same point in time, and
+    /// returns that time.
     fn promote_and_compare(&self, case: &str) -> u64 {
         let time_ms = self.promote();
         let rows = self.standby.rows();
         let restored = Cluster::restored(&self.repository, Until::Time(time_ms));
         assert!(rows == restored.rows(), "{case}: {} rows at {time_ms}", rows.len());
-        assert!(![Space::Standby, Space::Intent].iter().any(|it| self.standby.has_rows_in(*it)));
+        assert!(
+            ![Space::Standby, Space::Intent].iter().any(|space| self.standby.has_rows_in(*space))
+        );
         self.standby.assert_follower_agrees();
         time_ms
     }

@@ -1,4 +1,5 @@
-//! Transactions, kills and the planned switch.
+//! Tests standby promotion with transactions in flight, with killed followers, and in a planned
+//! switchover.
 
 use flin_backup::{Error, Round, StandbyTarget, Until};
 use flin_data::operation::{Read, Refusal, Reply, Write};
@@ -58,6 +59,7 @@ fn rename_in_pages_leaves_no_staged_element() {
         let (steps, committed) = rename_steps(&source);
         steps[..in_snapshots].iter().for_each(|step| take(&source, step));
         let regions = Regions::of(source);
+
         steps[in_snapshots..cut].iter().for_each(|step| take(&regions.source, step));
         regions.archive_at(10);
         regions.follow();
@@ -66,8 +68,8 @@ fn rename_in_pages_leaves_no_staged_element() {
     }
 }
 
-/// Adds a value that takes several pieces of the staged log, a transaction that is committed in one
-/// partition only, and a user.
+/// Writes and archives a value that spans several pieces of the staged log, a transaction that has
+/// committed in only one partition, and a user.
 fn write_and_archive(regions: &Regions) {
     regions.source.at(10).write(Write::set("{a}long", vec![7; 600_000]));
     regions.source.write(Write::Increment { key: "c".into(), by: 1 });
@@ -175,7 +177,7 @@ fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_
     assert!(new.has_demotion(0).unwrap());
     regions.promote_and_compare("planned");
 
-    // Both use one store, each under its own id.
+    // Both clusters use the same store, each under its own cluster id.
     let mut old = follower(&regions.repository, source);
     assert!(old.round().unwrap_err().to_string().contains("no backup"));
     regions.standby.at(30).write(Write::set("e", "1"));

@@ -1,4 +1,4 @@
-//! Three real nodes, which the tests share.
+//! A cluster of three real nodes that the tests share.
 
 use std::env;
 use std::net::TcpListener;
@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 /// How long the nodes may take to form a cluster.
 const START_TIME: Duration = Duration::from_secs(60);
 
-/// A cluster ends with the last test that uses it.
+/// A running cluster. It shuts down when the last test that uses it finishes.
 pub struct Cluster {
     pub url: String,
     process: Child,
@@ -25,7 +25,7 @@ pub struct Cluster {
 static RUNNING: Mutex<Weak<Cluster>> = Mutex::const_new(Weak::new());
 
 impl Cluster {
-    /// The cluster, and a client of it.
+    /// Returns the shared cluster, starting it if necessary, and a client connected to it.
     pub async fn client() -> (Arc<Cluster>, Client) {
         let mut running = RUNNING.lock().await;
         let cluster = match running.upgrade() {
@@ -48,6 +48,7 @@ impl Cluster {
             .expect("flin-node starts: `cargo build` makes it, or FLIN_NODE names it");
         let url = format!("redis://127.0.0.1:{port},127.0.0.1:{}", port + 10);
         let cluster = Cluster { url, process, _data: data };
+
         let began = Instant::now();
         loop {
             let ready = match Client::connect(&cluster.url).await {
@@ -65,7 +66,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let process = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw).unwrap();
-        // Told twice it does not take its time.
+        // A second SIGTERM makes the process skip its graceful shutdown.
         for _ in 0..2 {
             let _ = kill_process(process, Signal::TERM);
         }
@@ -73,13 +74,15 @@ impl Drop for Cluster {
     }
 }
 
-/// `cargo test --workspace` makes it before any test runs, one folder above this program.
+/// Returns the path of the `flin-node` binary. `cargo test --workspace` builds it before running
+/// any tests, in the directory above the test binary's.
 fn program() -> PathBuf {
     let beside = || env::current_exe().unwrap().parent().unwrap().with_file_name("flin-node");
     env::var_os("FLIN_NODE").map_or_else(beside, PathBuf::from)
 }
 
-/// Three nodes take five ports each, the next one's ten higher.
+/// Returns a base port with enough free ports for three nodes. Each node uses five ports, and its
+/// range starts ten above the previous node's.
 fn free_ports() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut candidates = (24_000..30_000).step_by(30);

@@ -1,4 +1,4 @@
-//! The examples are run, and pages show only what is in them.
+//! Runs the examples, and checks that the documentation shows only code from them.
 
 use flin_client::Client;
 
@@ -29,7 +29,7 @@ async fn consumer_does_all_orders() {
     assert_eq!(topics.lag(), 0);
 }
 
-/// Text without what indents it or marks it as a comment, and without what a page hides.
+/// Strips indentation and doc comment markers from `text`, and drops the lines that rustdoc hides.
 fn flush_left(text: &str) -> String {
     let lines = text.lines().map(|line| line.trim_start_matches("//!").trim());
     lines.filter(|line| !line.starts_with("# ")).map(|line| line.to_owned() + "\n").collect()
@@ -44,6 +44,7 @@ fn pages_show_only_what_is_run_here() {
         (include_str!("../../../../../docs/build/clients.md"), first_steps),
         (include_str!("../../../../../docs/build/topics.md"), consumer_group),
     ];
+
     for (page, run) in pages {
         let page = flush_left(page);
         let run = flush_left(run);

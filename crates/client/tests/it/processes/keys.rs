@@ -1,4 +1,4 @@
-//! Keys and streams of a real cluster.
+//! Tests keys and streams against a real cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -90,10 +90,12 @@ async fn transaction_writes_all_its_keys_or_none() {
     {
         assert_eq!(transaction.clone().commit().await, Ok(commits));
     }
+
     client.queue("transaction/queue").push("message").await.unwrap();
     let refused = client.transaction().delete(b).set("transaction/queue", "1").commit().await;
     assert!(matches!(refused, Err(Error::WrongType(_))), "{refused:?}");
     assert_eq!(client.get_many(keys).await, Ok(vec![None, Some("".into()), Some("1".into())]));
+
     client.transaction().expire(b, Duration::ZERO).expire(c, Duration::MAX).commit().await.unwrap();
     assert_eq!(client.get_many(keys).await, Ok(vec![None, None, Some("1".into())]));
 }

@@ -1,4 +1,4 @@
-//! The client against real nodes.
+//! Tests the client against real nodes.
 
 mod cluster;
 mod examples;

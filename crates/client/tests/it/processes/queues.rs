@@ -1,4 +1,4 @@
-//! Queues of a real cluster.
+//! Tests queues against a real cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,7 @@ async fn message_carries_what_it_was_pushed_with() {
     };
     let id = queue.push_with("high", push.clone()).await.unwrap();
     assert_eq!(queue.push_with("again", push).await, Ok(id));
+
     let message = queue.take(Take::default()).await.unwrap().unwrap();
     assert_eq!((message.id, message.deliveries), (id, 1));
     assert_eq!(message.payload, "high");
@@ -87,7 +88,7 @@ async fn worker_gives_back_what_fails_or_panics_and_finishes_its_jobs_when_it_is
                 return Err("no such address");
             }
             stop.notify_one();
-            // It outlasts the wait of the worker's last request, and its own lease.
+            // This job outlasts both the worker's last blocking request and its own lease.
             tokio::time::sleep(Duration::from_secs(4)).await;
             Ok(())
         }

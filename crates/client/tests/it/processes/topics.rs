@@ -1,4 +1,4 @@
-//! Topics of a real cluster.
+//! Tests topics against a real cluster.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn what_is_published_together_is_read_by_everybody() {
     let entry = |number: usize| (KEYS[number % KEYS.len()], [("n", number.to_string())]);
     let places = topic.publish_all((0..2_000).map(entry)).await.unwrap();
 
-    // As one key is in one shard, all that it has is there, and in order.
+    // Each key maps to one shard, so all of the key's entries are in that shard, in order.
     let mut found = vec![None; places.len()];
     for shard in 0..4 {
         let stream = client.stream(format!("topics/many[{shard}]"));
@@ -44,11 +44,13 @@ async fn what_is_published_together_is_read_by_everybody() {
         let entries: Vec<Entry> = read.try_collect().await.unwrap();
         assert_eq!(stream.length().await, Ok(entries.len() as u64));
         assert!(entries.is_sorted_by_key(|entry| entry.id));
-        // Whoever goes on in the middle of a batch gets the rest.
+
+        // A reader that resumes in the middle of a batch receives the rest of the batch.
         if let Some(middle) = entries.get(entries.len() / 2) {
             let rest: Vec<_> = stream.read(middle.id, Duration::ZERO).try_collect().await.unwrap();
             assert_eq!(rest, entries[entries.len() / 2 + 1..]);
         }
+
         for entry in entries {
             let number: usize =
                 std::str::from_utf8(entry.get("n").unwrap()).unwrap().parse().unwrap();

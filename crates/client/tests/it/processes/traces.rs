@@ -1,4 +1,4 @@
-//! What a program with OpenTelemetry sees of its requests.
+//! Tests the request spans that an application using OpenTelemetry sees.
 
 use std::io::{Result, Write};
 use std::sync::{Arc, Mutex};
@@ -35,17 +35,18 @@ async fn every_request_is_a_span_that_says_how_it_ended() {
         .with_span_events(FmtSpan::CLOSE)
         .with_writer(move || writer.clone())
         .finish();
-    // While there is only one subscriber, `tracing` disables a span for all threads if a thread of
-    // another test reaches it first.
+    // With only one subscriber, `tracing` disables a span for all threads if another test's thread
+    // reaches it first. A second subscriber prevents that.
     let _second = Dispatch::new(NoSubscriber::new());
     let guard = tracing::subscriber::set_default(subscriber);
+
     client.set("traces/text", "a").await.unwrap();
     let refused = client.queue("traces/text").push("b").await.unwrap_err();
     drop(guard);
 
     let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
     let spans = log.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    // Between them a line may say that something is tried again.
+    // Keep only the span-close events, because retry messages may appear between them.
     let ends = spans.filter(|line| line["fields"]["message"] == "close");
     let spans: Vec<_> = ends.map(|line| line["span"].clone()).collect();
     let told = |name| spans.iter().map(|span| span[name].as_str()).collect::<Vec<_>>();

@@ -1,7 +1,8 @@
-//! SCAN, KEYS and RANDOMKEY: walks over the keys of all partitions in the order of their hashes.
+//! Implements `SCAN`, `KEYS` and `RANDOMKEY`, which iterate over the keys of all partitions in hash
+//! order.
 //!
-//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership.
-//! Keys that the user does not see are left out.
+//! A cursor needs no state on any node, and stays valid across concurrent writes and leader
+//! changes. Keys that the user may not see are omitted.
 
 use std::collections::BTreeSet;
 
@@ -19,44 +20,50 @@ use super::partitions::Partitions;
 use crate::procedure::Filter;
 use crate::reply::{check_size, scan_page};
 
-/// A cursor is a partition and so many upper bits of a hash. It fits into a double, in which some
-/// clients keep it.
+/// The number of high hash bits in a cursor, which consists of a partition and a hash position. The
+/// whole cursor has to fit into a double, because some clients store it as one.
 const POSITION_BITS: u32 = f64::MANTISSA_DIGITS - PARTITIONS_MAX.ilog2();
 const DROPPED_BITS: u32 = HASH_BITS - POSITION_BITS;
 
-/// The most partitions that are read at once; their number doubles while few keys are found.
+/// The maximum number of partitions that are read concurrently. The number starts at 1 and doubles
+/// as long as too few keys are found.
 const WIDTH_MAX: usize = 8;
-/// A call of SCAN returns after so many partitions, even without keys.
+/// The maximum number of partitions that one `SCAN` call visits, even if it finds no keys.
 const VISITS_MAX: usize = 64;
-/// Among how many neighbours a random key is chosen.
+/// The number of adjacent keys from which a random key is chosen.
 const CANDIDATES: u32 = 32;
-/// The keys in a range of hashes on average: so few that it hardly ever has more than the
-/// candidates.
+/// The average number of keys in a hash range. It is small enough that a range rarely contains more
+/// than `CANDIDATES` keys.
 const RANGE_KEYS: u64 = 12;
+
+/// The maximum number of attempts to draw a uniformly random key.
 const DRAWS_MAX: u32 = 32;
 
-/// The keys of some partitions that a filter selects.
+/// The keys in a set of partitions that match a filter.
 pub(super) struct Listing<'a, P> {
     pub(super) partitions: &'a P,
     pub(super) filter: &'a Filter,
 }
 
-/// The wanted queues or topics, in order. The shards of a queue are queues too, and are left out.
+/// Returns the sorted names of the queues or topics that match `filter`. A queue's shards are
+/// queues themselves, but are omitted.
 pub async fn names<P: Partitions>(partitions: &P, filter: &Filter) -> Result<Vec<Bytes>, P::Error> {
     let listing = Listing { partitions, filter: &Filter { pattern: None, ..*filter } };
     let all: BTreeSet<_> = listing.keys().await?.into_iter().collect();
+
     let is_shard = |name: &Bytes| {
         filter.kind == Some(Kind::Queue)
             && split_shard(name).is_some_and(|(queue, shard)| {
                 (1..QUEUE_SHARDS_MAX).contains(&shard) && all.contains(&queue)
             })
     };
-    let is_wanted = |name: &Bytes| filter.pattern.as_ref().is_none_or(|it| matches(it, name));
+    let is_wanted =
+        |name: &Bytes| filter.pattern.as_ref().is_none_or(|pattern| matches(pattern, name));
     Ok(all.iter().filter(|name| is_wanted(name) && !is_shard(name)).cloned().collect())
 }
 
 impl<P: Partitions> Listing<'_, P> {
-    /// A page with the keys that the filter selects and the client sees.
+    /// Returns a page of the keys that match the filter and that the client may see.
     async fn page(
         &self,
         partition: PartitionId,
@@ -68,18 +75,21 @@ impl<P: Partitions> Listing<'_, P> {
         Ok(page)
     }
 
-    /// One page and the cursor of the next.
+    /// Returns the reply to `SCAN`: the next cursor and a page of keys.
     pub(super) async fn scan(&self, cursor: u64, count: u32) -> Result<Value, P::Error> {
         let first = match u16::try_from(cursor >> POSITION_BITS) {
             Ok(first) if first < self.partitions.total() => PartitionId(first),
             _ => return Ok(scan_page(0, Vec::new())),
         };
+
         let mut ahead = self.partitions.included();
         if cursor > 0 {
-            // A partition that a walk has begun is finished even if its leadership has moved since.
+            // Finish the partition that the scan is in, even if its leader has changed in the
+            // meantime.
             ahead.retain(|partition| *partition > first);
             ahead.insert(0, first);
         }
+
         let mut position = (cursor % (1 << POSITION_BITS)) << DROPPED_BITS;
         let mut keys = Vec::new();
         let mut visited = 0;
@@ -87,7 +97,9 @@ impl<P: Partitions> Listing<'_, P> {
             let missing = count - keys.len() as u32;
             let width = (visited + 1).min(WIDTH_MAX);
             let batch = ahead[visited..].iter().take(width);
-            let pages: Vec<_> = batch.map(|it| self.advance(*it, position, missing)).collect();
+            let pages: Vec<_> =
+                batch.map(|partition| self.advance(*partition, position, missing)).collect();
+
             for page in try_join_all(pages).await? {
                 keys.extend(page.keys);
                 if let Some(next) = page.next {
@@ -100,10 +112,12 @@ impl<P: Partitions> Listing<'_, P> {
             }
             position = 0;
         }
+
         Ok(scan_page(ahead.get(visited).map_or(0, |next| encode_cursor(*next, 0)), keys))
     }
 
-    /// A page that is long enough for the next one to have another cursor.
+    /// Returns a page that advances far enough to change the cursor. Cursors drop the low hash
+    /// bits, so a shorter page could return the same cursor again.
     async fn advance(
         &self,
         partition: PartitionId,
@@ -121,7 +135,7 @@ impl<P: Partitions> Listing<'_, P> {
         Ok(KeyPage { keys, next })
     }
 
-    /// All wanted keys.
+    /// Returns all matching keys.
     pub(super) async fn keys(&self) -> Result<Vec<Bytes>, P::Error> {
         let mut keys = Vec::new();
         let mut bytes = 0;
@@ -138,11 +152,14 @@ impl<P: Partitions> Listing<'_, P> {
         Ok(keys)
     }
 
-    /// A random key, each with the same chance. A partition is chosen by its number of keys; in it
-    /// a range of hashes and a slot, again and again until the range has a key in that slot.
+    /// Returns a uniformly random key.
+    ///
+    /// This first chooses a partition, weighted by its key count. It then repeatedly draws a hash
+    /// range and an index, until the range has a key at that index.
     pub(super) async fn random_key(&self) -> Result<Value, P::Error> {
         let included = self.partitions.included();
-        let count = |it: &PartitionId| self.partitions.count(*it, self.filter.database);
+        let count =
+            |partition: &PartitionId| self.partitions.count(*partition, self.filter.database);
         let counts: Vec<_> = included.iter().map(count).collect();
         let counts: Vec<_> = included.into_iter().zip(try_join_all(counts).await?).collect();
         let Ok(&(partition, keys)) =
@@ -150,25 +167,28 @@ impl<P: Partitions> Listing<'_, P> {
         else {
             return self.any_key().await;
         };
+
         let ranges = keys.unsigned_abs().div_ceil(RANGE_KEYS);
         let width = (1_u64 << HASH_BITS).div_ceil(ranges);
         for _ in 0..DRAWS_MAX {
             let start = width * rand::random_range(0..ranges);
             let mut page = self.page(partition, start, CANDIDATES).await?;
             page.keys.retain(|name| hash_of(&self.filter.database.key(name)) < start + width);
-            let slot = rand::random_range(0..keys.min(CANDIDATES.into()) as usize);
-            if let Some(key) = page.keys.get(slot) {
+            let index = rand::random_range(0..keys.min(CANDIDATES.into()) as usize);
+            if let Some(key) = page.keys.get(index) {
                 return Ok(Value::Bulk(key.clone()));
             }
         }
+
         self.any_key().await
     }
 
-    /// A key behind a random position of a random partition that has some. It serves users who see
-    /// few keys.
+    /// Returns a key that follows a random position in a random non-empty partition. This is the
+    /// fallback for users who may only see a few of the keys.
     async fn any_key(&self) -> Result<Value, P::Error> {
         let mut included = self.partitions.included();
         included.shuffle(&mut rand::rng());
+
         for partition in included {
             for start in [rand::random_range(0..1 << HASH_BITS), 0] {
                 let mut next = Some(start);
@@ -178,7 +198,9 @@ impl<P: Partitions> Listing<'_, P> {
                     if let Some(key) = page.keys.choose(&mut rand::rng()) {
                         return Ok(Value::Bulk(key.clone()));
                     }
-                    // A user who sees few of the keys would need very many small pages.
+
+                    // Double the page size, or a user who may only see a few keys would need a huge
+                    // number of small pages.
                     (next, count) = (page.next, (2 * count).min(SCAN_COUNT_MAX));
                 }
             }

@@ -1,4 +1,4 @@
-//! Commands on whole databases.
+//! Commands that operate on whole databases.
 
 mod listing;
 mod partitions;
@@ -25,44 +25,47 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("dbsize", 1, &[ReadOnly], Server)
             .handler(dbsize)
-            .keys(Keys::None, Scope::Partitions)
-            .docs("", "Counts the keys of the selected database."),
+            .key_spec(Keys::None, Scope::Partitions)
+            .docs("", "Returns the number of keys in the selected database."),
         command("export", 2, &[ReadOnly], Generic)
             .handler(export)
-            .keys(Keys::None, Scope::Partitions)
+            .key_spec(Keys::None, Scope::Partitions)
             .docs(
                 "cursor",
-                "Iterates over all keys in the order in which they are stored, for `flin export`. \
-                 Each comes with its type, its expiry in Unix milliseconds or -1, its bytes, and \
-                 the value if it is a string. Needs the right to read all keys.",
+                "Iterates over all keys in storage order, for `flin export`. Returns each key's \
+                 type, its expiry in Unix milliseconds or -1, its size in bytes, and its value if \
+                 it is a string. Requires permission to read all keys.",
             ),
         command("flushall", -1, &[Write], Server)
             .handler(|tx, args| flush(tx, args, None))
-            .keys(Keys::None, Scope::Cluster)
-            .docs("[ASYNC|SYNC]", "Removes every key of every database."),
+            .key_spec(Keys::None, Scope::Cluster)
+            .docs("[ASYNC|SYNC]", "Removes all keys from all databases."),
         command("flushdb", -1, &[Write], Server)
             .handler(|tx, args| flush(tx, args, Some(tx.database)))
-            .keys(Keys::None, Scope::Cluster)
-            .docs("[ASYNC|SYNC]", "Removes every key of the selected database."),
+            .key_spec(Keys::None, Scope::Cluster)
+            .docs("[ASYNC|SYNC]", "Removes all keys from the selected database."),
         command("keys", 2, &[ReadOnly], Generic)
             .handler(keys)
-            .keys(Keys::None, Scope::Partitions)
-            .docs("pattern", "Returns all matching keys, at most 64 MiB of them; prefer `SCAN`."),
+            .key_spec(Keys::None, Scope::Partitions)
+            .docs(
+                "pattern",
+                "Returns all keys that match a pattern, up to a total of 64 MiB. Prefer `SCAN`.",
+            ),
         command("randomkey", 1, &[ReadOnly], Generic)
             .handler(randomkey)
-            .keys(Keys::None, Scope::Partitions)
+            .key_spec(Keys::None, Scope::Partitions)
             .docs("", "Returns a random key."),
         command("scan", -2, &[ReadOnly], Generic)
             .handler(scan)
-            .keys(Keys::None, Scope::Partitions)
+            .key_spec(Keys::None, Scope::Partitions)
             .docs(
                 "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-                "Iterates over all keys; a key that exists throughout is returned at least once.",
+                "Iterates over all keys. A key that exists throughout is returned at least once.",
             ),
     ]
 };
 
-/// The most keys that one write of a flush in a transaction removes.
+/// The maximum number of keys that one write removes when a flush runs inside a transaction.
 const FLUSH_STEP_KEYS: u32 = 1_000;
 
 fn dbsize(tx: &mut Tx, args: &mut Args) -> Result {
@@ -87,7 +90,7 @@ fn keys(tx: &mut Tx, args: &mut Args) -> Result {
     visit(tx, args, DatabaseAction::Keys(filter))
 }
 
-/// `Q.LIST` and `T.LIST`
+/// Implements `Q.LIST` and `T.LIST`.
 pub(super) fn list_names(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
     let pattern = if args.rest().is_empty() { None } else { Some(args.parse::<Bytes>()?) };
     args.end()?;
@@ -117,12 +120,13 @@ fn scan(tx: &mut Tx, args: &mut Args) -> Result {
     let filter = Filter { database: tx.database, pattern: options.pattern, kind };
     filter.read(0, 1).check()?;
 
-    // No key has an unknown type, so that walk begins at its end.
+    // An unknown type matches no keys, so jump straight to the end of the iteration.
     let cursor = if type_name.is_some() && kind.is_none() { u64::MAX } else { cursor };
     visit(tx, args, DatabaseAction::Scan { filter, cursor, count: options.count })
 }
 
-/// Visits all partitions: from the client's node, or in a transaction that holds up no others.
+/// Runs an action that visits all partitions. It runs as a procedure on the client's node, or,
+/// inside a transaction, on a dedicated thread where it blocks no other requests.
 fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
     if tx.is_dry() {
         return tx.on_clients_node(args.name, Procedure::Database(action));
@@ -134,7 +138,8 @@ fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
 }
 
 impl DatabaseAction {
-    /// Does it on `partitions`. The client's node has its own ways to flush and to export.
+    /// Runs the action on `partitions`. Outside of transactions, the client's node uses its own
+    /// implementations of flush and export instead.
     pub async fn run<P: Partitions>(&self, partitions: &P) -> Result<Value, P::Error> {
         let listing = |filter| Listing { partitions, filter };
         match self {
@@ -155,7 +160,8 @@ impl DatabaseAction {
     }
 }
 
-/// Empties one database, or all those of clients, key by key.
+/// Empties the database `only`, or all client databases if it is `None`, by removing the keys
+/// individually.
 async fn remove_keys<P: Partitions>(
     partitions: &P,
     only: Option<Database>,
@@ -177,12 +183,12 @@ async fn remove_keys<P: Partitions>(
     Ok(())
 }
 
-/// The database that an argument names.
+/// Parses a database index.
 pub(super) fn numbered(argument: &Bytes) -> Result<Database, Value> {
     Database::new(integer(argument)?).ok_or(constant("ERR DB index is out of range"))
 }
 
-/// `SELECT index`
+/// Implements `SELECT index`.
 pub fn select(selected: &mut Database, index: &Bytes, mode: Mode) -> Value {
     *selected = match numbered(index) {
         Ok(Database::DEFAULT) => Database::DEFAULT,

@@ -1,4 +1,4 @@
-//! Whole partitions, as a command sees them by itself and as a part of a transaction.
+//! Access to whole partitions, both for standalone commands and for commands inside a transaction.
 
 use std::cell::RefCell;
 
@@ -17,7 +17,7 @@ impl Filter {
         Filter { database, pattern: None, kind: None }
     }
 
-    /// The read of a page.
+    /// Returns the read that fetches a page of matching keys.
     pub fn read(&self, position: u64, count: u32) -> Read {
         let pattern = self.pattern.clone();
         let kind = self.kind;
@@ -29,7 +29,7 @@ impl Filter {
         }
     }
 
-    /// The read that counts the keys of `database`.
+    /// Returns the read that counts the keys in `database`.
     pub fn count(database: Database) -> Read {
         match database {
             Database::DEFAULT => Read::Count,
@@ -38,25 +38,26 @@ impl Filter {
     }
 }
 
-/// The partitions of a cluster.
+/// Access to the partitions of a cluster.
 #[expect(async_fn_in_trait, reason = "only some of its futures are sent to other threads")]
 pub trait Partitions {
-    /// Why one was not read or written.
+    /// The error for a failed read or write.
     type Error: From<Refusal>;
 
-    /// How many the cluster has.
+    /// Returns the number of partitions in the cluster.
     fn total(&self) -> u16;
 
-    /// Whether the client may know that a key of this `name` exists.
+    /// Returns whether the client is allowed to know that a key called `name` exists.
     fn sees_key(&self, name: &[u8]) -> bool;
 
-    /// Those that the command reads, in ascending order.
+    /// Returns the partitions that the command should read, in ascending order.
     fn included(&self) -> Vec<PartitionId>;
 
-    /// The number of keys of `database`.
+    /// Returns the number of keys that `database` has in `partition`.
     async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, Self::Error>;
 
-    /// The names of the wanted keys among about `count` from a hash `position` on.
+    /// Scans about `count` keys, starting at the hash `position`, and returns the names that match
+    /// `filter`.
     async fn page(
         &self,
         partition: PartitionId,
@@ -65,12 +66,12 @@ pub trait Partitions {
         count: u32,
     ) -> Result<KeyPage, Self::Error>;
 
-    /// Removes one or more keys of one partition.
+    /// Removes one or more keys, which must be in the same partition.
     async fn remove(&self, keys: Vec<Bytes>) -> Result<(), Self::Error>;
 }
 
-/// What is committed, with the transaction's own changes. Keys that others add or remove meanwhile
-/// are no conflict.
+/// The partitions as a transaction sees them: the committed data plus the transaction's own
+/// changes. Keys that other clients add or remove in the meantime do not cause a conflict.
 pub(crate) struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
     environment: &'a dyn Environment,
@@ -114,6 +115,9 @@ impl Partitions for InTransaction<'_, '_, '_> {
     async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, Stop> {
         let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_form());
         let mut count = number(self.committed(partition, Filter::count(database))?)?;
+
+        // For the keys that the transaction has used, count its own view instead of the committed
+        // state.
         let keys = self.used(partition, database)?;
         if !keys.is_empty() {
             count -= number(self.committed(partition, Read::Exists { keys: keys.clone() })?)?;
@@ -132,11 +136,15 @@ impl Partitions for InTransaction<'_, '_, '_> {
         let Reply::Keys(mut page) = self.committed(partition, filter.read(position, count))? else {
             return Err(unexpected_form());
         };
+
+        // Drop the keys that the transaction has used from the committed page.
         let used = self.used(partition, filter.database)?;
         let mut tx = self.tx.borrow_mut();
         let transaction = tx.transaction()?;
         page.keys.retain(|name| !transaction.has_used(&filter.database.key(name)));
         transaction.expect(page.keys.iter().map(|name| filter.database.key(name)).collect());
+
+        // Add back the used keys in this hash range that exist in the transaction's view.
         let hashes = position..page.next.unwrap_or(u64::MAX);
         for key in used.iter().filter(|key| hashes.contains(&hash_of(key))) {
             let name = Database::split(key).1;

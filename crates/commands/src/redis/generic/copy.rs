@@ -1,5 +1,5 @@
-//! RENAME, COPY and MOVE. Between partitions all of them copy the value, a large one [in
-//! pages](flin_data::transaction::PagedCopy).
+//! Implements `RENAME`, `COPY` and `MOVE`. Across partitions, all three commands copy the value,
+//! and large values are copied [in pages](flin_data::transaction::PagedCopy).
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -51,12 +51,13 @@ pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
     if tx.environment()?.mode() == Mode::Redirect && database != Database::DEFAULT {
         return Ok(constant("ERR Copying to another database is not allowed in cluster mode"));
     }
+
     let to = same_name(to, database)?;
     let is_copied = is_possible(tx, from, &to, replaces)? && tx.transaction()?.copy(from, &to)?;
     Ok(Value::Integer(is_copied.into()))
 }
 
-/// The key with the same name in `database`.
+/// Returns the stored key that has the same name as `key`, but in `database`.
 fn same_name(key: &Bytes, database: Database) -> Result<Bytes, Refusal> {
     let key = database.key(&Database::split(key).1);
     database.check(&key).map(|()| key)
@@ -72,6 +73,8 @@ fn move_value(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<b
     })
 }
 
+/// Returns whether `from` can be copied or moved to `to`. The source must exist, and the
+/// destination may only exist if the command `replaces` it.
 fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
     if from == to {
         return Err(SAME_KEY.into());
@@ -79,7 +82,8 @@ fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<
     match (kind_of(tx, from)?, kind_of(tx, to)?) {
         (None, _) => Ok(false),
         (_, Some(_)) if !replaces => Ok(false),
-        // Their shards are found by name, and the ids of messages belong to one partition's log.
+        // Queues and topics find their shards by name, and message ids are tied to one partition's
+        // log.
         (Some(Kind::Queue | Kind::Topic), _) | (_, Some(Kind::Queue | Kind::Topic)) => {
             Err(constant("ERR queues and topics cannot be renamed, copied or replaced").into())
         }

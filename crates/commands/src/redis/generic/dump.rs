@@ -1,4 +1,4 @@
-//! DUMP and RESTORE, with payloads that Redis reads and writes too.
+//! Implements `DUMP` and `RESTORE`, using a payload format that is compatible with Redis.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -13,7 +13,7 @@ use crate::redis::steps::{call, kind_of, rename_events};
 use crate::reply::check_size;
 use crate::{Args, Result, Stop, Tx};
 
-/// So many bytes of a payload count as one element.
+/// The number of payload bytes that count as one element when estimating the work of a `RESTORE`.
 const PAYLOAD_ELEMENT_BYTES: usize = 16;
 
 pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
@@ -40,7 +40,8 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
 }
 
-/// It is compressed if it has mostly zeros, or would not fit otherwise.
+/// Dumps a long string. The payload is compressed if the string is mostly zeros, or if it would
+/// otherwise be too large.
 fn dump_long_string(tx: &mut Tx, key: &Bytes, length: usize) -> Result {
     let string = tx.build_string(length, |tx, range| tx.string_part(key, &range))?;
     check_size(string.stored_bytes())?;
@@ -52,6 +53,7 @@ fn dump_long_string(tx: &mut Tx, key: &Bytes, length: usize) -> Result {
         encoder.push(Element::String(string.into_bytes()));
         encoder.into_payload().unwrap_or_default()
     };
+
     if payload.len() > PAYLOAD_BYTES_MAX {
         Err(Refusal::ReplyTooLarge.into())
     } else {
@@ -59,7 +61,7 @@ fn dump_long_string(tx: &mut Tx, key: &Bytes, length: usize) -> Result {
     }
 }
 
-/// A call of DUMP.
+/// The state of a running `DUMP`.
 struct Dump<'d, 'a, 't> {
     tx: &'d mut Tx<'a, 't>,
     now_ms: u64,
@@ -109,6 +111,7 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
             _ => return Ok(SYNTAX),
         }
     }
+
     let ms = integer(ttl)?;
     if ms < 0 {
         return Ok(constant("ERR Invalid TTL value, must be >= 0"));
@@ -118,6 +121,7 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
     if kind_of(tx, key)?.is_some() && !replaces {
         return Ok(constant("BUSYKEY Target key name already exists."));
     }
+
     tx.expect_elements(payload.len() / PAYLOAD_ELEMENT_BYTES)?;
     let string = read_string_payload(payload, REPLY_BYTES_MAX).map_err(unreadable)?;
     let elements = match string {
@@ -136,8 +140,9 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
         }
         Ok(Value::OK)
     });
+
     match stored {
-        // The value is beyond a limit, and the old one is already deleted.
+        // The new value exceeds a limit, but the old value has already been deleted, so roll back.
         Err(Stop::Reply(error)) => Err(Stop::Rollback(error)),
         result => result,
     }
@@ -152,7 +157,7 @@ fn unreadable(error: Error) -> Value {
     }
 }
 
-/// Replaces the value of the key `name`, which has no prefix.
+/// Replaces the value of the key `name`, which must not have a database prefix.
 fn store(tx: &mut Tx, name: &Bytes, elements: Vec<Element>) -> Result<()> {
     call(tx, "del", name, [])?;
     let mut writer = ValueWriter::new(name.clone());

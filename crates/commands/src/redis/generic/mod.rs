@@ -1,4 +1,5 @@
-//! Commands on keys of any type: deleting, counting, expiry.
+//! Commands that work on keys of any type, such as deleting keys, counting them and setting their
+//! expiry.
 
 mod copy;
 mod dump;
@@ -17,173 +18,173 @@ use crate::{Args, Command, Operation, Result, Tx};
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const MEMORY: &[Command] = &[
-        command("help", 2, &[Loading], Server).docs("", "Returns the subcommands."),
-        command("usage", -3, &[ReadOnly], Server).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("help", 2, &[Loading], Server).docs("", "Lists the subcommands."),
+        command("usage", -3, &[ReadOnly], Server).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
             "key [SAMPLES count]",
-            "Returns the bytes of a key and its value before compression.",
+            "Returns the uncompressed size of a key and its value in bytes.",
         ),
     ];
     const OBJECT: &[Command] = &[
         command("encoding", 3, &[ReadOnly], Generic)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key", "Returns the encoding that Redis has for large values of this type."),
-        command("help", 2, &[Loading], Generic).docs("", "Returns the subcommands."),
-        command("idletime", 3, &[ReadOnly], Generic).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key", "Returns the encoding that Redis uses for large values of this type."),
+        command("help", 2, &[Loading], Generic).docs("", "Lists the subcommands."),
+        command("idletime", 3, &[ReadOnly], Generic).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
             "key",
-            "Returns for at least how many seconds no Redis command has named the key, on any \
-                 node. Keys share 262,144 clocks, which restart with a node, so it can be much too \
-                 low. gRPC is not recorded.",
+            "Returns a lower bound on the seconds since a Redis command last named the key on any \
+                 node. Keys share 262,144 timestamps, which are reset when a node restarts, so the \
+                 result can be much too low. gRPC requests are not tracked.",
         ),
         command("refcount", 3, &[ReadOnly], Generic)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key", "Returns 1: values are never shared."),
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key", "Returns 1, because values are never shared."),
     ];
     &[
         command("copy", -3, &[Write, DenyOom], Generic)
             .handler(copy::copy)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination [DB db] [REPLACE]",
-                "Copies a value with its expiry, but no queue or topic; returns 1 or 0.",
+                "Copies any value except a queue or topic, with its expiry. Returns 1 or 0.",
             ),
         command("del", -2, &[Write], Generic)
             .handler(del)
-            .keys(ALL_KEYS, Scope::PartitionEach)
-            .docs("key [key ...]", "Removes keys and returns how many there were."),
+            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "Deletes keys and returns how many of them existed."),
         command("dump", 2, &[ReadOnly], Generic)
             .handler(dump::dump)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns any value but a queue or topic in the format of Redis."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Serializes any value except a queue or topic in the Redis format."),
         command("exists", -2, &[ReadOnly, Fast], Generic)
             .handler(exists)
-            .keys(ALL_KEYS, Scope::PartitionEach)
+            .key_spec(ALL_KEYS, Scope::PartitionEach)
             .docs(
                 "key [key ...]",
-                "Counts the keys that exist; a key that is given twice counts twice.",
+                "Returns how many of the keys exist. A key that is given twice counts twice.",
             ),
         command("expire", -3, &[Write, Fast], Generic)
             .handler(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::In))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key seconds [NX|XX|GT|LT]",
-                "Sets the time to live; zero or less removes the key.",
+                "Sets a key's time to live. A value of zero or less deletes the key.",
             ),
         command("expireat", -3, &[Write, Fast], Generic)
             .handler(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::At))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key unix-seconds [NX|XX|GT|LT]", "Sets the time of expiry."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key unix-seconds [NX|XX|GT|LT]",
+                "Sets a key's expiry time as a Unix timestamp in seconds.",
+            ),
         command("expiretime", 2, &[ReadOnly, Fast], Generic)
             .handler(|tx, args| ttl(tx, args, TtlUnit::Seconds, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns the time of expiry in Unix seconds; -1: never, -2: no such key."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Returns the expiry time in Unix seconds, -1 if none, or -2 if the key is missing.",
+            ),
         command("memory", -2, &[ReadOnly], Server)
             .handler(memory)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("subcommand", "Measures keys.")
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("subcommand", "Reports the size of keys.")
             .subcommands(MEMORY),
         command("move", 3, &[Write], Generic)
             .handler(copy::move_to_database)
-            .keys(ONE_KEY, Scope::Partition)
+            .key_spec(ONE_KEY, Scope::Partition)
             .docs(
                 "key db",
-                "Moves a key to another database unless it exists there; returns 1 or 0.",
+                "Moves a key to another database unless it already exists there. Returns 1 or 0.",
             ),
         command("object", -2, &[ReadOnly], Generic)
             .handler(object)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("subcommand", "Describes keys.")
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("subcommand", "Inspects the internals of keys.")
             .subcommands(OBJECT),
         command("persist", 2, &[Write, Fast], Generic)
             .handler(persist)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Removes the expiry of a key; returns 1 if it had one, else 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Removes a key's expiry. Returns 1 if the key had one, and 0 otherwise."),
         command("pexpire", -3, &[Write, Fast], Generic)
             .handler(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::In))
-            .keys(ONE_KEY, Scope::Key)
-            .docs(
-                "key ms [NX|XX|GT|LT]",
-                "Sets the time to live in milliseconds; zero or less removes the key.",
-            ),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key ms [NX|XX|GT|LT]", "Like `EXPIRE`, but in milliseconds."),
         command("pexpireat", -3, &[Write, Fast], Generic)
             .handler(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::At))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key unix-ms [NX|XX|GT|LT]", "Sets the time of expiry in Unix milliseconds."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key unix-ms [NX|XX|GT|LT]", "Like `EXPIREAT`, but in milliseconds."),
         command("pexpiretime", 2, &[ReadOnly, Fast], Generic)
             .handler(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs(
-                "key",
-                "Returns the time of expiry in Unix milliseconds; -1: never, -2: no such key.",
-            ),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Like `EXPIRETIME`, but in milliseconds."),
         command("pttl", 2, &[ReadOnly, Fast], Generic)
             .handler(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key",
-                "Returns the remaining time to live in milliseconds; -1: no expiry, -2: no such \
-                 key.",
+                "Returns the remaining time to live in milliseconds, -1 if the key has no expiry, \
+                 or -2 if it does not exist.",
             ),
         command("rename", 3, &[Write], Generic)
             .handler(|tx, args| copy::rename(tx, args, true))
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination",
-                "Renames a key. Between partitions it copies the value in pages, and writes of the \
-                 two keys wait meanwhile.",
+                "Renames a key. A rename across partitions copies the value in pages, and blocks \
+                 writes to both keys until it is done.",
             ),
         command("renamenx", 3, &[Write], Generic)
             .handler(|tx, args| copy::rename(tx, args, false))
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "source destination",
-                "The same as `RENAME` unless the destination exists; returns 1 or 0.",
+                "Like `RENAME`, but only if the destination does not exist. Returns 1 or 0.",
             ),
         command("restore", -4, &[Write, DenyOom], Generic)
             .handler(dump::restore)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-                "Creates a key from a `DUMP` of Flin, Redis up to 8.8 or Valkey up to 9.1, without \
-                 pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect.",
+                "Creates a key from a `DUMP` by Flin, Redis up to 8.8 or Valkey up to 9.1. Drops \
+                 pending ids of deleted stream entries. Ignores `IDLETIME` and `FREQ`.",
             ),
         command("sort", -2, &[Write, DenyOom], Generic)
             .handler(|tx, args| sort::sort(tx, args, true))
-            .keys(ONE_KEY, Scope::Partition)
+            .key_spec(ONE_KEY, Scope::Partition)
             .docs(
                 "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE \
                  destination]",
-                "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes.",
+                "Sorts the elements of a list, set or sorted set. `ALPHA` compares bytewise.",
             ),
         command("sort_ro", -2, &[ReadOnly], Generic)
             .handler(|tx, args| sort::sort(tx, args, false))
-            .keys(ONE_KEY, Scope::Partition)
+            .key_spec(ONE_KEY, Scope::Partition)
             .docs(
                 "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
-                "The same as `SORT`, without `STORE`.",
+                "The read-only variant of `SORT`, which does not support `STORE`.",
             ),
         command("touch", -2, &[ReadOnly, Fast], Generic)
             .handler(exists)
-            .keys(ALL_KEYS, Scope::PartitionEach)
-            .docs("key [key ...]", "The same as `EXISTS`."),
+            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "Equivalent to `EXISTS`."),
         command("ttl", 2, &[ReadOnly, Fast], Generic)
             .handler(|tx, args| ttl(tx, args, TtlUnit::Seconds, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key",
-                "Returns the remaining time to live in seconds; -1: no expiry, -2: no such key.",
+                "Returns the time to live in seconds, -1 if none, or -2 if the key is missing.",
             ),
         command("type", 2, &[ReadOnly, Fast], Generic)
             .handler(type_of)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key",
-                "Returns what a key holds: string, hash, set, zset, list, queue, stream, topic or \
-                 none.",
+                "Returns the type of a key's value: string, hash, set, zset, list, queue, stream, \
+                 topic or none.",
             ),
         command("unlink", -2, &[Write, Fast], Generic)
             .handler(del)
-            .keys(ALL_KEYS, Scope::PartitionEach)
-            .docs("key [key ...]", "The same as `DEL`."),
+            .key_spec(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "Equivalent to `DEL`."),
     ]
 };
 
@@ -195,7 +196,8 @@ fn exists(tx: &mut Tx, args: &mut Args) -> Result {
     count(tx, args.rest(), |keys| Operation::Read(Read::Exists { keys }))
 }
 
-/// Executes an `operation` on the keys of each partition, and adds up the replies.
+/// Groups `keys` by partition, executes one `operation` per partition, and returns the sum of the
+/// replies.
 fn count(tx: &mut Tx, keys: &[Bytes], operation: fn(Vec<Bytes>) -> Operation) -> Result {
     let parts = tx.by_partition(keys.iter().cloned(), |key| key);
     let replies = tx.execute_each(parts.into_iter().map(operation).collect())?;
@@ -210,7 +212,7 @@ fn expire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, at: fn(i64) -> ExpireTime
     tx.write(Write::Expire { key, at, condition }).map(plain)
 }
 
-/// `[NX|XX|GT|LT ...]`
+/// Parses `[NX|XX|GT|LT ...]`.
 fn expire_condition(args: &mut Args) -> Result<ExpireCondition, Value> {
     let mut nx = false;
     let mut xx = false;
@@ -257,7 +259,7 @@ fn type_of(tx: &mut Tx, args: &mut Args) -> Result {
     tx.read(Read::Type { key: args.parse()? }).map(plain)
 }
 
-/// `USAGE key [SAMPLES count]`
+/// Implements `MEMORY USAGE key [SAMPLES count]`.
 fn memory(tx: &mut Tx, args: &mut Args) -> Result {
     let key = match args.rest() {
         [_, key] => key,
@@ -271,7 +273,7 @@ fn memory(tx: &mut Tx, args: &mut Args) -> Result {
     tx.read(Read::Database(DatabaseRead::Size(key.clone()))).map(plain)
 }
 
-/// `ENCODING key`, `IDLETIME key` or `REFCOUNT key`
+/// Implements `OBJECT ENCODING key`, `OBJECT IDLETIME key` and `OBJECT REFCOUNT key`.
 fn object(tx: &mut Tx, args: &mut Args) -> Result {
     let request @ [_, key] = args.rest() else { return Ok(SYNTAX) };
     let subcommand = args.option().unwrap_or_default();

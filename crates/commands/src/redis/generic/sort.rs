@@ -1,4 +1,4 @@
-//! SORT and SORT_RO.
+//! Implements `SORT` and `SORT_RO`.
 
 use std::cmp::Ordering;
 
@@ -13,7 +13,7 @@ use crate::redis::steps::{call, kind_of, rename_events, strings};
 use crate::reply::check_size;
 use crate::{Args, Result, Stop, Tx};
 
-/// The options of a request; their keys are without the prefix of their database.
+/// The options of a `SORT` request. The keys in them have no database prefix.
 #[derive(Default)]
 struct Sort {
     by: Option<Bytes>,
@@ -25,7 +25,7 @@ struct Sort {
     is_alphabetic: bool,
 }
 
-/// What an element is ordered by.
+/// The sort key of an element.
 #[derive(PartialEq, PartialOrd)]
 enum Weight {
     Number(f64),
@@ -53,12 +53,14 @@ pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
             values.push(look_up(tx, pattern, element, &mut bytes)?);
         }
     }
+
     let Some(destination) = &sort.store else {
         let value = |value: Option<Bytes>| value.map_or(Value::Null, Value::Bulk);
         return Ok(Value::Array(values.into_iter().map(value).collect()));
     };
 
-    // A bitmap can be too long for a list, and the push comes after the destination is deleted.
+    // A bitmap can be too long for a list element. Check this up front, because the destination is
+    // deleted before the push.
     if values.iter().flatten().any(|value| value.len() > VALUE_BYTES_MAX) {
         return Err(Refusal::ValueTooLong.into());
     }
@@ -74,7 +76,8 @@ pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
     })
 }
 
-/// In their own order; those of a set alphabetically.
+/// Returns the elements of the collection at `key` in its natural order. The members of a set are
+/// sorted alphabetically.
 fn elements(tx: &mut Tx, key: &Bytes) -> Result<Vec<Bytes>> {
     let name = Database::split(key).1;
     let all = ["0".into(), "-1".into()];
@@ -108,6 +111,7 @@ impl Sort {
                 _ => return Err(SYNTAX),
             }
         }
+
         if sort.get.is_empty() {
             sort.get.push("#".into());
         }
@@ -125,7 +129,8 @@ impl Sort {
             };
             weighted.push((weight, element));
         }
-        weighted.sort_by(|one, other| one.partial_cmp(other).unwrap_or(Ordering::Equal));
+
+        weighted.sort_by(|left, right| left.partial_cmp(right).unwrap_or(Ordering::Equal));
         Ok(weighted.into_iter().map(|(_, element)| element).collect())
     }
 }
@@ -137,7 +142,8 @@ fn number(text: &[u8]) -> Result<f64, Value> {
         .ok_or(constant("ERR One or more scores can't be converted into double"))
 }
 
-/// As [`value_of`], and keeps the total of `bytes` within the limit of a reply.
+/// Looks up a value with [`value_of`] and adds its size to `bytes`. Fails if the total exceeds the
+/// reply limit.
 fn look_up(
     tx: &mut Tx,
     pattern: &[u8],
@@ -150,17 +156,20 @@ fn look_up(
     Ok(value)
 }
 
-/// What a pattern names: `#` the element, `key*` a string, `key*->field` a field of a hash.
+/// Returns the value that `pattern` refers to for `element`. `#` is the element itself, `key*` is a
+/// string, and `key*->field` is a hash field.
 fn value_of(tx: &mut Tx, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes>> {
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
         return Ok((pattern == b"#").then(|| element.clone()));
     };
+
     let key = |suffix: &[u8]| Bytes::from([&pattern[..star], element, suffix].concat());
     let rest = &pattern[star + 1..];
     let reply = match rest.windows(3).position(|bytes| bytes.starts_with(b"->")) {
         Some(at) => call(tx, "hget", &key(&rest[..at]), [rest[at + 2..].to_vec().into()]),
         None => call(tx, "get", &key(rest), []),
     };
+
     match reply {
         Ok(Value::Bulk(value)) => Ok(Some(value)),
         Ok(_) | Err(Stop::Reply(_)) => Ok(None),

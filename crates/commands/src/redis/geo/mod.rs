@@ -1,7 +1,7 @@
-//! Commands on geospatial indexes: sorted sets whose scores are geohashes.
+//! Geospatial commands. A geospatial index is a sorted set whose scores are geohashes.
 //!
-//! Geometry stays out of the state machine, because trigonometric functions differ between
-//! machines.
+//! All geometry is computed outside of the state machine, because trigonometric functions can
+//! return different results on different hosts.
 
 mod point;
 mod search;
@@ -23,67 +23,67 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("geoadd", -5, &[Write, DenyOom], Geo)
             .handler(geoadd)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-                "Sets the positions of members and returns how many are new.",
+                "Sets the positions of members and returns the number of new members.",
             ),
         command("geodist", -4, &[ReadOnly], Geo)
             .handler(geodist)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key member1 member2 [M|KM|FT|MI]", "Returns the distance between two members."),
         command("geohash", -2, &[ReadOnly], Geo)
             .handler(geohash)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key [member ...]", "Returns the geohashes of members."),
         command("geopos", -2, &[ReadOnly], Geo)
             .handler(geopos)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key [member ...]", "Returns the longitudes and latitudes of members."),
         command("georadius", -6, &[Write, DenyOom], Geo)
             .handler(|tx, args| georadius(tx, args, coordinates, true))
-            .keys(ONE_KEY, Scope::Partition)
+            .key_spec(ONE_KEY, Scope::Partition)
             .docs(
                 "key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] \
                  [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]",
-                "Returns or stores the members in a circle.",
+                "Returns or stores the members within a radius of a point.",
             ),
         command("georadius_ro", -6, &[ReadOnly], Geo)
             .handler(|tx, args| georadius(tx, args, coordinates, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] \
                  [WITHCOORD] [WITHDIST] [WITHHASH]",
-                "The read-only form of `GEORADIUS`.",
+                "The read-only variant of `GEORADIUS`.",
             ),
         command("georadiusbymember", -5, &[Write, DenyOom], Geo)
             .handler(|tx, args| georadius(tx, args, member, true))
-            .keys(ONE_KEY, Scope::Partition)
+            .key_spec(ONE_KEY, Scope::Partition)
             .docs(
                 "key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] \
                  [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]",
-                "Returns or stores the members in a circle around a member.",
+                "Returns or stores the members within a radius of another member.",
             ),
         command("georadiusbymember_ro", -5, &[ReadOnly], Geo)
             .handler(|tx, args| georadius(tx, args, member, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] \
                  [WITHDIST] [WITHHASH]",
-                "The read-only form of `GEORADIUSBYMEMBER`.",
+                "The read-only variant of `GEORADIUSBYMEMBER`.",
             ),
         command("geosearch", -7, &[ReadOnly], Geo)
             .handler(|tx, args| geosearch(tx, args, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius \
                  M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] \
                  [WITHCOORD] [WITHDIST] [WITHHASH]",
-                "Returns the members in a circle or a box.",
+                "Returns the members within a circle or a box.",
             ),
         command("geosearchstore", -8, &[Write, DenyOom], Geo)
             .handler(|tx, args| geosearch(tx, args, true))
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS \
                  radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] \
@@ -105,6 +105,7 @@ fn geoadd(tx: &mut Tx, args: &mut Args) -> Result {
             () => break,
         }
     }
+
     let (places @ [_, ..], []) = args.rest().as_chunks::<3>() else { return Ok(SYNTAX) };
     if condition.if_absent && condition.if_present {
         return Ok(SYNTAX);
@@ -128,8 +129,8 @@ fn geodist(tx: &mut Tx, args: &mut Args) -> Result {
     };
 
     let mut points = tx.scores(key, members)?.flatten().map(Point::of_score);
-    let (Some(one), Some(other)) = (points.next(), points.next()) else { return Ok(Value::Null) };
-    Ok(values::distance_reply(one.meters_to(other) / unit_meters))
+    let (Some(from), Some(to)) = (points.next(), points.next()) else { return Ok(Value::Null) };
+    Ok(values::distance_reply(from.meters_to(to) / unit_meters))
 }
 
 fn geohash(tx: &mut Tx, args: &mut Args) -> Result {

@@ -1,18 +1,18 @@
-//! Points on the earth and their geohashes, with the constants of Redis, so that scores are
-//! interchangeable.
+//! Points on the earth and their geohashes. The constants are the same as in Redis, so that scores
+//! are interchangeable.
 
 use flin_data::operation::Score;
 
 pub(super) const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 pub(super) const LONGITUDE_MAX: f64 = 180.0;
-/// The limit of the Web Mercator projection.
+/// The latitude limit of the Web Mercator projection.
 pub(super) const LATITUDE_MAX: f64 = 85.051_128_78;
-/// The bits of each coordinate in a geohash.
+/// The number of bits per coordinate in a geohash.
 const BITS: u32 = 26;
 /// The number of cells along each axis.
 pub(super) const CELLS: i64 = 1 << BITS;
 
-/// Coordinates in degrees.
+/// A point on the earth, with coordinates in degrees.
 #[derive(Clone, Copy)]
 pub(super) struct Point {
     pub(super) longitude: f64,
@@ -20,7 +20,7 @@ pub(super) struct Point {
 }
 
 impl Point {
-    /// The center of the cell whose geohash is `score`.
+    /// Returns the center of the cell whose geohash is `score`.
     pub(super) fn of_score(score: Score) -> Point {
         let center = |hash: i64, max: f64| {
             let cell: i64 = (0..BITS).map(|bit| ((hash >> (2 * bit)) & 1) << bit).sum();
@@ -35,8 +35,8 @@ impl Point {
         score_of(self.geohash(LATITUDE_MAX))
     }
 
-    /// The standard geohash, whose latitudes reach the poles. As in Redis the eleventh character is
-    /// always 0.
+    /// Returns the standard geohash string, whose latitude range extends to the poles. As in Redis,
+    /// the eleventh character is always `0`.
     pub(super) fn geohash_text(self) -> Vec<u8> {
         const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let hash = self.geohash(90.0);
@@ -46,7 +46,7 @@ impl Point {
             .collect()
     }
 
-    /// The great-circle distance, by the haversine formula.
+    /// Returns the great-circle distance to `other`, using the haversine formula.
     pub(super) fn meters_to(self, other: Point) -> f64 {
         let haversine =
             |from: f64, to: f64| ((to.to_radians() - from.to_radians()) / 2.0).sin().powi(2);
@@ -62,12 +62,13 @@ impl Point {
     }
 }
 
-/// The cell of a coordinate on an axis from `-max` to `max`; the numbers go on beyond both ends.
+/// Returns the cell index of a coordinate on an axis from `-max` to `max`. The index is not
+/// clamped, so it continues beyond both ends of the axis.
 pub(super) fn cell(degrees: f64, max: f64) -> i64 {
     ((degrees + max) / (2.0 * max) * CELLS as f64).floor() as i64
 }
 
-/// The geohash of a cell. Columns wrap around the earth.
+/// Returns the geohash of a cell. Columns wrap around the earth.
 pub(super) fn interleave(column: i64, row: i64) -> i64 {
     let spread = |cell: i64| (0..BITS).map(|bit| ((cell >> bit) & 1) << (2 * bit)).sum::<i64>();
     (spread(column) << 1) | spread(row)

@@ -1,4 +1,4 @@
-//! GEOSEARCH, GEORADIUS and their variants, which find the members in an area.
+//! Implements `GEOSEARCH`, `GEORADIUS` and their variants, which find the members within an area.
 
 use bytes::Bytes;
 use flin_data::operation::{Score, SortedSetRead, scored_members};
@@ -25,12 +25,12 @@ pub(super) enum Center {
     Point(Point),
 }
 
-/// What becomes of the matches.
+/// The options that control how matches are sorted, limited, and returned or stored.
 #[derive(Default)]
 struct Output {
     order: Option<Direction>,
     count: Option<usize>,
-    /// Whether any `count` matches will do, instead of the nearest.
+    /// Whether to accept any `count` matches, instead of the nearest ones.
     any: bool,
     with_distance: bool,
     with_hash: bool,
@@ -42,7 +42,7 @@ struct Output {
 struct Match {
     member: Bytes,
     score: Score,
-    /// In the unit of the request.
+    /// The distance from the center, in the request's unit.
     distance: Score,
 }
 
@@ -86,7 +86,7 @@ pub(super) fn georadius(
     while let Some(name) = args.option() {
         match name.as_str() {
             "STORE" | "STOREDIST" if may_store => {
-                // The table does not know this key, so it is not in the selected database yet.
+                // The command table does not declare this key, so it has no database prefix yet.
                 let destination = tx.database.key(args.value()?);
                 tx.database.check(&destination)?;
                 output.destination = Some(destination);
@@ -95,6 +95,7 @@ pub(super) fn georadius(
             name => output.option(name, args)?,
         }
     }
+
     output.check("STORE option in GEORADIUS")?;
 
     Search { key, center, shape, unit_meters, output }.run(tx)
@@ -126,6 +127,7 @@ impl Search {
         let center = self.center(tx)?;
         let mut matches = Vec::new();
         let mut bytes = 0;
+
         for range in self.shape.cover(center) {
             let candidates = tx.read_sorted_set(&self.key, SortedSetRead::ascending(range))?;
             for (member, score) in scored_members(candidates) {
@@ -175,7 +177,8 @@ impl Output {
         Ok(())
     }
 
-    /// Refuses options that do not fit together. `store` is what the error calls storing.
+    /// Rejects incompatible options. `store` is the name that the error message uses for the
+    /// storing command or option.
     fn check(&self, store: &str) -> Result<(), Value> {
         if self.destination.is_some() && self.has_details() {
             return Err(Value::error(format!(
@@ -212,7 +215,7 @@ pub(super) fn coordinates(args: &mut Args) -> Result<Center, Value> {
     point(args.value()?, args.value()?).map(Center::Point)
 }
 
-/// `radius unit`: the shape, and the meters of the unit.
+/// Parses `radius unit`. Returns the shape and the length of the unit in meters.
 fn circle(args: &mut Args) -> Result<(Shape, f64), Value> {
     let radius = length("radius", args.value()?)?;
     if radius < 0.0 {
@@ -222,7 +225,7 @@ fn circle(args: &mut Args) -> Result<(Shape, f64), Value> {
     Ok((Shape::Circle { radius: radius * unit }, unit))
 }
 
-/// `width height unit`: the shape, and the meters of the unit.
+/// Parses `width height unit`. Returns the shape and the length of the unit in meters.
 fn rectangle(args: &mut Args) -> Result<(Shape, f64), Value> {
     let width = length("width", args.value()?)?;
     let height = length("height", args.value()?)?;

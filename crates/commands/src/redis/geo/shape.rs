@@ -1,4 +1,4 @@
-//! The area of a search, and the ranges of geohashes that cover it.
+//! Search areas, and the geohash ranges that cover them.
 
 use std::collections::BTreeSet;
 use std::f64::consts::PI;
@@ -9,7 +9,7 @@ use super::point::{
     CELLS, EARTH_RADIUS_METERS, LATITUDE_MAX, LONGITUDE_MAX, Point, cell, interleave, score_of,
 };
 
-/// An area around a center, in meters.
+/// An area around a center point, with dimensions in meters.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     Circle { radius: f64 },
@@ -27,14 +27,16 @@ impl Shape {
         }
     }
 
-    /// At most nine disjoint ranges, in ascending order, that have all of its points.
+    /// Returns at most nine disjoint geohash ranges, in ascending order, that contain every point
+    /// of the shape.
     pub(super) fn cover(self, center: Point) -> impl Iterator<Item = SortedRange> {
         let (across, up) = self.reach_degrees(center);
         let [west, east] = [-across, across].map(|by| cell(center.longitude + by, LONGITUDE_MAX));
         let [south, north] =
             [-up, up].map(|by| cell(center.latitude + by, LATITUDE_MAX).clamp(0, CELLS - 1));
-        // An aligned square of cells is one range of geohashes. These are more than half as wide as
-        // the area.
+
+        // An aligned square of cells corresponds to one geohash range. Choose squares that are more
+        // than half as wide as the area.
         let shift = (east - west).max(north - south).max(1).ilog2();
         let squares = move |from: i64, to: i64| {
             (from >> shift..=to >> shift).map(move |square| square << shift)
@@ -42,13 +44,14 @@ impl Shape {
         let starts: BTreeSet<i64> = squares(west, east)
             .flat_map(|column| squares(south, north).map(move |row| interleave(column, row)))
             .collect();
+
         let before = |geohash| Boundary::Before(score_of(geohash));
         starts
             .into_iter()
             .map(move |start| SortedRange::Score(before(start), before(start + (1 << (2 * shift)))))
     }
 
-    /// How far its longitudes and its latitudes are from those of the center at most.
+    /// Returns how far the shape extends from `center`, in degrees of longitude and of latitude.
     fn reach_degrees(self, center: Point) -> (f64, f64) {
         let meters = match self {
             Shape::Circle { radius } => [radius, radius],

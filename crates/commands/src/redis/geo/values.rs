@@ -1,4 +1,4 @@
-//! Coordinates and distances in requests and replies.
+//! Parses and formats the coordinates and distances in requests and replies.
 
 use bytes::Bytes;
 use flin_resp::Value;

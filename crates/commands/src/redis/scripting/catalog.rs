@@ -1,7 +1,8 @@
-//! The function libraries of the cluster, and a node's cache of them.
+//! The cluster's function libraries, and each node's cache of them.
 //!
-//! A call must see every change that was acknowledged before it arrived. So the cache is used only
-//! if its version was read after that. One such read serves all calls of a batch.
+//! A call must see every change that was acknowledged before the call arrived. The cache is
+//! therefore only used if its version was read after the call's arrival. One such read serves all
+//! calls in a batch.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -15,20 +16,22 @@ use flin_storage::mutex::lock;
 use super::system_key::SystemKey;
 use crate::{Result, Scheduling, Tx, reply};
 
-/// A hash of the source of each library, by name.
+/// A hash that maps each library's name to its source code.
 const LIBRARIES: SystemKey = SystemKey("{scripts}libraries");
-/// A field of that hash that is no valid name. Each change sets it to new random bytes.
+/// The field in `LIBRARIES` that stores the catalog's version. It is not a valid library name.
+/// Every change sets it to new random bytes.
 const VERSION: &[u8] = b"#version";
-/// The most source text of all libraries. Their dump has to fit into one argument.
+/// The maximum total size of all libraries' source code. A dump of all libraries has to fit into
+/// one argument.
 const SOURCE_BYTES_MAX: usize = 8 << 20;
 
-/// A set of libraries whose functions have different names.
+/// A set of libraries in which all function names are unique.
 #[derive(Clone, Default)]
 pub(super) struct Catalog {
-    /// Empty if nothing is stored.
+    /// The catalog's version, which is empty if nothing is stored.
     version: Bytes,
     libraries: BTreeMap<String, Arc<Library>>,
-    /// By name in lower case: the library, and the index in its functions.
+    /// A map from each function's lowercase name to its library and its index in that library.
     functions: HashMap<Vec<u8>, (Arc<Library>, usize)>,
     source_bytes: usize,
 }
@@ -43,7 +46,8 @@ impl Catalog {
         Some((library, &library.functions[*index]))
     }
 
-    /// Adds `library`, unless its name or that of a function is taken.
+    /// Adds `library`. Fails if the name of the library or of one of its functions is taken, or if
+    /// the size limit would be exceeded.
     pub(super) fn insert(&mut self, library: Arc<Library>) -> Result<(), Value> {
         if self.libraries.contains_key(&library.name) {
             return Err(Value::error(format!("ERR Library '{}' already exists", library.name)));
@@ -58,6 +62,7 @@ impl Catalog {
                 SOURCE_BYTES_MAX >> 20
             )));
         }
+
         for (index, function) in library.functions.iter().enumerate() {
             self.functions
                 .insert(function.name.to_ascii_lowercase().into(), (library.clone(), index));
@@ -67,7 +72,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Removes the library called `name`, and returns whether there was one.
+    /// Removes the library called `name`, and returns whether it existed.
     pub(super) fn remove(&mut self, name: &str) -> bool {
         let Some(library) = self.libraries.remove(name) else { return false };
         for function in &library.functions {
@@ -82,12 +87,12 @@ impl Catalog {
     }
 }
 
-/// The catalog that was read last and, if it is committed, when that read began, by the monotonic
-/// clock in microseconds.
+/// The most recently read catalog. If that read returned committed data, the cache also stores the
+/// time at which the read started, in microseconds on the monotonic clock.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<(Arc<Catalog>, Option<u64>)>);
 
-/// The catalog with all changes that were acknowledged before the request arrived.
+/// Returns a catalog that includes every change that was acknowledged before the request arrived.
 pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
     let environment = tx.environment()?;
     let Cache(cache) = &environment.scripting().catalog;
@@ -97,7 +102,8 @@ pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
         return Ok(cached);
     }
 
-    // An executor reads uncommitted rows, or a reply that it got some time ago.
+    // Do not record a read time in an executor, because it may read uncommitted rows or reuse a
+    // reply that it received some time ago.
     let is_executor = matches!(environment.scheduling(), Scheduling::Executor | Scheduling::Bulk);
     let read_at = (is_committed && !is_executor).then(&environment.scripting().monotonic_us);
     let catalog = match LIBRARIES.read(tx, MembersRead::Get { member: VERSION.into() })? {
@@ -105,11 +111,12 @@ pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
         Reply::Bytes(_) => Arc::new(fetch(tx, &cached)?),
         _ => Arc::default(),
     };
+
     *lock(cache) = (catalog.clone(), read_at);
     Ok(catalog)
 }
 
-/// Reads all libraries, and compiles those that are not `known`.
+/// Reads all libraries, and compiles the ones that are not already in `known`.
 fn fetch(tx: &mut Tx, known: &Catalog) -> Result<Catalog> {
     let mut catalog = Catalog::default();
     let all = LIBRARIES.read(tx, MembersRead::All { part: MemberPart::Both })?;
@@ -125,20 +132,25 @@ fn fetch(tx: &mut Tx, known: &Catalog) -> Result<Catalog> {
     Ok(catalog)
 }
 
-/// Stores what `change` makes of the catalog, unless it fails.
+/// Applies `change` to the catalog and stores the result. Stores nothing if `change` fails.
 pub(super) fn update(
     tx: &mut Tx,
     change: impl FnOnce(&mut Catalog) -> Result<(), Value>,
 ) -> Result<()> {
-    // From here on the key is read in the transaction, which then conflicts with other changes.
+    // Read the key inside the transaction, so that the transaction conflicts with concurrent
+    // changes.
     LIBRARIES.call(tx, "hlen", &[])?;
     let old = read(tx)?;
     let mut new = Catalog::clone(&old);
     change(&mut new)?;
+
+    // Write only the differences, and then a new version.
     for name in old.libraries.keys().filter(|name| !new.libraries.contains_key(*name)) {
         LIBRARIES.call(tx, "hdel", &[name.as_bytes()])?;
     }
-    for library in new.libraries().filter(|it| old.with_source(&it.name, &it.source).is_none()) {
+    for library in
+        new.libraries().filter(|entry| old.with_source(&entry.name, &entry.source).is_none())
+    {
         LIBRARIES.call(tx, "hset", &[library.name.as_bytes(), &library.source])?;
     }
     LIBRARIES.call(tx, "hset", &[VERSION, &rand::random::<[u8; 16]>()]).map(drop)

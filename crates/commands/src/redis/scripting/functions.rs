@@ -1,4 +1,4 @@
-//! FCALL and FUNCTION.
+//! Implements `FCALL` and `FUNCTION`.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use super::is_flush_mode;
 use crate::errors::{constant, subcommand_syntax};
 use crate::{Args, Result, Tx};
 
-/// A dump is this, each source after its length, and a checksum. Users keep dumps: keep it stable.
+/// The header of a dump. It is followed by each library's length-prefixed source, and then by a
+/// checksum. Users store dumps, so this format must remain stable.
 const DUMP_HEADER: &[u8] = b"FLINFN\x01";
 
 pub(super) fn fcall(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
@@ -32,7 +33,8 @@ pub(super) fn fcall(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     })
 }
 
-/// The subcommands that use stored libraries. The connection answers the others.
+/// Implements the `FUNCTION` subcommands that access stored libraries. The connection answers the
+/// other subcommands.
 pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
     tx.require_clients_node()?;
@@ -46,7 +48,7 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
         ("FLUSH", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         ("LIST", options) => Ok(list(&*catalog::read(tx)?, options)?),
         ("STATS", []) => {
-            // A slow function runs on the leader of its keys, which may be any node.
+            // A slow function runs on the leader of its keys, which could be any node.
             let running = tx.ask_node(args.name, &["slow-function".into()])?;
             Ok(stats(&*catalog::read(tx)?, running, tx.environment()?.reads_everything()))
         }
@@ -62,6 +64,7 @@ fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
         let unknown = String::from_utf8_lossy(unknown);
         return Ok(Value::error(format!("ERR Unknown option given: {unknown}")));
     }
+
     let library = flin_script::compile_library(source)?;
     let name = library.name.clone();
     catalog::update(tx, |catalog| {
@@ -97,12 +100,14 @@ fn list(catalog: &Catalog, options: &[Bytes]) -> Result<Value, Value> {
             }
         }
     }
+
     let pattern = pattern.map_or(b"*".to_vec(), |pattern| pattern.to_ascii_lowercase());
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(Value::error(format!(
             "ERR a pattern may have at most {PATTERN_BYTES_MAX} bytes"
         )));
     }
+
     let chosen = catalog
         .libraries()
         .filter(|library| matches(&pattern, library.name.to_ascii_lowercase().as_bytes()));
@@ -128,8 +133,9 @@ fn describe_function(function: &Function) -> Value {
     ])
 }
 
-/// `running` has the milliseconds of the oldest slow function, and then its request. The arguments
-/// may be any keys, values and messages, of any user.
+/// Builds the reply to `FUNCTION STATS`. `running` contains the oldest slow function's running time
+/// in milliseconds, followed by its request. The arguments can reveal any user's keys, values and
+/// messages, so they are only included if the client `sees_arguments`.
 fn stats(catalog: &Catalog, running: Value, sees_arguments: bool) -> Value {
     let oldest = match running {
         Value::Array(mut words) if words.len() > 2 => {
@@ -162,12 +168,13 @@ fn dump(catalog: &Catalog) -> Value {
     Value::bulk(payload)
 }
 
-/// The sources in a [`dump`].
+/// Returns the library sources in a [`dump`], or `None` if the payload is invalid.
 fn parse_dump(payload: &[u8]) -> Option<Vec<&[u8]>> {
     let (content, checksum) = payload.split_last_chunk()?;
     let mut rest = content
         .strip_prefix(DUMP_HEADER)
         .filter(|_| xxh3_64(content) == u64::from_be_bytes(*checksum))?;
+
     let mut sources = Vec::new();
     while !rest.is_empty() {
         let len = rest.try_get_u32().ok().filter(|len| *len > 0)?;
@@ -182,10 +189,12 @@ fn restore(tx: &mut Tx, payload: &[u8], policy: &[u8]) -> Result {
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
         ));
     }
+
     let sources =
         parse_dump(payload).ok_or(constant("ERR DUMP payload version or checksum are wrong"))?;
     let libraries =
         sources.into_iter().map(flin_script::compile_library).collect::<Result<Vec<_>, _>>()?;
+
     catalog::update(tx, |catalog| {
         if policy == b"flush" {
             *catalog = Catalog::default();

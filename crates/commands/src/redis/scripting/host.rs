@@ -1,4 +1,5 @@
-//! Runs a script in a transaction: which commands it may call, and when it is stopped.
+//! Runs a script inside a transaction, and decides which commands the script may call and when it
+//! is stopped.
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -18,22 +19,28 @@ use crate::{
     Tx, reply,
 };
 
+/// The time limit for a script.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// That of a bulk script. The writes behind it wait for 10 seconds.
+/// The time limit for a bulk script. The writes that are queued behind it wait for up to 10
+/// seconds.
 const BULK_TIME_MAX: Duration = Duration::from_secs(8);
-/// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time
-/// limits instructions that copy much.
+/// The time slice for Lua code in an executor, measured in stop checks. It corresponds to 500,000
+/// instructions, or a few milliseconds.
 const EXECUTOR_CHECKS_MAX: usize = 2_500;
+
+/// The same slice as a duration, which bounds scripts whose instructions copy a lot of data.
 const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
-/// What the instructions between two checks count in the slice of the whole transaction, and so in
-/// its entry.
+/// The number of steps that the instructions between two stop checks cost. They are charged to the
+/// whole transaction's time slice, and thus to its log entry.
 const STEPS_PER_CHECK: usize = 2;
-/// A script that writes and has fetched more keys is a [bulk script](Scheduling::Bulk). A workspace
-/// takes a quarter of a second for so many, and the locks of its second attempt last for two.
+/// The number of fetched keys above which a script that writes becomes a [bulk
+/// script](Scheduling::Bulk). An optimistic transaction needs 250 ms for this many keys, and the
+/// locks for its second attempt only last 2 seconds.
 const BULK_KEYS: usize = 20_000;
-/// About the memory of a message that waits for the commit, beside its arguments.
+/// The approximate memory overhead, in addition to its arguments, of a message that is waiting for
+/// the commit.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
-/// The most bytes of lines for monitors that wait for the commit of one request.
+/// The maximum total size of the `MONITOR` lines that can wait for one request's commit.
 const MONITORED_BYTES_MAX: usize = 256 << 10;
 
 const UNKNOWN: Value = constant("ERR Unknown Redis command called from script");
@@ -42,14 +49,14 @@ const NOT_ALLOWED: Value = constant("ERR This Redis command is not allowed from 
 const READ_ONLY: Value = constant("ERR Write commands are not allowed from read-only scripts.");
 const KILLED: Value = constant("ERR Script killed by user with SCRIPT KILL...");
 
-/// What the command that calls a script lets it do.
+/// The access that the calling command grants to a script.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
     ReadWrite,
     ReadOnly,
 }
 
-/// Divides `rest` into `count` keys and the other arguments of a script.
+/// Splits `rest` into a script's `count` keys and its remaining arguments.
 pub(super) fn split_keys(count: i64, rest: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Value> {
     let count =
         usize::try_from(count).map_err(|_| constant("ERR Number of keys can't be negative"))?;
@@ -57,8 +64,9 @@ pub(super) fn split_keys(count: i64, rest: &[Bytes]) -> Result<(&[Bytes], &[Byte
         .ok_or(constant("ERR Number of keys can't be greater than number of args"))
 }
 
-/// Lets `script`, which declares `flags`, call commands. If it is stopped, nothing that it wrote
-/// takes effect. `request` has all arguments of the client.
+/// Runs `script` with a host through which it can call commands. If the script is stopped, none of
+/// its writes take effect. `flags` are the flags that the script declares, and `request` contains
+/// all of the client's arguments.
 pub(super) fn run(
     tx: &mut Tx,
     request: Args,
@@ -92,6 +100,7 @@ pub(super) fn run(
     if reply.is_ok() {
         host.tx.transaction()?.spend(host.checks.get() * STEPS_PER_CHECK)?;
     }
+
     reply.map_err(|stopped| match (host.stop, stopped, host.long_run) {
         (Some(stop), ..) => stop,
         (None, Stopped::OutOfMemory, _) => out_of_memory(),
@@ -108,7 +117,7 @@ fn time_max(environment: &dyn Environment) -> Duration {
     if environment.scheduling() == Scheduling::Bulk { BULK_TIME_MAX } else { TIME_MAX }
 }
 
-/// The processor time that this thread has used.
+/// Returns the CPU time that this thread has used.
 fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
@@ -121,18 +130,20 @@ fn exceeded(limit: &str) -> Stop {
     Stop::Rollback(Value::error(format!("ERR Script exceeded the {limit}; nothing was written")))
 }
 
+/// The host that executes a script's commands in a transaction.
 struct TransactionHost<'h, 'a, 't> {
     tx: &'h mut Tx<'a, 't>,
     environment: &'a dyn Environment,
     messages: &'a Arc<dyn Messages>,
     is_read_only: bool,
     has_written: bool,
-    /// `None` while it has a short time slice.
+    /// The script's entry in the list of running scripts, or `None` while it only has a short time
+    /// slice.
     long_run: Option<Arc<Run>>,
-    /// How often the interpreter has asked whether to stop.
+    /// The number of times that the interpreter has checked whether to stop.
     checks: Rc<Cell<usize>>,
     published_bytes: usize,
-    /// Why a command was aborted.
+    /// The reason why a command aborted the script.
     stop: Option<Stop>,
 }
 
@@ -161,13 +172,16 @@ impl Host for TransactionHost<'_, '_, '_> {
             let time_max = time_max(self.environment);
             return Box::new(move || run.is_killed() || began.elapsed() > time_max);
         }
+
         let (checks_max, slice) = match self.environment.scheduling() {
             Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
             _ => (usize::MAX, SLOW_TIME),
         };
-        // Waiting for rows or for a processor does not count: scripts that leave their batch
-        // conflict with it, which would make a busy node busier. Reading the processor time is a
-        // system call, so it counts only from the middle of the slice.
+
+        // Measure CPU time, so that waiting for rows or for a CPU does not count. A script that
+        // leaves its batch conflicts with that batch, which would make a busy node even busier.
+        // Reading the CPU time takes a system call, so only start measuring halfway through the
+        // slice.
         let checks = self.checks.clone();
         let used = OnceCell::new();
         Box::new(move || {
@@ -212,6 +226,7 @@ impl TransactionHost<'_, '_, '_> {
         }
     }
 
+    /// Returns whether the script should restart as a bulk script.
     fn is_bulk(&mut self) -> Result<bool> {
         Ok(self.has_written
             && self.long_run.is_some()
@@ -219,7 +234,7 @@ impl TransactionHost<'_, '_, '_> {
             && self.environment.allows_bulk())
     }
 
-    /// Shows a call to the monitors if this run commits.
+    /// Sends a command that the script called to the monitors, if this run commits.
     fn feed_monitors(&mut self, command: &Command, request: &[Bytes]) {
         if self.tx.monitored_bytes < MONITORED_BYTES_MAX
             && let Some(line) = self.messages.monitor_line(self.tx.database, command, request)
@@ -243,7 +258,8 @@ impl TransactionHost<'_, '_, '_> {
     }
 }
 
-/// The command of `request`, and its subcommand or else the command again.
+/// Looks up the command for `request` and checks its arity. Returns the command and its subcommand,
+/// or the command twice if there is no subcommand.
 fn resolve(request: &[Bytes]) -> Result<(&'static Command, &'static Command), Value> {
     let command = Command::find(&request[0]).ok_or(UNKNOWN)?;
     let innermost = command.innermost(request).ok_or(UNKNOWN)?;

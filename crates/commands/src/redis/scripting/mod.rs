@@ -1,5 +1,5 @@
-//! Scripts and functions. Each call is a transaction, so its effects are replicated and Lua runs on
-//! one node only.
+//! Scripts and functions. Each call runs as a transaction, so Lua runs on only one node and the
+//! script's effects are replicated.
 
 mod catalog;
 mod functions;
@@ -23,82 +23,84 @@ pub(super) const COMMANDS: &[Command] = {
     const FUNCTION: &[Command] = &[
         command("delete", 3, &[Write], Scripting).docs("library", "Removes a library."),
         command("dump", 2, &[], Scripting)
-            .docs("", "Returns all libraries as a payload for FUNCTION RESTORE."),
+            .docs("", "Returns all libraries as a payload for `FUNCTION RESTORE`."),
         command("flush", -2, &[Write], Scripting).docs("[ASYNC|SYNC]", "Removes all libraries."),
-        command("help", 2, &[Loading], Scripting).docs("", "Returns the subcommands."),
-        command("kill", 2, &[], Scripting).docs("", "Stops the slow functions of all nodes."),
+        command("help", 2, &[Loading], Scripting).docs("", "Lists the subcommands."),
+        command("kill", 2, &[], Scripting).docs("", "Stops the slow functions on all nodes."),
         command("list", -2, &[], Scripting)
             .docs("[LIBRARYNAME pattern] [WITHCODE]", "Describes libraries and their functions."),
         command("load", -3, &[Write, DenyOom], Scripting)
             .docs("[REPLACE] code", "Stores a library and returns its name."),
-        command("restore", -3, &[Write, DenyOom], Scripting)
-            .docs("payload [FLUSH|APPEND|REPLACE]", "Stores the libraries of a dump."),
-        command("stats", 2, &[], Scripting)
-            .docs("", "Counts libraries and functions, and describes the slowest running one."),
+        command("restore", -3, &[Write, DenyOom], Scripting).docs(
+            "payload [FLUSH|APPEND|REPLACE]",
+            "Restores the libraries from a `FUNCTION DUMP` payload.",
+        ),
+        command("stats", 2, &[], Scripting).docs(
+            "",
+            "Counts libraries and functions, and describes the longest-running function.",
+        ),
     ];
     const SCRIPT: &[Command] = &[
         command("exists", -3, &[], Scripting)
-            .docs("sha1 [sha1 ...]", "Returns whether scripts are stored."),
+            .docs("sha1 [sha1 ...]", "Returns whether each of the scripts is stored."),
         command("flush", -2, &[], Scripting).docs("[ASYNC|SYNC]", "Removes all scripts."),
-        command("help", 2, &[Loading], Scripting).docs("", "Returns the subcommands."),
-        command("kill", 2, &[], Scripting).docs("", "Stops the slow scripts of all nodes."),
+        command("help", 2, &[Loading], Scripting).docs("", "Lists the subcommands."),
+        command("kill", 2, &[], Scripting).docs("", "Stops the slow scripts on all nodes."),
         command("load", 3, &[], Scripting).docs("script", "Stores a script and returns its SHA-1."),
     ];
     &[
         command("eval", -3, &[Write, MovableKeys], Scripting)
             .handler(|tx, args| scripts::eval(tx, args, Access::ReadWrite))
-            .keys(DECLARED_KEYS, Scope::Partition)
+            .key_spec(DECLARED_KEYS, Scope::Partition)
             .docs(
                 "script numkeys [key [key ...]] [arg [arg ...]]",
                 "Runs a Lua script as one transaction.",
             ),
         command("eval_ro", -3, &[ReadOnly, MovableKeys], Scripting)
             .handler(|tx, args| scripts::eval(tx, args, Access::ReadOnly))
-            .keys(DECLARED_KEYS, Scope::Partition)
-            .docs(
-                "script numkeys [key [key ...]] [arg [arg ...]]",
-                "Runs a Lua script that must not write.",
-            ),
+            .key_spec(DECLARED_KEYS, Scope::Partition)
+            .docs("script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only Lua script."),
         command("evalsha", -3, &[Write, MovableKeys], Scripting)
             .handler(|tx, args| scripts::evalsha(tx, args, Access::ReadWrite))
-            .keys(DECLARED_KEYS, Scope::Partition)
+            .key_spec(DECLARED_KEYS, Scope::Partition)
             .docs(
                 "sha1 numkeys [key [key ...]] [arg [arg ...]]",
                 "Runs a stored script as one transaction.",
             ),
         command("evalsha_ro", -3, &[ReadOnly, MovableKeys], Scripting)
             .handler(|tx, args| scripts::evalsha(tx, args, Access::ReadOnly))
-            .keys(DECLARED_KEYS, Scope::Partition)
+            .key_spec(DECLARED_KEYS, Scope::Partition)
             .docs(
                 "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-                "Runs a stored script that must not write.",
+                "Runs a stored read-only script.",
             ),
         command("fcall", -3, &[Write, MovableKeys], Scripting)
             .handler(|tx, args| functions::fcall(tx, args, Access::ReadWrite))
-            .keys(DECLARED_KEYS, Scope::Partition)
+            .key_spec(DECLARED_KEYS, Scope::Partition)
             .docs(
                 "function numkeys [key [key ...]] [arg [arg ...]]",
                 "Runs a function as one transaction.",
             ),
         command("fcall_ro", -3, &[ReadOnly, MovableKeys], Scripting)
             .handler(|tx, args| functions::fcall(tx, args, Access::ReadOnly))
-            .keys(DECLARED_KEYS, Scope::Partition)
+            .key_spec(DECLARED_KEYS, Scope::Partition)
             .docs(
                 "function numkeys [key [key ...]] [arg [arg ...]]",
-                "Runs a function that has the flag no-writes.",
+                "Runs a function that has the `no-writes` flag.",
             ),
         command("function", -2, &[], Scripting)
             .handler(functions::function)
-            .docs("subcommand", "Manages the function libraries of the cluster.")
+            .docs("subcommand", "Manages the cluster's function libraries.")
             .subcommands(FUNCTION),
         command("script", -2, &[], Scripting)
             .handler(scripts::script)
-            .docs("subcommand", "Manages the scripts of the cluster.")
+            .docs("subcommand", "Manages the cluster's stored scripts.")
             .subcommands(SCRIPT),
     ]
 };
 
-/// What a node keeps for scripts and functions.
+/// A node's state for scripts and functions: its caches, and the scripts that are currently
+/// running.
 pub struct Scripting {
     scripts: script_store::Cache,
     catalog: catalog::Cache,
@@ -107,24 +109,25 @@ pub struct Scripting {
 }
 
 impl Scripting {
-    /// Empty caches, whose entries age by this clock.
+    /// Creates empty caches, whose entries expire according to the clock `monotonic_us`.
     pub fn new(monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>) -> Self {
         let (scripts, catalog, running) = Default::default();
         Scripting { scripts, catalog, running, monotonic_us }
     }
 
-    /// Whether the caches of other nodes may still have scripts that a client of this node has
+    /// Returns whether other nodes' caches may still contain scripts that a client of this node has
     /// flushed.
     pub fn was_just_flushed(&self) -> bool {
         self.scripts.was_just_flushed(|| self.monotonic_ms())
     }
 
-    /// Stops the slow `functions`, or else scripts, and returns whether there were any.
+    /// Kills the slow functions if `functions` is set, and the slow scripts otherwise. Returns
+    /// whether there were any.
     pub fn kill(&self, functions: bool) -> bool {
         self.running.kill(functions)
     }
 
-    /// For how long the oldest slow function has run, and its request.
+    /// Returns the running time and the request of the oldest slow function.
     pub fn slow_function(&self) -> Option<(Duration, Vec<Bytes>)> {
         self.running.slow(true).first().map(|run| (run.began.elapsed(), run.request.clone()))
     }
@@ -134,7 +137,7 @@ impl Scripting {
     }
 }
 
-/// Whether these are valid options of `FLUSH`.
+/// Returns whether `options` are valid for the `FLUSH` subcommand.
 fn is_flush_mode(options: &[Bytes]) -> bool {
     options.len() <= 1
         && options

@@ -1,4 +1,5 @@
-//! The slow scripts that run now, for `KILL` and `FUNCTION STATS`.
+//! Tracks the slow scripts that are currently running, for the `KILL` subcommands and
+//! `FUNCTION STATS`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -9,15 +10,16 @@ use flin_storage::mutex::lock;
 
 use crate::Args;
 
-/// A script that takes longer is slow: it leaves its batch, and can be killed.
+/// The running time after which a script counts as slow. A slow script leaves its batch and can be
+/// killed.
 pub(super) const SLOW_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Running(Mutex<Vec<Weak<Run>>>);
 
-/// One run of a script or function. It is listed until it is dropped.
+/// One run of a script or function. It stays in the list of running scripts until it is dropped.
 pub(super) struct Run {
-    /// The client's request, with the name of the command.
+    /// The client's request, including the command name.
     pub(super) request: Vec<Bytes>,
     pub(super) began: Instant,
     killed: AtomicBool,
@@ -33,14 +35,16 @@ impl Running {
         run
     }
 
-    /// The slow `functions`, or else scripts, the oldest first.
+    /// Returns the slow functions if `functions` is set, and the slow scripts otherwise. The oldest
+    /// run comes first.
     pub(super) fn slow(&self, functions: bool) -> Vec<Arc<Run>> {
         let wanted =
             |run: &Arc<Run>| run.is_function() == functions && run.began.elapsed() >= SLOW_TIME;
         lock(&self.0).iter().filter_map(Weak::upgrade).filter(wanted).collect()
     }
 
-    /// Stops the slow `functions`, or else scripts, and returns whether there were any.
+    /// Kills the slow functions if `functions` is set, and the slow scripts otherwise. Returns
+    /// whether there were any.
     pub(super) fn kill(&self, functions: bool) -> bool {
         let runs = self.slow(functions);
         runs.iter().for_each(|run| run.killed.store(true, Ordering::Relaxed));

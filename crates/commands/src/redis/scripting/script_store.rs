@@ -1,7 +1,7 @@
-//! The scripts of the cluster, and a node's cache of them.
+//! The cluster's stored scripts, and each node's cache of them.
 //!
-//! A digest always means the same script, so a cache can only be wrong about whether it still
-//! exists. That is harmless for a moment, and saves a read for each call.
+//! A digest always identifies the same script, so a cache can only be wrong about whether the
+//! script still exists. That is harmless for a short time, and the cache saves one read per call.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -15,29 +15,30 @@ use flin_storage::mutex::lock;
 use super::system_key::SystemKey;
 use crate::{Result, Tx};
 
-/// A hash of all scripts, by digest.
+/// A hash that maps each script's digest to its source code.
 const SOURCES: SystemKey = SystemKey("{scripts}sources");
-/// A list of the digests of [`Retention::Evictable`] scripts, the oldest first.
+/// A list of the digests of all [`Retention::Evictable`] scripts, oldest first.
 const EVICTABLE: SystemKey = SystemKey("{scripts}evictable");
-/// The sum of their lengths.
+/// The total size of the evictable scripts.
 const EVICTABLE_BYTES: SystemKey = SystemKey("{scripts}evictable-bytes");
 
-/// As many as Redis 7.4 keeps.
+/// The maximum number of evictable scripts, which is the same as in Redis 7.4.
 const EVICTABLE_MAX: i64 = 500;
 const EVICTABLE_BYTES_MAX: i64 = 32 << 20;
 
 const CACHE_MS: u64 = 1_000;
 const CACHE_BYTES_MAX: usize = 16 << 20;
 
-/// How long a script is stored.
+/// The policy for how long a script is stored.
 #[derive(Clone, Copy)]
 pub(super) enum Retention {
     UntilFlush,
-    /// Until newer ones need its room: some programs make a new script for each `EVAL`.
+    /// The script is evicted when newer scripts need the space. Some applications generate a new
+    /// script for every `EVAL`.
     Evictable,
 }
 
-/// The stored script with `digest`.
+/// Returns the stored script with the given `digest`, if there is one.
 pub(super) fn find(tx: &mut Tx, digest: Digest) -> Result<Option<Script>> {
     let environment = tx.environment()?;
     let scripting = environment.scripting();
@@ -54,21 +55,25 @@ pub(super) fn find(tx: &mut Tx, digest: Digest) -> Result<Option<Script>> {
     };
     let script = flin_script::compile_script(&source)?;
     if let Some(cache) = cache {
-        // An executor may have got the reply some time ago, but not before the request came.
+        // An executor may have received the reply some time ago, but not before the request
+        // arrived, so use the arrival time as the read time.
         cache.insert(script.clone(), environment.received_us() / 1_000);
     }
     Ok(Some(script))
 }
 
-/// Whether the script with `digest` is stored, whatever the cache says.
+/// Returns whether the script with the given `digest` is stored, bypassing the cache.
 pub(super) fn contains(tx: &mut Tx, digest: Digest) -> Result<bool> {
     Ok(integer(&SOURCES.call(tx, "hexists", &[digest.as_str().as_bytes()])?) == 1)
 }
 
+/// Stores `script`, and evicts the oldest evictable scripts if they exceed a limit. Loading an
+/// evictable script again with `UntilFlush` makes it permanent.
 pub(super) fn insert(tx: &mut Tx, script: &Script, retention: Retention) -> Result<()> {
     let digest = script.digest.as_str().as_bytes();
     let len = script.source.len() as i64;
     let is_new = integer(&SOURCES.call(tx, "hsetnx", &[digest, &script.source])?) == 1;
+
     match (retention, is_new) {
         (Retention::Evictable, true) => {
             let mut count = integer(&EVICTABLE.call(tx, "rpush", &[digest])?);
@@ -112,16 +117,16 @@ fn integer(reply: &Value) -> i64 {
     if let Value::Integer(number) = reply { *number } else { 0 }
 }
 
-/// Scripts that were stored at most [`CACHE_MS`] ago.
+/// A cache of the scripts that were known to be stored at most [`CACHE_MS`] ago.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<Entries>);
 
 #[derive(Default)]
 struct Entries {
-    /// Each with the time at which it was read.
+    /// The cached scripts, each with the time at which it was read.
     scripts: HashMap<Digest, (Script, u64)>,
     bytes: usize,
-    /// When a client of this node last flushed the scripts.
+    /// The time at which a client of this node last flushed the scripts.
     flushed_ms: Option<u64>,
 }
 

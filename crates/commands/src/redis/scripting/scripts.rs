@@ -1,4 +1,4 @@
-//! EVAL, EVALSHA and SCRIPT.
+//! Implements `EVAL`, `EVALSHA` and `SCRIPT`.
 
 use bytes::Bytes;
 use flin_resp::Value;
@@ -35,7 +35,8 @@ pub(super) fn evalsha(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     host::run(tx, request, access, script.flags, |host| run_script(&script, keys, arguments, host))
 }
 
-/// The subcommands that use stored scripts. The connection answers the others.
+/// Implements the `SCRIPT` subcommands that access stored scripts. The connection answers the other
+/// subcommands.
 pub(super) fn script(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
     tx.require_clients_node()?;
@@ -60,6 +61,7 @@ fn load(tx: &mut Tx, source: &Bytes, retention: Retention) -> Result<Script> {
 }
 
 fn exists(tx: &mut Tx, digest: &Bytes) -> Result {
-    let exists = Digest::parse(digest).map_or(Ok(false), |it| script_store::contains(tx, it))?;
+    let exists =
+        Digest::parse(digest).map_or(Ok(false), |parsed| script_store::contains(tx, parsed))?;
     Ok(Value::Integer(exists.into()))
 }

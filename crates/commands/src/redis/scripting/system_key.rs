@@ -1,4 +1,5 @@
-//! Keys of the system database, which are replicated like all others and hidden from clients.
+//! Access to keys in the system database, which are replicated like any other key but hidden from
+//! clients.
 
 use bytes::Bytes;
 use flin_data::database::Database;
@@ -6,17 +7,20 @@ use flin_data::operation::{Kind, MembersRead, Read, Reply};
 
 use crate::{Result, Stop, Tx};
 
-/// The name of such a key. Persisted: keep names and contents stable.
+/// The name of a key in the system database. These keys are persisted, so their names and contents
+/// must remain stable.
 #[derive(Clone, Copy)]
 pub(super) struct SystemKey(pub(super) &'static str);
 
 impl SystemKey {
-    /// Whether the transaction may have changed it, so that caches say nothing about it.
+    /// Returns whether the transaction may have changed the key, in which case cached copies cannot
+    /// be trusted.
     pub(super) fn is_used(self, tx: &mut Tx) -> Result<bool> {
         Ok(tx.transaction()?.has_used(&self.stored()))
     }
 
-    /// Executes the command `name` on it in the transaction. An error undoes the whole request.
+    /// Executes the command `name` on the key inside the transaction. An error rolls back the whole
+    /// request.
     pub(super) fn call(self, tx: &mut Tx, name: &'static str, arguments: &[&[u8]]) -> Result {
         let mut request: Vec<Bytes> = vec![name.into(), self.0.into()];
         request.extend(arguments.iter().copied().map(Bytes::copy_from_slice));
@@ -24,10 +28,12 @@ impl SystemKey {
         let selected = std::mem::replace(&mut tx.database, Database::SYSTEM);
         let reply = tx.call_by_name(&request);
         tx.database = selected;
-        reply.and_then(|it| if it.is_error() { Err(Stop::Rollback(it)) } else { Ok(it) })
+        reply
+            .and_then(|value| if value.is_error() { Err(Stop::Rollback(value)) } else { Ok(value) })
     }
 
-    /// Reads its hash, but does not make its partition a participant of the transaction.
+    /// Reads the hash stored at the key, without making its partition a participant in the
+    /// transaction.
     pub(super) fn read(self, tx: &mut Tx, read: MembersRead) -> Result<Reply> {
         let key = self.stored();
         let is_used = tx.transaction()?.has_used(&key);

@@ -1,4 +1,4 @@
-//! The operations on a sorted set, which geospatial indexes use too.
+//! Basic sorted set operations, which the geospatial commands use too.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -22,17 +22,22 @@ impl Tx<'_, '_> {
         Ok(count.to_integer().unwrap_or(0) as usize)
     }
 
-    /// The score of each of `members`; `None` for one that is absent.
+    /// Returns the score of each of `members`, or `None` for a member that does not exist.
     pub(crate) fn scores(
         &mut self,
         key: &Bytes,
         members: Vec<Bytes>,
     ) -> Result<impl Iterator<Item = Option<Score>> + use<>> {
         let scores = self.read_sorted_set(key, SortedSetRead::Scores { members })?;
-        Ok(scores.into_array().unwrap_or_default().into_iter().map(|it| Score::from_reply(&it)))
+        Ok(scores
+            .into_array()
+            .unwrap_or_default()
+            .into_iter()
+            .map(|reply| Score::from_reply(&reply)))
     }
 
-    /// Replaces whatever `key` holds by these different members, and returns their number.
+    /// Replaces the value at `key` with a sorted set of `members`, which must be distinct. Returns
+    /// the number of members.
     pub(crate) fn store_sorted_set(&mut self, key: &Bytes, members: Vec<(Bytes, Score)>) -> Result {
         self.expect_elements(members.len())?;
         let count = members.len() as i64;

@@ -1,4 +1,5 @@
-//! Unions, intersections and differences of sorted sets, and of sets, whose members score 1.
+//! Computes unions, intersections and differences of sorted sets. Plain sets are also accepted as
+//! inputs, and their members have a score of 1.
 
 use std::collections::HashMap;
 
@@ -13,7 +14,7 @@ use crate::redis::steps::kind_of;
 use crate::reply::check_size;
 use crate::{Args, Result, Tx};
 
-/// Looking up one member costs about as much as reading so many in order.
+/// The approximate number of members that can be read sequentially for the cost of one lookup.
 const LOOKUP_COST: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,11 +29,11 @@ struct Combination<'a> {
     keys: &'a [Bytes],
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
-    /// Whether every score counts as 1.
+    /// Whether every score is treated as 1 (`AGGREGATE COUNT`).
     counts: bool,
 }
 
-/// One of the sets that are combined.
+/// One of the input sets.
 struct Input<'a> {
     key: &'a Bytes,
     weight: f64,
@@ -77,7 +78,7 @@ pub(super) fn zintercard(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 impl<'a> Combination<'a> {
-    /// `numkeys key [key ...]`
+    /// Parses `numkeys key [key ...]`.
     fn parse(args: &mut Args<'a>, operator: Operator) -> Result<Self, Value> {
         let Ok(count @ 1..) = usize::try_from(args.parse::<i64>()?) else {
             let text = format!("ERR at least 1 input key is needed for '{}' command", args.name);
@@ -87,7 +88,8 @@ impl<'a> Combination<'a> {
         Ok(Combination { operator, keys, weights: vec![1.0; count], aggregate: sum, counts: false })
     }
 
-    /// `WEIGHTS weight [weight ...]` or `AGGREGATE SUM|MIN|MAX|COUNT`
+    /// Parses the value of the option `name`, which must be `WEIGHTS weight [weight ...]` or
+    /// `AGGREGATE SUM|MIN|MAX|COUNT`.
     fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
         const NO_WEIGHT: Value = errors::constant("ERR weight value is not a float");
         match name {
@@ -118,10 +120,13 @@ impl<'a> Combination<'a> {
             self.keys.iter().zip(&self.weights).map(|(key, weight)| Input::open(tx, key, *weight));
         let mut inputs = inputs.collect::<Result<Vec<_>>>()?;
         if self.operator != Operator::Difference {
-            // Redis adds in this order too, on which the rounding of sums depends.
+            // Add the scores in the same order as Redis, because the order affects how sums are
+            // rounded.
             inputs.sort_by_key(|input| input.size);
         }
 
+        // A union reads all inputs. The other operators read the first input and filter it with the
+        // rest.
         let (sources, filters) =
             inputs.split_at(if self.operator == Operator::Union { inputs.len() } else { 1 });
         let mut result = self.union(tx, sources)?;
@@ -177,7 +182,8 @@ impl<'a> Input<'a> {
         Ok(tx.set_members(self.key)?.map(|member| (member, 1.0)).collect())
     }
 
-    /// Its scores of the members in `wanted`, and perhaps of others.
+    /// Returns this input's scores for the members in `wanted`. The result may contain other
+    /// members too.
     fn look_up(&self, tx: &mut Tx, wanted: &Scores) -> Result<Scores> {
         if self.size <= wanted.len() * LOOKUP_COST {
             return self.all(tx);
@@ -198,7 +204,7 @@ impl<'a> Input<'a> {
 fn sorted(scores: Scores) -> Vec<(Bytes, Score)> {
     let scored = |(member, score)| (member, Score::new(score).unwrap_or_default());
     let mut members: Vec<(Bytes, Score)> = scores.into_iter().map(scored).collect();
-    members.sort_unstable_by(|one, other| (one.1, &one.0).cmp(&(other.1, &other.0)));
+    members.sort_unstable_by(|left, right| (left.1, &left.0).cmp(&(right.1, &right.0)));
     members
 }
 

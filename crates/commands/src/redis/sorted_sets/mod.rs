@@ -1,4 +1,4 @@
-//! Commands on sorted sets.
+//! Sorted set commands.
 
 mod access;
 mod combine;
@@ -30,57 +30,60 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet)
             .handler(pops::blocking_multi_pop::<Direction>)
-            .keys(Keys::Counted { at: 2, destination: false }, Scope::Key)
+            .key_spec(Keys::Counted { at: 2, destination: false }, Scope::Key)
             .docs(
                 "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
-                "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits \
-                 without limit.",
+                "Like `ZMPOP`, but waits up to `timeout` seconds for a member. A timeout of 0 \
+                 waits indefinitely.",
             ),
         command("bzpopmax", -3, &[Write, Blocking, Fast], SortedSet)
             .handler(|tx, args| blocking_pop(tx, args, Descending))
-            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
-            .docs("key [key ...] timeout", "The same as `BZPOPMIN` for the highest score."),
-        command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet)
-            .handler(|tx, args| blocking_pop(tx, args, Ascending))
-            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .key_spec(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
             .docs(
                 "key [key ...] timeout",
-                "Pops the member with the lowest score from the first sorted set that is not \
-                 empty, or waits for one up to this many seconds; 0 waits without limit.",
+                "Like `BZPOPMIN`, but pops the member with the highest score.",
+            ),
+        command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet)
+            .handler(|tx, args| blocking_pop(tx, args, Ascending))
+            .key_spec(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .docs(
+                "key [key ...] timeout",
+                "Pops the lowest-scored member of the first non-empty sorted set, waiting up to \
+                 `timeout` seconds if all are empty. A timeout of 0 waits indefinitely.",
             ),
         command("zadd", -4, &[Write, DenyOom, Fast], SortedSet)
             .handler(|tx, args| zadd(tx, args, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
-                "Sets the scores of members and returns how many are new.",
+                "Sets the scores of members and returns the number of new members.",
             ),
         command("zcard", 2, &[ReadOnly, Fast], SortedSet)
             .handler(zcard)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key", "Returns the number of members."),
         command("zcount", 4, &[ReadOnly, Fast], SortedSet)
             .handler(|tx, args| zcount(tx, args, By::Score))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key min max", "Counts the members in a range of scores."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key min max", "Counts the members whose scores are within a range."),
         command("zdiff", -3, &[ReadOnly, MovableKeys], SortedSet)
             .handler(|tx, args| combine(tx, args, Difference))
-            .keys(INPUTS, Scope::Partition)
+            .key_spec(INPUTS, Scope::Partition)
             .docs(
                 "numkeys key [key ...] [WITHSCORES]",
-                "Returns the members of the first key that no other has.",
+                "Returns the members of the first key that are in none of the other keys.",
             ),
         command("zdiffstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
             .handler(|tx, args| store(tx, args, Difference))
-            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .key_spec(DESTINATION_AND_INPUTS, Scope::Partition)
             .docs("destination numkeys key [key ...]", "Stores the result of `ZDIFF`."),
         command("zincrby", 4, &[Write, DenyOom, Fast], SortedSet)
             .handler(|tx, args| zadd(tx, args, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key increment member", "Adds to a score and returns the sum."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key increment member", "Increments a member's score and returns the new score."),
         command("zinter", -3, &[ReadOnly, MovableKeys], SortedSet)
             .handler(|tx, args| combine(tx, args, Intersection))
-            .keys(INPUTS, Scope::Partition)
+            .key_spec(INPUTS, Scope::Partition)
             .docs(
                 "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] \
                  [WITHSCORES]",
@@ -88,11 +91,11 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("zintercard", -3, &[ReadOnly, MovableKeys], SortedSet)
             .handler(zintercard)
-            .keys(INPUTS, Scope::Partition)
+            .key_spec(INPUTS, Scope::Partition)
             .docs("numkeys key [key ...] [LIMIT limit]", "Returns the size of an intersection."),
         command("zinterstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
             .handler(|tx, args| store(tx, args, Intersection))
-            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .key_spec(DESTINATION_AND_INPUTS, Scope::Partition)
             .docs(
                 "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE \
                  SUM|MIN|MAX|COUNT]",
@@ -100,124 +103,127 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("zlexcount", 4, &[ReadOnly, Fast], SortedSet)
             .handler(|tx, args| zcount(tx, args, By::Lex))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key min max",
-                "Counts the members in a lexicographic range; all scores must be equal.",
+                "Counts the members in a lexicographic range. All scores must be equal.",
             ),
         command("zmpop", -4, &[Write, MovableKeys], SortedSet)
             .handler(pops::multi_pop::<Direction>)
-            .keys(INPUTS, Scope::Partition)
+            .key_spec(INPUTS, Scope::Partition)
             .docs(
                 "numkeys key [key ...] MIN|MAX [COUNT count]",
-                "Pops members from the first sorted set that is not empty.",
+                "Pops members from the first non-empty sorted set.",
             ),
         command("zmscore", -3, &[ReadOnly, Fast], SortedSet)
             .handler(zmscore)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key member [member ...]", "Returns the scores of members."),
         command("zpopmax", -2, &[Write, Fast], SortedSet)
             .handler(|tx, args| pop(tx, args, Descending))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [count]",
-                "Removes and returns the member with the highest score, or several.",
+                "Removes and returns one or more members with the highest scores.",
             ),
         command("zpopmin", -2, &[Write, Fast], SortedSet)
             .handler(|tx, args| pop(tx, args, Ascending))
-            .keys(ONE_KEY, Scope::Key)
-            .docs(
-                "key [count]",
-                "Removes and returns the member with the lowest score, or several.",
-            ),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key [count]", "Removes and returns one or more members with the lowest scores."),
         command("zrandmember", -2, &[ReadOnly], SortedSet)
             .handler(zrandmember)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [count [WITHSCORES]]",
-                "Returns random members; a negative count, down to -10000, allows repetitions.",
+                "Returns random members. A negative count, down to -10000, allows duplicates.",
             ),
         command("zrange", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, None))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-                "Returns a range by rank, by score or in lexicographic order.",
+                "Returns a range of members by rank, by score or in lexicographic order.",
             ),
         command("zrangebylex", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, Some((By::Lex, Ascending))))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key min max [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX`."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key min max [LIMIT offset count]", "Equivalent to `ZRANGE` with `BYLEX`."),
         command("zrangebyscore", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, Some((By::Score, Ascending))))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key min max [WITHSCORES] [LIMIT offset count]",
-                "The same as `ZRANGE` with `BYSCORE`.",
+                "Equivalent to `ZRANGE` with `BYSCORE`.",
             ),
         command("zrangestore", -5, &[Write, DenyOom], SortedSet)
             .handler(zrangestore)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
                 "Stores the result of `ZRANGE`.",
             ),
         command("zrank", -3, &[ReadOnly, Fast], SortedSet)
             .handler(|tx, args| zrank(tx, args, Ascending))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key member [WITHSCORE]",
-                "Returns the rank of a member, 0 for the lowest score.",
+                "Returns a member's rank, where the lowest score has rank 0.",
             ),
         command("zrem", -3, &[Write, Fast], SortedSet)
             .handler(zrem)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key member [member ...]", "Removes members and returns how many existed."),
         command("zremrangebylex", 4, &[Write], SortedSet)
             .handler(|tx, args| zremrange(tx, args, By::Lex))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key min max", "Removes a lexicographic range; all scores must be equal."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key min max",
+                "Removes the members in a lexicographic range. All scores must be equal.",
+            ),
         command("zremrangebyrank", 4, &[Write], SortedSet)
             .handler(|tx, args| zremrange(tx, args, By::Rank))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key start stop", "Removes a range of ranks."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key start stop", "Removes the members in a range of ranks."),
         command("zremrangebyscore", 4, &[Write], SortedSet)
             .handler(|tx, args| zremrange(tx, args, By::Score))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key min max", "Removes a range of scores."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key min max", "Removes the members in a range of scores."),
         command("zrevrange", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, Some((By::Rank, Descending))))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key start stop [WITHSCORES]", "The same as `ZRANGE` with `REV`."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key start stop [WITHSCORES]", "Equivalent to `ZRANGE` with `REV`."),
         command("zrevrangebylex", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, Some((By::Lex, Descending))))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key max min [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX REV`."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key max min [LIMIT offset count]", "Equivalent to `ZRANGE` with `BYLEX REV`."),
         command("zrevrangebyscore", -4, &[ReadOnly], SortedSet)
             .handler(|tx, args| zrange(tx, args, Some((By::Score, Descending))))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key max min [WITHSCORES] [LIMIT offset count]",
-                "The same as `ZRANGE` with `BYSCORE REV`.",
+                "Equivalent to `ZRANGE` with `BYSCORE REV`.",
             ),
         command("zrevrank", -3, &[ReadOnly, Fast], SortedSet)
             .handler(|tx, args| zrank(tx, args, Descending))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key member [WITHSCORE]",
-                "Returns the rank of a member, 0 for the highest score.",
+                "Returns a member's rank, where the highest score has rank 0.",
             ),
-        command("zscan", -3, &[ReadOnly], SortedSet).handler(zscan).keys(ONE_KEY, Scope::Key).docs(
-            "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
-            "Iterates over members and their scores.",
-        ),
+        command("zscan", -3, &[ReadOnly], SortedSet)
+            .handler(zscan)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
+                "Iterates over members and their scores.",
+            ),
         command("zscore", 3, &[ReadOnly, Fast], SortedSet)
             .handler(zscore)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key member", "Returns the score of a member."),
         command("zunion", -3, &[ReadOnly, MovableKeys], SortedSet)
             .handler(|tx, args| combine(tx, args, Union))
-            .keys(INPUTS, Scope::Partition)
+            .key_spec(INPUTS, Scope::Partition)
             .docs(
                 "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] \
                  [WITHSCORES]",
@@ -225,7 +231,7 @@ pub(super) const COMMANDS: &[Command] = {
             ),
         command("zunionstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
             .handler(|tx, args| store(tx, args, Union))
-            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .key_spec(DESTINATION_AND_INPUTS, Scope::Partition)
             .docs(
                 "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE \
                  SUM|MIN|MAX|COUNT]",
@@ -249,6 +255,7 @@ fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
             () => break,
         }
     }
+
     let (pairs @ [_, ..], []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
     check(condition)?;
 
@@ -326,7 +333,7 @@ fn zscan(tx: &mut Tx, args: &mut Args) -> Result {
     let page = tx.read_sorted_set(key, SortedSetRead::Scan { position, count, pattern })?;
     let Ok([Reply::Int(cursor), found]) = page.into_parts() else { return Ok(Value::NullArray) };
 
-    // These scores are strings in both protocols.
+    // `ZSCAN` returns scores as strings in both RESP2 and RESP3.
     let mut elements = Vec::new();
     for (member, score) in scored_members(found) {
         elements.push(member);
@@ -362,14 +369,14 @@ impl PopEnd for Direction {
         Write::SortedSet { key, write: SortedSetWrite::Pop { count, direction: self } }
     }
 
-    /// An array for each member and its score in both protocols.
+    /// Returns one array per member, containing the member and its score, in both RESP2 and RESP3.
     fn elements(popped: Reply) -> Value {
         let pairs = scored_members(popped).into_iter().map(pair);
         Value::Array(pairs.map(|(member, score)| Value::Array(vec![member, score])).collect())
     }
 }
 
-/// Refuses options of ZADD that exclude each other.
+/// Rejects mutually exclusive `ZADD` options.
 fn check(condition: AddCondition) -> Result<(), Value> {
     let AddCondition { if_absent, if_present, if_greater, if_less } = condition;
     let options = if if_absent && if_present {

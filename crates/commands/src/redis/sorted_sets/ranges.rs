@@ -1,4 +1,4 @@
-//! The commands on a range of a sorted set.
+//! Commands that operate on a range of a sorted set.
 
 use bytes::Bytes;
 use flin_data::operation::Boundary::{self, After, Before};
@@ -18,7 +18,7 @@ const LIMIT_BY_RANK: Value = errors::constant(
 const SCORES_BY_LEX: Value =
     errors::constant("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
 
-/// What the ends of a range are.
+/// The kind of bounds that define a range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
     Rank,
@@ -26,10 +26,10 @@ pub(super) enum By {
     Lex,
 }
 
-/// The options that the name of an older command implies.
+/// The options implied by the name of a legacy command such as `ZRANGEBYSCORE`.
 type Implied = Option<(By, Direction)>;
 
-/// [`Before`] or [`After`].
+/// A boundary constructor, either [`Before`] or [`After`].
 type Side<T> = fn(T) -> Boundary<T>;
 
 pub(super) fn zcard(tx: &mut Tx, args: &mut Args) -> Result {
@@ -68,8 +68,8 @@ pub(super) fn zrangestore(tx: &mut Tx, args: &mut Args) -> Result {
     tx.store_sorted_set(destination, members)
 }
 
-/// `start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`: the read, and whether
-/// scores are wanted.
+/// Parses `start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`. Returns the read,
+/// and whether the reply should include scores.
 fn parse(
     args: &mut Args,
     implied: Implied,

@@ -1,4 +1,4 @@
-//! Scores in requests and replies.
+//! Parses and formats the scores in requests and replies.
 
 use bytes::Bytes;
 use flin_data::operation::{Reply, Score};
@@ -8,8 +8,8 @@ use crate::arguments::from_text;
 use crate::errors;
 use crate::reply::plain;
 
-/// A decimal number or an infinity. Numbers that would be rounded to zero or to an infinity are
-/// refused.
+/// Parses a decimal number or an infinity. Rejects numbers that would underflow to zero or overflow
+/// to infinity.
 pub(crate) fn parse_score(argument: &[u8]) -> Result<Score, Value> {
     let is_in_range = |score: &Score| {
         let mut mantissa = argument.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
@@ -19,7 +19,8 @@ pub(crate) fn parse_score(argument: &[u8]) -> Result<Score, Value> {
     parse(argument).filter(is_in_range).ok_or(errors::constant("ERR value is not a valid float"))
 }
 
-/// A score in a range, where Redis also accepts leading blanks, rounding, and no text for zero.
+/// Parses a score that is a range bound. For range bounds, Redis also accepts leading whitespace,
+/// underflow and overflow, and an empty string as zero.
 pub(super) fn lenient_score(argument: &[u8]) -> Option<Score> {
     if argument.is_empty() { Some(Score::default()) } else { parse(argument.trim_ascii_start()) }
 }
@@ -28,23 +29,24 @@ fn parse(text: &[u8]) -> Option<Score> {
     Score::new(from_text(text)?)
 }
 
-/// The number of members that were added or updated.
+/// Returns the number of members that were added or updated.
 pub(crate) fn changed(reply: Reply) -> Value {
     let counts = reply.into_array().unwrap_or_default();
     Value::Integer(counts.iter().filter_map(|count| count.to_integer().ok()).sum())
 }
 
-/// A score, or null.
+/// Converts a score to a RESP double, or to null if there is no score.
 pub(super) fn score(score: Option<Score>) -> Value {
     score.map_or(Value::Null, |score| Value::Double(score.get()))
 }
 
-/// A member or a rank and its score, as a flat array in both protocols.
+/// Converts a member or rank and its score to a flat array, in both RESP2 and RESP3.
 pub(super) fn one_with_score(reply: Reply) -> Value {
     if reply == Reply::Nil { Value::NullArray } else { Value::Array(parts(reply)) }
 }
 
-/// The elements of that array; none if nothing was found.
+/// Returns the member or rank in `reply` followed by its score, or an empty list if nothing was
+/// found.
 pub(super) fn parts(reply: Reply) -> Vec<Value> {
     match reply.into_parts() {
         Ok([found, its_score]) => vec![plain(found), score(Score::from_reply(&its_score))],

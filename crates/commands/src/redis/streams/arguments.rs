@@ -1,4 +1,4 @@
-//! Arguments and operations that the commands on streams share.
+//! Argument parsers and operations that the stream commands share.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -29,7 +29,7 @@ impl Tx<'_, '_> {
     }
 }
 
-/// The id of an entry, or its time alone.
+/// Parses an entry id. If the id is only a timestamp, its sequence number is 0.
 pub(crate) fn id(argument: &[u8]) -> Result<EntryId, Value> {
     completed_id(argument, 0)
 }
@@ -38,12 +38,12 @@ pub(super) fn ids(arguments: &[Bytes]) -> Result<Vec<EntryId>, Value> {
     arguments.iter().map(|argument| id(argument)).collect()
 }
 
-/// `id|$`
+/// Parses `id|$`.
 pub(crate) fn position(argument: &[u8]) -> Result<StartPosition, Value> {
     if argument == b"$" { Ok(StartPosition::Now) } else { id(argument).map(StartPosition::After) }
 }
 
-/// The first entry of a range: `-`, an id, or `(` and one that is not in it.
+/// Parses the start of a range, which is `-`, an id, or `(` followed by an exclusive id.
 pub(super) fn start(argument: &[u8]) -> Result<EntryId, Value> {
     match bound(argument, 0)? {
         (id, true) => id.next().ok_or(constant("ERR invalid start ID for the interval")),
@@ -51,7 +51,7 @@ pub(super) fn start(argument: &[u8]) -> Result<EntryId, Value> {
     }
 }
 
-/// The last entry of a range: `+`, an id, or `(` and one that is not in it.
+/// Parses the end of a range, which is `+`, an id, or `(` followed by an exclusive id.
 pub(super) fn end(argument: &[u8]) -> Result<EntryId, Value> {
     match bound(argument, u64::MAX)? {
         (id, true) => id.previous().ok_or(constant("ERR invalid end ID for the interval")),
@@ -59,6 +59,7 @@ pub(super) fn end(argument: &[u8]) -> Result<EntryId, Value> {
     }
 }
 
+/// Parses a range bound. Returns the id, and whether the bound is exclusive.
 fn bound(argument: &[u8], sequence: u64) -> Result<(EntryId, bool), Value> {
     Ok(match argument {
         b"-" => (EntryId::default(), false),
@@ -68,12 +69,12 @@ fn bound(argument: &[u8], sequence: u64) -> Result<(EntryId, bool), Value> {
     })
 }
 
-/// `sequence` completes an id that is only a time.
+/// Parses an entry id, using `sequence` as the sequence number if the id is only a timestamp.
 fn completed_id(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
     EntryId::parse(argument, sequence).map_err(refused)
 }
 
-/// A number of entries; a negative one counts as 0.
+/// Parses a number of entries. A negative number is treated as 0.
 pub(super) fn count(argument: &Bytes) -> Result<u32, Value> {
     let count = integer(argument)?.max(0);
     Ok(u32::try_from(count).unwrap_or(u32::MAX))

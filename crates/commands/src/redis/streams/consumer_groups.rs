@@ -1,4 +1,4 @@
-//! Commands on the consumer groups of streams.
+//! Commands for stream consumer groups.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -12,7 +12,7 @@ use crate::errors::{SYNTAX, constant, subcommand_syntax};
 use crate::reply::{entries, plain};
 use crate::{Args, Result, Tx};
 
-/// The default of COUNT of XAUTOCLAIM, as in Redis.
+/// The default value of `COUNT` for `XAUTOCLAIM`, as in Redis.
 const AUTOCLAIM_COUNT: u32 = 100;
 
 pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
@@ -72,9 +72,9 @@ pub(super) fn xpending(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let idle_ms: i64 = if given > 3 && args.flag("idle") { args.parse()? } else { 0 };
-    // Redis ignores a few more arguments, too.
-    let ([from, to, most, rest @ ..], ..=6) = (args.rest(), given) else { return Ok(SYNTAX) };
-    let count = count(most)?;
+    // Like Redis, ignore a few surplus arguments.
+    let ([from, to, limit, rest @ ..], ..=6) = (args.rest(), given) else { return Ok(SYNTAX) };
+    let count = count(limit)?;
     let consumer = rest.first().cloned();
     let from = start(from)?;
     let to = end(to)?;
@@ -90,7 +90,7 @@ pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
     let consumer = args.parse()?;
     let mut claim = idle_claim("XCLAIM", args.value()?)?;
     let mut last = EntryId::default();
-    let ids: Vec<_> = args.rest().iter().map_while(|it| EntryId::parse(it, 0).ok()).collect();
+    let ids: Vec<_> = args.rest().iter().map_while(|text| EntryId::parse(text, 0).ok()).collect();
     args.values(ids.len());
 
     while let [name, values @ ..] = args.rest() {
@@ -125,10 +125,10 @@ pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
     let mut count = AUTOCLAIM_COUNT;
     while !args.rest().is_empty() {
         if args.flag("count") {
-            let Ok(most @ 1..) = integer(args.value()?) else {
+            let Ok(limit @ 1..) = integer(args.value()?) else {
                 return Ok(constant("ERR COUNT must be > 0"));
             };
-            count = u32::try_from(most).unwrap_or(u32::MAX);
+            count = u32::try_from(limit).unwrap_or(u32::MAX);
         } else if args.flag("justid") {
             claim.names_only = true;
         } else {
@@ -140,14 +140,14 @@ pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write_group(key, group, write).map(plain)
 }
 
-/// A claim of the entries that have been pending for at least `idle_ms`.
+/// Builds a claim for the entries that have been idle for at least `idle_ms`.
 fn idle_claim(command: &str, idle_ms: &Bytes) -> Result<Claim, Value> {
     let invalid = |_| Value::error(format!("ERR Invalid min-idle-time argument for {command}"));
     let idle_ms = u64::try_from(integer(idle_ms).map_err(invalid)?).unwrap_or(0);
     Ok(Claim { idle_ms, ..Claim::default() })
 }
 
-/// The value of the option `name` of XCLAIM; `None` if it is negative.
+/// Parses the value of the `XCLAIM` option `name`. Returns `None` if the value is negative.
 fn claim_option(name: &str, args: &mut Args) -> Result<Option<u64>, Value> {
     let invalid = |_| Value::error(format!("ERR Invalid {name} option argument for XCLAIM"));
     Ok(u64::try_from(args.parse::<i64>().map_err(invalid)?).ok())

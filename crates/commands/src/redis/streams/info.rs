@@ -1,4 +1,4 @@
-//! XINFO: a stream with its entries, groups and consumers.
+//! Implements `XINFO`, which describes a stream and its entries, consumer groups and consumers.
 
 use bytes::Bytes;
 use flin_data::operation::{EntryId, Reply, StreamRead};
@@ -9,7 +9,7 @@ use crate::errors::subcommand_syntax;
 use crate::reply::{fields, plain, table};
 use crate::{Args, Result, Tx};
 
-/// The default of COUNT, as in Redis.
+/// The default value of `COUNT`, as in Redis.
 const COUNT: u32 = 10;
 
 pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
@@ -30,7 +30,8 @@ pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
     }
 }
 
-/// A read that finds no new entries is not recorded, so `inactive` is the same as `idle`.
+/// Formats the reply to `XINFO CONSUMERS`. Reads that find no new entries are not recorded, so
+/// `inactive` always equals `idle`.
 fn consumers(reply: Reply) -> Value {
     let with_inactive = |row: Reply| {
         let mut row = row.into_array().unwrap_or_default();
@@ -41,7 +42,8 @@ fn consumers(reply: Reply) -> Value {
     table(Reply::Array(rows.collect()), &[StreamRead::CONSUMER, &["inactive"]].concat())
 }
 
-/// A `count` of 0 means all entries, and a negative one the default.
+/// Implements `XINFO STREAM FULL`. A `count` of 0 means all entries, and a negative count means the
+/// default.
 fn full(tx: &mut Tx, key: &Bytes, count: Option<i64>) -> Result {
     let count = match count {
         None | Some(..0) => COUNT,
@@ -54,12 +56,12 @@ fn full(tx: &mut Tx, key: &Bytes, count: Option<i64>) -> Result {
     Description { tx, key, now, count }.stream()
 }
 
-/// Reads all parts of a stream at one moment.
+/// Reads all parts of a stream from one consistent state.
 struct Description<'d, 'a, 't> {
     tx: &'d mut Tx<'a, 't>,
     key: &'d Bytes,
     now: Timestamp,
-    /// The most entries of each list.
+    /// The maximum number of entries in each list of the reply.
     count: u32,
 }
 
@@ -114,6 +116,7 @@ impl Description<'_, '_, '_> {
         let from = EntryId::default();
         let to = EntryId::MAX;
         let read = StreamRead::PendingRange { group, consumer, from, to, count, idle_ms: 0 };
+
         let entries = self.rows(read)?.into_iter().map(|[id, consumer, idle, deliveries]| {
             let names = [id].into_iter().chain(is_of_group.then_some(consumer));
             Value::Array(names.chain([self.time_before(idle), deliveries]).collect())

@@ -1,4 +1,4 @@
-//! Commands on streams.
+//! Stream commands.
 
 pub(super) mod arguments;
 mod consumer_groups;
@@ -20,153 +20,162 @@ use crate::{Args, Command, Result, Tx};
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const XGROUP: &[Command] = &[
-        command("create", -5, &[Write, DenyOom], Stream).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
-            "key group id|$ [MKSTREAM] [ENTRIESREAD count]",
-            "Creates a group that reads the entries after this id.",
-        ),
+        command("create", -5, &[Write, DenyOom], Stream)
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs(
+                "key group id|$ [MKSTREAM] [ENTRIESREAD count]",
+                "Creates a consumer group that reads the entries after the given id.",
+            ),
         command("createconsumer", 5, &[Write, DenyOom], Stream)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key group consumer", "Creates a consumer; returns 1, or 0 if it exists."),
-        command("delconsumer", 5, &[Write], Stream).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs(
+                "key group consumer",
+                "Creates a consumer. Returns 1, or 0 if the consumer already exists.",
+            ),
+        command("delconsumer", 5, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
             "key group consumer",
-            "Removes a consumer and returns the number of its pending entries.",
+            "Deletes a consumer and returns the number of entries that it had pending.",
         ),
-        command("destroy", 4, &[Write], Stream)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key group", "Removes a group; returns 1 if it existed, else 0."),
-        command("help", 2, &[Loading], Stream).docs("", "Returns the subcommands."),
-        command("setid", -5, &[Write], Stream).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+        command("destroy", 4, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            "key group",
+            "Deletes a consumer group. Returns 1 if it existed, and 0 otherwise.",
+        ),
+        command("help", 2, &[Loading], Stream).docs("", "Lists the subcommands."),
+        command("setid", -5, &[Write], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
             "key group id|$ [ENTRIESREAD count]",
-            "Sets the position of a group to this id; `-` is the beginning.",
+            "Moves a consumer group's position to the given id. `-` means the beginning.",
         ),
     ];
     const XINFO: &[Command] = &[
         command("consumers", 4, &[ReadOnly], Stream)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key group", "Describes the consumers of a group."),
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key group", "Describes the consumers in a consumer group."),
         command("groups", 3, &[ReadOnly], Stream)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
-            .docs("key", "Describes the groups."),
-        command("help", 2, &[Loading], Stream).docs("", "Returns the subcommands."),
-        command("stream", -3, &[ReadOnly], Stream).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key", "Describes a stream's consumer groups."),
+        command("help", 2, &[Loading], Stream).docs("", "Lists the subcommands."),
+        command("stream", -3, &[ReadOnly], Stream).key_spec(KEY_OF_SUBCOMMAND, Scope::Key).docs(
             "key [FULL [COUNT count]]",
-            "Describes the stream; `FULL` adds its entries, groups and consumers.",
+            "Describes a stream. `FULL` includes its entries, groups and consumers.",
         ),
     ];
     &[
         command("xack", -4, &[Write, Fast], Stream)
             .handler(consumer_groups::xack)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key group id [id ...]",
-                "Acknowledges entries; returns how many of them were pending.",
+                "Acknowledges entries and returns how many of them were pending.",
             ),
         command("xackdel", -6, &[Write, Fast], Stream)
             .handler(removal::xackdel)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key group [KEEPREF|DELREF|ACKED] IDS numids id [id ...]",
-                "Acknowledges entries and removes them as `XDELEX` does; returns -1 for one that \
-                 was not pending.",
+                "Acknowledges entries and removes them like `XDELEX`. Returns -1 for each entry \
+                 that was not pending.",
             ),
         command("xadd", -5, &[Write, DenyOom, Fast], Stream)
             .handler(xadd)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT \
                  count]] *|id field value [field value ...]",
-                "Adds an entry and returns its id.",
+                "Appends an entry and returns its id.",
             ),
         command("xautoclaim", -6, &[Write, Fast], Stream)
             .handler(consumer_groups::xautoclaim)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
-                "Assigns entries that were pending for at least this time to another consumer.",
+                "Transfers entries that have been idle for at least `min-idle-ms` to a consumer.",
             ),
         command("xclaim", -6, &[Write, Fast], Stream)
             .handler(consumer_groups::xclaim)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key group consumer min-idle-ms id [id ...] [IDLE ms] [TIME unix-ms] [RETRYCOUNT \
                  count] [FORCE] [JUSTID] [LASTID id]",
-                "Assigns these entries to another consumer, if they were pending for at least this \
-                 time.",
+                "Transfers the given pending entries to a consumer, if they have been idle for at \
+                 least `min-idle-ms`.",
             ),
-        command("xdel", -3, &[Write, Fast], Stream).handler(xdel).keys(ONE_KEY, Scope::Key).docs(
-            "key id [id ...]",
-            "Removes entries and returns how many existed; an empty stream stays.",
-        ),
+        command("xdel", -3, &[Write, Fast], Stream)
+            .handler(xdel)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key id [id ...]",
+                "Removes entries and returns how many existed. An empty stream is not deleted.",
+            ),
         command("xdelex", -5, &[Write, Fast], Stream)
             .handler(removal::xdelex)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [KEEPREF|DELREF|ACKED] IDS numids id [id ...]",
-                "Removes entries: with `DELREF` also from the pending entries, with `ACKED` only \
-                 if all groups have acknowledged them. Returns for each 1, 2 if it stays, -1 if it \
-                 is absent.",
+                "Removes entries. `DELREF` also removes them from the pending lists, and `ACKED` \
+                 only removes entries that all groups have acknowledged. For each id, returns 1 if \
+                 the entry was removed, 2 if it was kept, or -1 if it does not exist.",
             ),
         command("xgroup", -2, &[Write], Stream)
             .handler(consumer_groups::xgroup)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
             .docs("subcommand", "Manages consumer groups.")
             .subcommands(XGROUP),
         command("xinfo", -2, &[ReadOnly], Stream)
             .handler(info::xinfo)
-            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .key_spec(KEY_OF_SUBCOMMAND, Scope::Key)
             .docs("subcommand", "Describes a stream, its groups and their consumers.")
             .subcommands(XINFO),
         command("xlen", 2, &[ReadOnly, Fast], Stream)
             .handler(xlen)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Counts the entries."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the number of entries."),
         command("xpending", -3, &[ReadOnly], Stream)
             .handler(consumer_groups::xpending)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key group [[IDLE min-idle-ms] start end count [consumer]]",
-                "Returns the entries that consumers have not acknowledged.",
+                "Returns the entries that have been delivered but not yet acknowledged.",
             ),
         command("xrange", -4, &[ReadOnly], Stream)
             .handler(|tx, args| range(tx, args, false))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key start end [COUNT count]",
-                "Returns the entries between two ids; `-` is the first, `+` the last.",
+                "Returns the entries between two ids. `-` is the lowest id and `+` the highest.",
             ),
         command("xread", -4, &[ReadOnly, Blocking, MovableKeys], Stream)
             .handler(reads::xread)
-            .keys(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::BehindStreams, Scope::Key)
             .docs(
                 "[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]",
-                "Returns the entries after these ids, and waits for some with `BLOCK`; `$` is the \
-                 last id.",
+                "Returns the entries after the given ids, where `$` means the stream's last id. \
+                 With `BLOCK`, waits for new entries.",
             ),
         command("xreadgroup", -7, &[Write, Blocking, MovableKeys], Stream)
             .handler(reads::xreadgroup)
-            .keys(Keys::BehindStreams, Scope::Key)
+            .key_spec(Keys::BehindStreams, Scope::Key)
             .docs(
                 "GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS \
                  key [key ...] id [id ...]",
-                "Returns entries that were not delivered to the group yet (`>`), or the pending \
-                 entries of this consumer after an id. With `CLAIM` it first takes over entries \
-                 that were pending for so long.",
+                "Returns entries that have not been delivered to the group yet (`>`), or this \
+                 consumer's pending entries after an id. With `CLAIM`, first claims the pending \
+                 entries that have been idle for at least `min-idle-ms`.",
             ),
         command("xrevrange", -4, &[ReadOnly], Stream)
             .handler(|tx, args| range(tx, args, true))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key end start [COUNT count]", "The same as `XRANGE` in reverse order."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key end start [COUNT count]", "Like `XRANGE`, but in reverse order."),
         command("xsetid", -3, &[Write, DenyOom, Fast], Stream)
             .handler(xsetid)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key id [ENTRIESADDED count] [MAXDELETEDID id]",
-                "Sets the id after which new entries follow.",
+                "Sets the stream's last id. New entries get greater ids.",
             ),
-        command("xtrim", -4, &[Write], Stream).handler(xtrim).keys(ONE_KEY, Scope::Key).docs(
+        command("xtrim", -4, &[Write], Stream).handler(xtrim).key_spec(ONE_KEY, Scope::Key).docs(
             "key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
-            "Removes the oldest entries, and returns how many. At most 100,000 go at a time, \
-                 unless few stay.",
+            "Removes the oldest entries and returns the number removed. One call removes at most \
+                 100,000 entries, unless only a few entries would remain.",
         ),
     ]
 };
@@ -174,7 +183,7 @@ pub(super) const COMMANDS: &[Command] = {
 const LIMIT_NEEDS_TILDE: Value =
     constant("ERR syntax error, LIMIT cannot be used without the special ~ option");
 
-/// The default of LIMIT for approximate trimming, as in Redis.
+/// The default value of `LIMIT` for approximate trimming, as in Redis.
 const TRIMMED_ROUGHLY_MAX: u64 = 10_000;
 
 fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
@@ -246,13 +255,14 @@ fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
     let (from, to) = if reversed { (second, first) } else { (first, second) };
     let from = start(from)?;
     let to = end(to)?;
-    let mut most = None;
+
+    let mut limit = None;
     while args.flag("count") {
-        most = Some(count(args.value()?)?);
+        limit = Some(count(args.value()?)?);
     }
     args.end()?;
 
-    tx.read_stream(key, StreamRead::Range { from, to, count: most, reversed }).map(plain)
+    tx.read_stream(key, StreamRead::Range { from, to, count: limit, reversed }).map(plain)
 }
 
 fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
@@ -279,7 +289,7 @@ fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write_stream(key, StreamWrite::SetLastId { id: last, added, deleted }).map(plain)
 }
 
-/// `*`, `ms-*` or an id.
+/// Parses the id for a new entry, which is `*`, `ms-*` or an explicit id.
 fn new_id(argument: &[u8]) -> Result<NewEntryId, Value> {
     match argument.strip_suffix(b"-*") {
         _ if argument == b"*" => Ok(NewEntryId::Now),
@@ -288,7 +298,7 @@ fn new_id(argument: &[u8]) -> Result<NewEntryId, Value> {
     }
 }
 
-/// `[KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold] [LIMIT count]`
+/// The trimming options `[KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold] [LIMIT count]`.
 #[derive(Clone, Copy, Default)]
 struct TrimOptions {
     keep: Option<TrimStrategy>,
@@ -298,7 +308,7 @@ struct TrimOptions {
 }
 
 impl TrimOptions {
-    /// Takes the option that comes next, and returns whether there is one.
+    /// Consumes the next option if it is a trimming option, and returns whether it was.
     fn take_next(&mut self, args: &mut Args) -> Result<bool, Value> {
         let has_value = args.rest().len() > 1;
         if has_value && args.flag("maxlen") {
@@ -318,7 +328,7 @@ impl TrimOptions {
         Ok(true)
     }
 
-    /// `[=|~] threshold`
+    /// Parses `[=|~] threshold` and returns the threshold.
     fn threshold<'a>(&mut self, args: &mut Args<'a>) -> Result<&'a Bytes, Value> {
         if self.keep.is_some() {
             return Err(constant(
@@ -338,16 +348,16 @@ impl TrimOptions {
             Some(_) if limit.is_some() && !roughly => Err(LIMIT_NEEDS_TILDE),
             None => Ok(None),
             Some(keep) => {
-                let otherwise = if roughly { TRIMMED_ROUGHLY_MAX } else { 0 };
-                // With a length of 0 nothing may be left.
+                let default_limit = if roughly { TRIMMED_ROUGHLY_MAX } else { 0 };
+                // A length of 0 must empty the stream, so it is never approximate.
                 let roughly = roughly && keep != TrimStrategy::Length(0);
-                Ok(Some(Trim { keep, roughly, most: limit.unwrap_or(otherwise) }))
+                Ok(Some(Trim { keep, roughly, most: limit.unwrap_or(default_limit) }))
             }
         }
     }
 }
 
-/// The value of the option `name`.
+/// Parses the value of the option `name` as a non-negative integer.
 fn not_negative(name: &str, argument: &Bytes) -> Result<u64, Value> {
     let negative = |_| Value::error(format!("ERR The {name} argument must be >= 0."));
     u64::try_from(integer(argument)?).map_err(negative)

@@ -1,4 +1,4 @@
-//! XREAD, XREADGROUP and T.READ: reading new entries, and waiting for them.
+//! Implements `XREAD`, `XREADGROUP` and `T.READ`, which read new entries and can wait for them.
 
 use std::time::Duration;
 
@@ -69,7 +69,8 @@ pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
     })
 }
 
-/// `key [key ...] id [id ...]`; `source` says what is read for a key and its id.
+/// Parses `key [key ...] id [id ...]` and reads the streams. `source` builds the read for each key
+/// and its id.
 fn read_streams(
     tx: &mut Tx,
     args: &Args,
@@ -87,7 +88,8 @@ fn read_streams(
     Ok(Value::Named(found.into_iter().map(|(name, reply)| (name, entries(reply))).collect()))
 }
 
-/// A `read` that has something once there is an entry `after` this one.
+/// Returns a source that runs `read`, and that has data once the stream contains an entry with an
+/// id greater than `after`.
 fn reading(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
     Source {
         key: key.clone(),
@@ -97,7 +99,7 @@ fn reading(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
     }
 }
 
-/// `id|$`
+/// Parses `id|$`.
 fn last_seen(argument: &[u8]) -> Result<EntryId, Value> {
     match argument {
         b"$" => Ok(LAST_ENTRY),
@@ -109,19 +111,19 @@ fn last_seen(argument: &[u8]) -> Result<EntryId, Value> {
     }
 }
 
-/// `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS`
+/// The options `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS`.
 #[derive(Default)]
 struct ReadOptions<'a> {
     timeout: Option<Duration>,
     count: u32,
-    /// The group and the consumer that read.
+    /// The consumer group and the consumer to read as.
     group: Option<(&'a Bytes, &'a Bytes)>,
     acknowledged: bool,
     claim_idle_ms: Option<u64>,
 }
 
 impl<'a> ReadOptions<'a> {
-    /// Takes them, and checks that as many ids as keys follow.
+    /// Parses the options, and checks that they are followed by equal numbers of keys and ids.
     fn parse(args: &mut Args<'a>, is_for_group: bool) -> Result<Self, Value> {
         let only_for_groups = |option: &str| match is_for_group {
             true => Ok(()),
@@ -130,7 +132,7 @@ impl<'a> ReadOptions<'a> {
             ))),
         };
 
-        // Without BLOCK the command does not wait.
+        // Without `BLOCK`, the command does not wait.
         let mut options = ReadOptions { timeout: Some(Duration::ZERO), ..ReadOptions::default() };
         loop {
             let left = args.rest().len();
@@ -170,7 +172,7 @@ fn least_idle_ms(ms: &Bytes) -> Result<u64, Value> {
     u64::try_from(integer(ms).map_err(no_number)?).map_err(negative)
 }
 
-/// Milliseconds; 0 means no timeout.
+/// Parses a timeout in milliseconds. Returns `None` for 0, which means no timeout.
 fn timeout(ms: &Bytes) -> Result<Option<Duration>, Value> {
     let no_number = |_| constant("ERR timeout is not an integer or out of range");
     match u64::try_from(integer(ms).map_err(no_number)?) {

@@ -1,4 +1,5 @@
-//! XDELEX, XACKDEL, and the trims that depend on consumer groups or have a small limit.
+//! Implements `XDELEX`, `XACKDEL`, and the trims that depend on consumer groups or have a small
+//! limit.
 
 use std::collections::BTreeSet;
 
@@ -15,33 +16,33 @@ use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::rename_events;
 use crate::{Args, Result, Stop, Tx};
 
-/// The replies of XDELEX and XACKDEL for one id.
+/// The per-id reply codes of `XDELEX` and `XACKDEL`.
 const ABSENT: i64 = -1;
 const DELETED: i64 = 1;
 const KEPT: i64 = 2;
 
-/// How many entries a trim examines at a time.
+/// The maximum number of entries that a trim examines at a time.
 const PAGE: u64 = 100;
-/// A rough trim ends once it has passed so many entries that stay: XADD would go through them each
-/// time.
+/// The number of non-removable entries after which an approximate trim gives up. Without this
+/// limit, every `XADD` would have to scan all of them.
 const SKIPPED_ROUGHLY_MAX: usize = 100;
-/// What an examined entry counts in the time slice of an executor.
+/// The number of steps that each examined entry costs in an executor's time slice.
 const STEPS_PER_ENTRY: usize = 4;
 
-/// What becomes of an entry that consumer groups refer to.
+/// The policy for deleting an entry that consumer groups still refer to.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Policy {
-    /// KEEPREF: it is deleted, and stays pending.
+    /// `KEEPREF`: the entry is deleted, but stays in the pending lists.
     #[default]
     KeepPending,
-    /// DELREF: it is deleted, and is no longer pending.
+    /// `DELREF`: the entry is deleted and removed from the pending lists.
     RemovePending,
-    /// ACKED: it stays until every group has read and acknowledged it.
+    /// `ACKED`: the entry is kept until every group has read and acknowledged it.
     OnlyAcknowledged,
 }
 
 impl Policy {
-    /// Takes the next argument if it names a policy.
+    /// Consumes the next argument if it names a policy.
     pub(super) fn take(args: &mut Args) -> Option<Self> {
         let all = [
             ("keepref", Self::KeepPending),
@@ -60,7 +61,8 @@ pub(super) fn xackdel(tx: &mut Tx, args: &mut Args) -> Result {
     delete(tx, args.value()?, Some(args.value()?), args)
 }
 
-/// With a `group`, only the entries that are pending in it are acknowledged and deleted.
+/// Implements `XDELEX` and `XACKDEL`. If a `group` is given, only the entries that are pending in
+/// that group are acknowledged and deleted.
 fn delete(tx: &mut Tx, key: &Bytes, group: Option<&Bytes>, args: &mut Args) -> Result {
     let (policy, ids) = policy_and_ids(args)?;
 
@@ -83,11 +85,12 @@ fn delete(tx: &mut Tx, key: &Bytes, group: Option<&Bytes>, args: &mut Args) -> R
     Ok(Value::Array(replies))
 }
 
-/// `[KEEPREF|DELREF|ACKED] IDS count id [id ...]`
+/// Parses `[KEEPREF|DELREF|ACKED] IDS count id [id ...]`.
 fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
     const NO_COUNT: Value = constant("ERR Number of IDs must be a positive integer");
     const TOO_FEW: Value =
         constant("ERR The `numids` parameter must match the number of arguments");
+
     let mut policy = None;
     let mut listed = None;
     while !args.rest().is_empty() {
@@ -101,14 +104,14 @@ fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
     Ok((policy.unwrap_or_default(), ids(listed.ok_or(SYNTAX)?)?))
 }
 
-/// Whether the operation alone does not do it: that knows no groups, and rounds a small limit down
-/// to nothing.
+/// Returns whether the trim needs a transaction instead of a single trim operation. The operation
+/// ignores consumer groups, and rounds a small limit down to zero.
 pub(super) fn needs_transaction(trim: &Trim, policy: Policy) -> bool {
     let is_rounded = trim.roughly && matches!(trim.keep, TrimStrategy::Length(_));
     policy != Policy::KeepPending || (is_rounded && (1..Trim::ROUGH_STEP).contains(&trim.most))
 }
 
-/// Trims the stream at `key`, and returns how many entries it has removed.
+/// Trims the stream at `key` and returns the number of entries that were removed.
 pub(super) fn trim(tx: &mut Tx, key: &Bytes, trim: Trim, policy: Policy) -> Result {
     let length = tx.read_stream(key, StreamRead::Length)?;
     let length = length.to_integer().unwrap_or(0).cast_unsigned();
@@ -128,6 +131,8 @@ pub(super) fn trim(tx: &mut Tx, key: &Bytes, trim: Trim, policy: Policy) -> Resu
         let mut stream = Stream::open(tx, key, policy)?;
         let (ids, oldest) = stream.removable(count, end, trim.roughly)?;
         stream.remove_pending(&ids)?;
+
+        // Remove the contiguous prefix with one trim, and delete the remaining entries by id.
         if oldest > 0 {
             let keep = TrimStrategy::Length(length - oldest as u64);
             let trim = Trim { keep, roughly: false, most: 0 };
@@ -138,12 +143,13 @@ pub(super) fn trim(tx: &mut Tx, key: &Bytes, trim: Trim, policy: Policy) -> Resu
     })
 }
 
-/// A stream from which entries are removed.
+/// A stream that entries are being removed from.
 struct Stream<'s, 'a, 't> {
     tx: &'s mut Tx<'a, 't>,
     key: &'s Bytes,
     policy: Policy,
-    /// The name and the last delivered id of each group, if the policy needs them.
+    /// The name and last delivered id of each consumer group. The list is only loaded if the policy
+    /// needs it.
     groups: Vec<(Bytes, EntryId)>,
 }
 
@@ -160,8 +166,8 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         Ok(stream)
     }
 
-    /// The first `count` entries up to `end` that may be removed, and how many of them precede all
-    /// entries that stay.
+    /// Returns the first `count` removable entries up to `end`, and how many of them come before
+    /// the first entry that has to be kept.
     fn removable(
         &mut self,
         count: u64,
@@ -172,13 +178,15 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         let mut oldest = 0;
         let mut examined = 0;
         let mut after = EntryId::default();
+
         while (ids.len() as u64) < count && examined < ENTRIES_MAX as usize {
-            // Pages grow, so that a trim of one entry reads little.
+            // Start with small pages, so that trimming a single entry reads little data.
             let page = PAGE.min(examined as u64 + 1);
             let mut page = self.ids(StreamRead::After { id: after, count: page as u32 })?;
             page.retain(|id| *id <= end && !self.is_unread(*id));
             page.truncate(ENTRIES_MAX as usize - examined);
             let (Some(&first), Some(&last)) = (page.first(), page.last()) else { break };
+
             self.tx.transaction()?.spend(page.len() * STEPS_PER_ENTRY)?;
             let protected = self.protected(first, last)?;
             for id in page {
@@ -188,6 +196,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
                 }
                 examined += 1;
             }
+
             if roughly && examined - ids.len() >= SKIPPED_ROUGHLY_MAX {
                 break;
             }
@@ -196,12 +205,12 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         Ok((ids, oldest))
     }
 
-    /// Whether the entry stays because a group has yet to read it.
+    /// Returns whether the entry has to be kept because a consumer group has not read it yet.
     fn is_unread(&self, id: EntryId) -> bool {
         self.policy == Policy::OnlyAcknowledged && self.groups.iter().any(|(_, last)| *last < id)
     }
 
-    /// The entries of a range that stay because they are pending.
+    /// Returns the entries in a range that have to be kept because they are pending.
     fn protected(&mut self, from: EntryId, to: EntryId) -> Result<BTreeSet<EntryId>> {
         let mut ids = BTreeSet::new();
         if self.policy == Policy::OnlyAcknowledged {
@@ -230,7 +239,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         Ok(())
     }
 
-    /// Returns whether one of them was pending.
+    /// Acknowledges `ids` in `group`, and returns whether any of them was pending.
     fn acknowledge(&mut self, group: &Bytes, ids: Vec<EntryId>) -> Result<bool> {
         let write = ConsumerGroupWrite::Acknowledge { ids };
         Ok(self.tx.write_group(self.key, group, write)? != Reply::Int(0))
@@ -249,7 +258,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         Ok(!self.rows(read)?.is_empty())
     }
 
-    /// The ids with which the rows of a reply begin.
+    /// Executes `read` and returns the id at the start of each row in its reply.
     fn ids(&mut self, read: StreamRead) -> Result<Vec<EntryId>> {
         let id = |row: Reply| match row.into_array().ok()?.first()? {
             Reply::Bytes(id) => EntryId::parse(id, 0).ok(),

@@ -1,4 +1,4 @@
-//! LCS: the longest common subsequence of two strings.
+//! Implements `LCS`, which finds the longest common subsequence of two strings.
 
 use bytes::Bytes;
 use flin_data::operation::Refusal;
@@ -8,12 +8,12 @@ use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::get_string;
 use crate::{Args, Result, Stop, Tx};
 
-/// The greatest product of both lengths, which bounds time and memory.
+/// The maximum product of the two string lengths, which bounds both time and memory.
 const CELLS_MAX: usize = 16 << 20;
-/// So many cells take a step of the time slice.
+/// The number of table cells that cost one step of the time slice.
 const CELLS_PER_STEP: usize = 256;
 
-/// The positions of a common byte in both strings.
+/// The positions of a matching byte in the two strings.
 type Match = [usize; 2];
 
 pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
@@ -62,14 +62,15 @@ fn string(tx: &mut Tx, key: &Bytes) -> Result<Bytes> {
     }
 }
 
-/// A longest common subsequence, from its end to its beginning.
+/// Returns a longest common subsequence, in reverse order.
 fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
     if a.len().saturating_mul(b.len()) > CELLS_MAX {
         return Err(constant("ERR String too long for LCS"));
     }
 
     let cell = |i: usize, j: usize| i * (b.len() + 1) + j;
-    // For each pair of prefixes. The shorter string has at most 4,096 bytes.
+    // The LCS length for each pair of prefixes. It fits into a `u16`, because the shorter string
+    // has at most 4,096 bytes.
     let mut lengths = vec![0_u16; cell(a.len(), b.len()) + 1];
     for (i, x) in a.iter().enumerate() {
         for (j, y) in b.iter().enumerate() {
@@ -78,6 +79,7 @@ fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
         }
     }
 
+    // Walk back through the table to recover the matches.
     let mut i = a.len();
     let mut j = b.len();
     let mut matches = Vec::new();
@@ -94,7 +96,7 @@ fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
     Ok(matches)
 }
 
-/// The runs of adjacent matches, each with its first and last position in both strings.
+/// Returns the runs of adjacent matches, each with its first and last position in both strings.
 fn ranges(matches: &[Match], length_min: usize, with_lengths: bool) -> Value {
     let number = |number: usize| Value::Integer(number as i64);
     let runs = matches.chunk_by(|later, earlier| *later == earlier.map(|at| at + 1));

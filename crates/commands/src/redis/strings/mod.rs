@@ -1,4 +1,4 @@
-//! Commands on strings: values, counters, parts of values.
+//! String commands, which operate on whole values, counters and substrings.
 
 mod bounded_counter;
 mod lcs;
@@ -19,149 +19,149 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("append", 3, &[Write, DenyOom, Fast], String)
             .handler(append)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key value",
-                "Appends to a value, which is created if absent, and returns its new length.",
+                "Appends to a string, creating it if necessary, and returns its new length.",
             ),
         command("decr", 2, &[Write, DenyOom, Fast], String)
             .handler(|tx, args| increment(tx, args, -1))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Subtracts one from a counter; an absent key counts from zero."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Decrements a counter by one. A missing key counts as 0."),
         command("decrby", 3, &[Write, DenyOom, Fast], String)
             .handler(decrby)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key decrement", "Subtracts from a counter."),
-        command("delex", -2, &[Write, Fast], String).handler(delex).keys(ONE_KEY, Scope::Key).docs(
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key decrement", "Decrements a counter by the given amount."),
+        command("delex", -2, &[Write, Fast], String).handler(delex).key_spec(ONE_KEY, Scope::Key).docs(
             "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
-            "Removes a key if its value or `DIGEST` equals the given one, or differs from it; \
-                 returns 1 or 0.",
+            "Deletes a key, optionally only if its value or `DIGEST` matches or differs from the \
+                 given one. Returns 1 if the key was deleted, and 0 otherwise.",
         ),
         command("delifeq", 3, &[Write, Fast], String)
             .handler(delifeq)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key value",
-                "Removes a key if it has exactly this value; returns 1 or 0 (as in Valkey).",
+                "Deletes a key if it has exactly this value, as in Valkey. Returns 1 or 0.",
             ),
         command("digest", 2, &[ReadOnly, Fast], String)
             .handler(digest)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key", "Returns the XXH3 hash of a value as 16 hexadecimal digits."),
         command("get", 2, &[ReadOnly, Fast], String)
             .handler(get)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns a value."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the value of a key."),
         command("getdel", 2, &[Write, Fast], String)
             .handler(getdel)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns a value and removes it."),
-        command("getex", -2, &[Write, Fast], String).handler(getex).keys(ONE_KEY, Scope::Key).docs(
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the value of a key and deletes the key."),
+        command("getex", -2, &[Write, Fast], String).handler(getex).key_spec(ONE_KEY, Scope::Key).docs(
             "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST]",
-            "Returns a value and changes its time to live.",
+            "Returns the value of a key and changes its time to live.",
         ),
         command("getrange", 4, &[ReadOnly], String)
             .handler(getrange)
-            .keys(ONE_KEY, Scope::Key)
-            .docs(
-                "key start end",
-                "Returns a part of a value; negative positions count from its end.",
-            ),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key start end", "Returns a substring. Negative offsets count from the end."),
         command("getset", 3, &[Write, DenyOom, Fast], String)
             .handler(getset)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key value",
-                "Sets a value and returns the old one; deprecated, use `SET` with `GET`.",
+                "Sets a value and returns the old value. Deprecated in favor of `SET` with `GET`.",
             ),
         command("incr", 2, &[Write, DenyOom, Fast], String)
             .handler(|tx, args| increment(tx, args, 1))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Adds one to a counter; an absent key counts from zero."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Increments a counter by one. A missing key counts as 0."),
         command("incrby", 3, &[Write, DenyOom, Fast], String)
             .handler(incrby)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key increment", "Adds to a counter."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key increment", "Increments a counter by the given amount."),
         command("incrbyfloat", 3, &[Write, DenyOom, Fast], String)
             .handler(incrbyfloat)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key increment",
-                "Adds a decimal number to a counter, and rounds the sum to 17 places.",
+                "Increments a counter by a decimal number, rounding the sum to 17 decimal places.",
             ),
         command("increx", -2, &[Write, DenyOom, Fast], String)
             .handler(bounded_counter::increx)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key [BYINT increment | BYFLOAT increment] [LBOUND least] [UBOUND most] [SATURATE] \
                  [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] [ENX]",
-                "Adds to a counter unless it would pass a bound, or up to the bound with \
-                 `SATURATE`; returns the counter and what was added. `ENX` keeps an existing \
-                 expiry.",
+                "Increments a counter unless the result would cross a bound. With `SATURATE`, \
+                 stops at the bound instead. Returns the counter and the amount that was added. \
+                 `ENX` keeps an existing expiry.",
             ),
         command("lcs", -3, &[ReadOnly], String)
             .handler(lcs::lcs)
-            .keys(TWO_KEYS, Scope::Partition)
+            .key_spec(TWO_KEYS, Scope::Partition)
             .docs(
                 "key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
-                "Returns the longest common subsequence of two values, whose lengths multiply to \
-                 at most 16 million.",
+                "Returns the longest common subsequence of two strings. The product of their \
+                 lengths must not exceed 16 million.",
             ),
         command("mget", -2, &[ReadOnly, Fast], String)
             .handler(mget)
-            .keys(ALL_KEYS, Scope::Partition)
-            .docs("key [key ...]", "Returns several values."),
+            .key_spec(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the values of several keys."),
         command("mset", -3, &[Write, DenyOom], String)
             .handler(mset)
-            .keys(PAIRS, Scope::Partition)
-            .docs("key value [key value ...]", "Sets several values."),
+            .key_spec(PAIRS, Scope::Partition)
+            .docs("key value [key value ...]", "Sets the values of several keys."),
         command("msetex", -4, &[Write, DenyOom, MovableKeys], String)
             .handler(msetex)
-            .keys(Keys::CountedPairs, Scope::Partition)
+            .key_spec(Keys::CountedPairs, Scope::Partition)
             .docs(
                 "numkeys key value [key value ...] [NX|XX] [EX seconds | PX ms | EXAT unix-seconds \
                  | PXAT unix-ms | KEEPTTL]",
-                "Sets several values with one expiry, all or none; returns 1 or 0.",
+                "Sets all of the keys with a common expiry, or none of them. Returns 1 or 0.",
             ),
         command("msetnx", -3, &[Write, DenyOom], String)
             .handler(msetnx)
-            .keys(PAIRS, Scope::Partition)
+            .key_spec(PAIRS, Scope::Partition)
             .docs(
                 "key value [key value ...]",
-                "Sets several values if all keys are absent; returns 1 or 0.",
+                "Sets several keys if none of them exists. Returns 1 if set, and 0 otherwise.",
             ),
         command("psetex", 4, &[Write, DenyOom], String)
             .handler(|tx, args| setex(tx, args, TtlUnit::Milliseconds))
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs("key ms value", "Sets a value with a time to live in milliseconds."),
-        command("set", -3, &[Write, DenyOom], String).handler(set).keys(ONE_KEY, Scope::Key).docs(
+        command("set", -3, &[Write, DenyOom], String).handler(set).key_spec(ONE_KEY, Scope::Key).docs(
             "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
                  [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL]",
-            "Sets a value; the `IF` options compare the old value, as in `DELEX`.",
+            "Sets the value of a key. The `IF` options test the old value, as in `DELEX`.",
         ),
         command("setex", 4, &[Write, DenyOom], String)
             .handler(|tx, args| setex(tx, args, TtlUnit::Seconds))
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key seconds value", "Sets a value with a time to live."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key seconds value", "Sets a value with a time to live in seconds."),
         command("setnx", 3, &[Write, DenyOom, Fast], String)
             .handler(setnx)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key value", "Sets a value if the key is absent; returns 1 or 0."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs(
+                "key value",
+                "Sets a key if it does not exist. Returns 1 if it was set, and 0 otherwise.",
+            ),
         command("setrange", 4, &[Write, DenyOom], String)
             .handler(setrange)
-            .keys(ONE_KEY, Scope::Key)
+            .key_spec(ONE_KEY, Scope::Key)
             .docs(
                 "key offset value",
-                "Overwrites a part of a value, padded with zeros, and returns its length.",
+                "Overwrites part of a string, padding with zero bytes. Returns the new length.",
             ),
         command("strlen", 2, &[ReadOnly, Fast], String)
             .handler(strlen)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key", "Returns the length of a value."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the length of a string."),
         command("substr", 4, &[ReadOnly], String)
             .handler(getrange)
-            .keys(ONE_KEY, Scope::Key)
-            .docs("key start end", "The same as `GETRANGE`; deprecated."),
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key start end", "A deprecated alias for `GETRANGE`."),
     ]
 };
 
@@ -189,6 +189,7 @@ fn getex(tx: &mut Tx, args: &mut Args) -> Result {
             _ => return Ok(SYNTAX),
         }
     }
+
     tx.write(Write::GetEx { key, expiry: expiry.into_expiry(args.name)? }).map(plain)
 }
 
@@ -243,7 +244,7 @@ fn set(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write(Write::Set { key, value, expiry, condition, return_old }).map(plain)
 }
 
-/// `SET` with `IFEQ`, which is one operation.
+/// Implements `SET` with `IFEQ`, which takes a single operation.
 fn set_if_equal(
     tx: &mut Tx,
     key: Bytes,
@@ -264,7 +265,7 @@ fn set_if_equal(
     Ok(reply.into_parts().map_or(Value::Null, |[_, old]| plain(old)))
 }
 
-/// `SET` with another comparison, which is a transaction.
+/// Implements `SET` with any other comparison, which needs a transaction.
 fn set_if(
     tx: &mut Tx,
     key: Bytes,
@@ -319,7 +320,7 @@ fn mget(tx: &mut Tx, args: &mut Args) -> Result {
     });
     let replies = tx.execute_each(reads.collect())?;
 
-    // Each value goes to the position of its key.
+    // Put each value at its key's position in the request.
     let mut values = vec![Value::Null; args.rest().len()];
     let mut bytes = 0;
     for (part, reply) in parts.into_iter().zip(replies) {
@@ -369,12 +370,15 @@ fn msetex(tx: &mut Tx, args: &mut Args) -> Result {
     set_all(tx, pairs.as_chunks().0, must_exist, expiry.into_expiry(args.name)?)
 }
 
-/// Sets all keys, or none if the existence of one differs from `must_exist`.
+/// Sets all keys. If `must_exist` is given and any key's existence differs from it, sets none of
+/// them.
 fn set_all(tx: &mut Tx, pairs: &[[Bytes; 2]], must_exist: Option<bool>, expiry: Expiry) -> Result {
     let write = |[key, value]: &[Bytes; 2]| set_string(key.clone(), value.clone(), expiry);
+
     tx.begin()?;
     for set in pairs.iter().map(write) {
-        // A pair that is too large is an error also if its key ends the command without a write.
+        // Validate the pair first, so that an oversized pair is an error even if its key fails the
+        // condition.
         set.check()?;
         if let Some(must_exist) = must_exist
             && tx.read(Read::Exists { keys: set.keys() })? != Reply::Int(must_exist.into())
@@ -435,7 +439,7 @@ impl Tx<'_, '_> {
     }
 }
 
-/// `IFEQ value`, `IFNE value`, `IFDEQ digest` or `IFDNE digest`
+/// A condition on the old value: `IFEQ value`, `IFNE value`, `IFDEQ digest` or `IFDNE digest`.
 struct Comparison {
     operand: Bytes,
     is_digest: bool,

@@ -1,5 +1,5 @@
-//! Operations on many keys of a partition: whole databases, and what has expired. They combine the
-//! indexes of the engine with the keys in the buffer.
+//! Operations on many keys of a partition, such as whole databases or all expired keys. They merge
+//! the engine's indexes with the keys in the buffer.
 
 use std::ops::ControlFlow;
 
@@ -15,20 +15,21 @@ use crate::keys::{
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// One step of counting ends after so many keys, or bytes of values that it may have read.
+/// One counting step ends after this many keys, or after this many bytes of values that it may have
+/// had to read.
 const COUNTED_KEYS_MAX: usize = 128;
 const COUNTED_BYTES_MAX: u64 = 4 << 20;
 
 impl PartitionBuffer<'_> {
-    /// The databases that have records, with their numbers.
+    /// Returns the databases that have records, each with its record count.
     pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
         let others = self.own.database_keys.iter().map(|(database, keys)| (*database, *keys));
         let all = [(Database::DEFAULT, self.own.default_keys)].into_iter().chain(others);
         all.filter(|(_, keys)| *keys > 0)
     }
 
-    /// Removes all records at once if they are all in `selected`. Otherwise returns those of
-    /// `selected` that have records, ascending.
+    /// Flushes the whole partition if all its records are in the `selected` databases. Otherwise,
+    /// returns the `selected` databases that have records, in ascending order.
     pub fn flush_unless_shared(&mut self, selected: &[Database]) -> Vec<Database> {
         let databases = self.key_counts().map(|(database, _)| database);
         let (mut remaining, others): (Vec<_>, Vec<_>) =
@@ -40,13 +41,15 @@ impl PartitionBuffer<'_> {
         remaining
     }
 
-    /// The first database with keys that may have this [position](DataSize::position) or a later
-    /// one.
+    /// Returns the first non-empty database that may have keys at or after this
+    /// [position](DataSize::position).
     pub fn database_from(&self, position: u64) -> Option<Database> {
-        self.key_counts().map(|(database, _)| database).find(|it| DataSize::end_of(*it) > position)
+        self.key_counts()
+            .map(|(database, _)| database)
+            .find(|candidate| DataSize::end_of(*candidate) > position)
     }
 
-    /// Counts the bytes of the next keys, see [`DataSize`].
+    /// Counts the bytes of the next batch of keys. See [`DataSize`].
     pub fn count_bytes(&mut self) -> Result<()> {
         let from = self.ledger.size.counted_until;
         let end = DataSize::end_of;
@@ -55,7 +58,8 @@ impl PartitionBuffer<'_> {
             return Ok(());
         };
 
-        // Keys with the same hash are counted in one step, however many they are.
+        // Keys with the same hash are always counted in the same step, no matter how many there
+        // are.
         let first = from.saturating_sub(DataSize::position(database, 0));
         let mut limit = COUNTED_KEYS_MAX;
         let mut keys = self.keys_by_hash(database, first, limit)?;
@@ -77,14 +81,15 @@ impl PartitionBuffer<'_> {
                 bytes += entry.key.data_bytes().map_or(0, |value| value + key.len() as u64);
             }
         }
+
         let is_done = self.key_counts().all(|(database, _)| end(database) <= until);
         self.ledger.size.bytes += bytes;
         self.ledger.size.counted_until = if is_done { u64::MAX } else { until };
         Ok(())
     }
 
-    /// The first `limit` keys of `database` whose hashes are at least `position`, with their
-    /// hashes. Expired keys are included.
+    /// Returns the first `limit` keys in `database` whose hash is at least `position`, together
+    /// with their hashes. Expired keys are included.
     pub fn keys_by_hash(
         &self,
         database: Database,
@@ -103,6 +108,7 @@ impl PartitionBuffer<'_> {
                 continue_if(found.len() < limit)
             })?;
         }
+
         let buffered = self
             .keys_at(&self.own.positions)
             .filter(|(key, buffered)| buffered.current.is_some() && Database::of(key) == database)
@@ -113,8 +119,8 @@ impl PartitionBuffer<'_> {
         Ok(found)
     }
 
-    /// Removes at most `limit` of the records that have expired in the partition with this `state`,
-    /// the earliest first. Locked keys stay. Returns how many were removed, and the new
+    /// Removes at most `limit` expired records from the partition that is in `state`, earliest
+    /// first. Locked keys are kept. Returns the number of removed records and the new
     /// [`PartitionState::due_from`].
     pub fn remove_due(
         &mut self,
@@ -123,6 +129,7 @@ impl PartitionBuffer<'_> {
     ) -> Result<(usize, Timestamp)> {
         let from = state.due_from;
         let now = state.last_time;
+
         let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
         for (key, buffered) in self.keys_at(&self.own.positions) {
             let Some(record) = &buffered.current else { continue };
@@ -134,28 +141,30 @@ impl PartitionBuffer<'_> {
         }
         due.sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
         due.truncate(limit);
+
         let next = match due.last() {
-            // Others may expire in the same millisecond.
+            // Other keys may expire in the same millisecond.
             last if due.len() == limit => last.map_or(from, |(expires, ..)| *expires),
-            // Whatever is written from now on expires later than now.
+            // Anything that is written from here on expires after `now`.
             _ => Timestamp(now.0.saturating_add(1)),
         };
         let locked = due.extract_if(.., |(_, key, _)| state.transactions.is_locked(key));
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
+
         for (_, key, header) in &due {
-            // The expiry index spares a read, but says nothing of the size of a key or of its
+            // The expiry index saves a read, but it has no information about a key's size or its
             // elements.
             if !self.ledger.is_kept() && !header.header().has_elements() {
                 self.position(key, |_| Ok(BufferedKey::of_index(header)))?;
             }
-            // Finding an expired key removes it.
+            // Looking up an expired key removes it.
             self.entry_without_value(key, now)?;
         }
         Ok((due.len(), next))
     }
 
-    /// Adds the first `limit` keys of the expiry index from `from` on that have expired at `now`
-    /// and are not in the buffer.
+    /// Scans the expiry index starting at `from`, and adds the first `limit` keys that have expired
+    /// at `now` and are not in the buffer.
     fn due_in_engine(
         &self,
         from: Timestamp,
@@ -172,7 +181,7 @@ impl PartitionBuffer<'_> {
             if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
                 && self.get(key).is_none()
             {
-                // The index has no header for plain strings.
+                // The index stores no header for plain strings.
                 let header = Record::parse(&Bytes::copy_from_slice(header));
                 let header = header.unwrap_or_else(|| Record::string(Some(expires), Bytes::new()));
                 due.push((expires, Bytes::copy_from_slice(key), header));
@@ -181,8 +190,8 @@ impl PartitionBuffer<'_> {
         })
     }
 
-    /// The first `limit` keys with a timer that is due in the partition with this `state`, each
-    /// with its first timer.
+    /// Returns the first `limit` keys that have a due timer in the partition that is in `state`,
+    /// each with its earliest timer.
     pub fn due_timers(
         &self,
         state: &PartitionState,
@@ -202,6 +211,7 @@ impl PartitionBuffer<'_> {
                 continue_if(due.len() < limit)
             })?;
         }
+
         due.extend(self.keys_at(&self.own.positions).filter_map(|(key, buffered)| {
             let first = buffered.current.as_ref()?.first_timer()?;
             (from..=now).contains(&first).then(|| (first, key.clone()))

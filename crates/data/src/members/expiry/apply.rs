@@ -1,4 +1,4 @@
-//! Sets and removes the expiries of fields, and removes fields that have expired.
+//! Sets and clears the expiry times of fields, and removes expired fields.
 
 use std::ops::ControlFlow;
 
@@ -18,7 +18,8 @@ use crate::string::operation::ExpireCondition;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// Removes at most `limit` expired fields of the hash at `key`, and returns how many.
+/// Removes at most `limit` expired fields from the hash at `key`. Returns the number of removed
+/// fields.
 pub(crate) fn remove_due(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -35,13 +36,13 @@ pub(crate) fn remove_due(
     Ok(expired)
 }
 
-/// A hash that is being changed, with the expiries of its fields.
+/// A hash that is being modified, together with the expiry times of its fields.
 pub(crate) struct ExpiringHash<'o> {
     pub collection: Collection<'o>,
-    /// How many fields were removed because they had expired.
+    /// The number of fields that were removed because they had expired.
     expired: usize,
     pub now: Timestamp,
-    /// Whether the earliest or the latest expiry was removed.
+    /// Whether the earliest or latest expiry was removed, so that the bounds have to be recomputed.
     has_loose_bounds: bool,
 }
 
@@ -50,15 +51,15 @@ impl<'o> ExpiringHash<'o> {
         ExpiringHash { collection, expired: 0, now, has_loose_bounds: false }
     }
 
-    /// Removes at most `limit` expired fields, the earliest first.
+    /// Removes at most `limit` expired fields, earliest first.
     pub fn remove_due(&mut self, limit: usize) -> Result<()> {
         let Some(expiries) = self.collection.field_expiries else { return Ok(()) };
         let due = expiring(&self.collection, expiries.earliest..=self.now, limit)?;
         due.into_iter().try_for_each(|(expires, field)| self.remove_expired(field, expires))
     }
 
-    /// Prepares a write of the field with this element: removes it if it has expired, else its
-    /// expiry unless that is kept.
+    /// Prepares a write to the field with this element. If the field has expired, it is removed.
+    /// Otherwise, its expiry is removed unless `keeps_expiry` is set.
     pub fn prepare(&mut self, field: Bytes, keeps_expiry: bool) -> Result<()> {
         match self.expiry(&field)? {
             Some(expires) if expires <= self.now => self.remove_expired(field, expires)?,
@@ -68,7 +69,7 @@ impl<'o> ExpiringHash<'o> {
         Ok(())
     }
 
-    /// See `MembersWrite::Expire`.
+    /// Executes `MembersWrite::Expire`.
     pub fn expire(
         &mut self,
         members: &[Bytes],
@@ -94,6 +95,7 @@ impl<'o> ExpiringHash<'o> {
         if !holds(condition, old, expires) {
             return Ok(Reply::Int(0));
         }
+
         if let Some(old) = old {
             self.remove_expiry(&field, old);
         }
@@ -105,7 +107,7 @@ impl<'o> ExpiringHash<'o> {
         Ok(Reply::Int(1))
     }
 
-    /// See `MembersWrite::Persist`.
+    /// Executes `MembersWrite::Persist` for one field.
     pub fn persist(&mut self, member: &[u8]) -> Result<Reply> {
         let field = element_of(member);
         let Some(expires) = self.expiry(&field)? else {
@@ -115,13 +117,14 @@ impl<'o> ExpiringHash<'o> {
         Ok(Reply::Int(1))
     }
 
-    /// Updates the record. Returns how many fields were removed because they had expired.
+    /// Updates the record. Returns the number of fields that were removed because they had expired.
     pub fn finish(mut self) -> Result<usize> {
         if self.has_loose_bounds {
             self.tighten_bounds()?;
         }
+
         let mut hash = self.collection;
-        let expires = hash.field_expiries.and_then(|it| it.of_record(hash.extent));
+        let expires = hash.field_expiries.and_then(|expiries| expiries.of_record(hash.extent));
         if expires.is_some_and(|at| at <= self.now) {
             hash.clear();
         }
@@ -160,12 +163,13 @@ impl<'o> ExpiringHash<'o> {
         self.collection.remove(field).map(drop)
     }
 
-    /// Searches only between the old bounds: outside of them are the tombstones of earlier
-    /// expiries.
+    /// Recomputes the earliest and latest expiry. It searches only between the old bounds, because
+    /// the tombstones of earlier expiries are outside them.
     fn tighten_bounds(&mut self) -> Result<()> {
         let Some(mut all) = self.collection.field_expiries else { return Ok(()) };
         let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();
         all.earliest = first.map_or(all.earliest, |(expires, _)| expires);
+
         let from = by_time(all.earliest, &[]);
         let to = by_time(all.latest, RESERVED);
         self.collection.visit_back(&from, &to, &mut |element, _| {

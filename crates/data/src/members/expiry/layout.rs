@@ -1,4 +1,4 @@
-//! The two elements that a field with an expiry has beside its own. They follow all fields.
+//! The two additional elements of a field that has an expiry. They sort after all fields.
 //!
 //! ```text
 //! 16 times 0xFF | F | element of the field           ->  expiry (8 bytes, big endian)
@@ -13,13 +13,14 @@ use crate::collection::{Elements, continue_if};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// The element of a field begins like this only if somebody has constructed it to.
+/// The prefix of the expiry elements. A field's element only starts with it if a client has
+/// deliberately constructed such a field.
 pub(crate) const RESERVED: &[u8] = &[0xFF; 16];
 
-/// The latest expiry of a field, in milliseconds since the Unix epoch.
+/// The latest possible expiry time of a field, in milliseconds since the Unix epoch.
 pub(crate) const EXPIRY_MAX: Timestamp = Timestamp((1 << 48) - 1);
 
-/// When a field expires, and its element.
+/// A field's expiry time and its element.
 pub(super) type ExpiringField = (Timestamp, Bytes);
 
 pub(super) fn by_field(field: &[u8]) -> Bytes {
@@ -30,19 +31,19 @@ pub(super) fn by_time(expires: Timestamp, field: &[u8]) -> Bytes {
     [RESERVED, b"T", &expires.0.to_be_bytes(), field].concat().into()
 }
 
-/// The inverse of [`by_time`].
+/// Parses an element that was created by [`by_time`].
 pub(super) fn split_by_time(element: &[u8]) -> Option<ExpiringField> {
     let (expires, field) = element.get(RESERVED.len() + 1..)?.split_first_chunk()?;
     Some((Timestamp(u64::from_be_bytes(*expires)), Bytes::copy_from_slice(field)))
 }
 
-/// When the field with this element expires.
+/// Returns the expiry time of the field with this element.
 pub(super) fn expiry_of(hash: &dyn Elements, field: &[u8]) -> Result<Option<Timestamp>> {
     let stored = hash.get(&by_field(field))?;
     Ok(stored.and_then(|stored| Some(Timestamp(u64::from_be_bytes(*stored.first_chunk()?)))))
 }
 
-/// The first `limit` fields that expire at one of `times`.
+/// Returns the first `limit` fields whose expiry time is within `times`.
 pub(super) fn expiring(
     hash: &dyn Elements,
     times: RangeInclusive<Timestamp>,

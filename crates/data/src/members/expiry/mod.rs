@@ -1,7 +1,7 @@
-//! Fields of hashes that expire (ADR-0046).
+//! Expiring hash fields (docs/internals/storage.md).
 //!
-//! An expired field is absent at once. Later writes of its hash and `ExpireDue` remove it, a
-//! limited number at a time.
+//! A field is treated as absent as soon as it expires. Expired fields are removed in limited
+//! batches by later writes to the hash and by `ExpireDue`.
 
 pub(crate) mod apply;
 pub(super) mod layout;

@@ -17,20 +17,20 @@ use crate::reply::Reply;
 use flin_storage::engine::{Result, Visit};
 use flin_storage::ids::Timestamp;
 
-/// The most fields that are read before their expiries are looked up.
+/// The maximum number of fields that are read before their expiry times are looked up.
 const PAGE_FIELDS_MAX: usize = 8;
 
 /// The members of a hash or set that have not expired.
 pub(crate) struct LiveMembers<'a> {
     stored: StoredCollection<'a>,
     expiries: Option<FieldExpiries>,
-    /// How many of the fields that the read is about have expired.
+    /// The number of expired fields among the fields that the read covers.
     expired: u64,
     now: Timestamp,
 }
 
 impl<'a> LiveMembers<'a> {
-    /// For a read of the `named` members, or of all if it names none.
+    /// Creates the view for a read of the `named` members, or of all members if `named` is empty.
     pub fn new(
         view: &PartitionView<'_>,
         stored: StoredCollection<'a>,
@@ -45,7 +45,9 @@ impl<'a> LiveMembers<'a> {
                 (expired, latest) = (expired + 1, latest.max(expires));
             }
         };
-        let due = expiries.filter(|it| it.earliest <= now && !is_active(Bug::ReadExpiredFields));
+
+        let due =
+            expiries.filter(|bounds| bounds.earliest <= now && !is_active(Bug::ReadExpiredFields));
         if let Some(FieldExpiries { earliest, .. }) = due {
             for member in named {
                 count(expiry_of(&stored, &element_of(member))?);
@@ -59,7 +61,8 @@ impl<'a> LiveMembers<'a> {
                 })?;
             }
         }
-        // The read has no reply until all replicas agree on that.
+
+        // The read cannot reply until all replicas agree that these fields have expired.
         view.has_expired(latest)?;
         Ok(LiveMembers { stored, expiries, expired, now })
     }
@@ -68,7 +71,8 @@ impl<'a> LiveMembers<'a> {
         Ok(self.expired > 0 && expiry_of(&self.stored, field)?.is_some_and(|at| at <= self.now))
     }
 
-    /// Some stored fields with their values. An engine need not allow lookups during a scan.
+    /// Reads a page of stored fields with their values. Paging is necessary because an engine does
+    /// not have to allow lookups during a scan.
     fn page(&self, from: &[u8], to: Option<&[u8]>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let mut page = Vec::new();
         let mut bytes = 0;
@@ -80,7 +84,8 @@ impl<'a> LiveMembers<'a> {
         Ok(page)
     }
 
-    /// When a member expires, in milliseconds from now or, if `absolute`, since the Unix epoch.
+    /// Returns a member's expiry time in milliseconds, relative to now or, if `absolute` is set, to
+    /// the Unix epoch.
     pub fn ttl(&self, member: &[u8], absolute: bool) -> Result<Reply> {
         let field = element_of(member);
         if self.get(&field)?.is_none() {
@@ -108,6 +113,7 @@ impl Elements for LiveMembers<'_> {
         if self.expired == 0 {
             return self.stored.visit_range(from, to, visit);
         }
+
         let mut page = self.page(from, to)?;
         while let Some((last, _)) = page.last() {
             for (field, value) in &page {

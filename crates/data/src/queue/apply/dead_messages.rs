@@ -1,4 +1,4 @@
-//! What can be done with dead messages: they are made ready again, or removed.
+//! Redrives and removes dead letters.
 
 use std::ops::ControlFlow;
 
@@ -23,6 +23,7 @@ impl Queue<'_> {
         let mut last = 0;
         let mut has_more = false;
         let from = dead(after.saturating_add(1));
+
         self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
             has_more = found.len() >= count as usize || examined >= DEAD_EXAMINED_MAX;
             if has_more {
@@ -34,6 +35,7 @@ impl Queue<'_> {
             }
             ControlFlow::Continue(())
         })?;
+
         let redriven = found.len() as u64;
         for (id, reason_bytes) in found {
             self.revive(id, reason_bytes)?;
@@ -51,13 +53,13 @@ impl Queue<'_> {
         self.revive(id, reason.len()).map(|()| Reply::Int(1))
     }
 
-    /// How many messages can be redriven without being dropped at once.
+    /// Returns the number of messages that can be redriven without being dropped immediately.
     pub(super) fn room(&self) -> u64 {
         let limit = self.state.settings.dropping_limit().filter(|_| self.state.is_format_4);
         limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.state.live_count()))
     }
 
-    /// Returns whether the message was dead.
+    /// Removes a dead letter. Returns `false` if the message is not a dead letter.
     pub(super) fn remove_dead(&mut self, id: u64) -> Result<bool> {
         let Some(reason) = self.elements.get(&dead(id))? else { return Ok(false) };
         if let Some(status) = self.take_dead(id, reason.len())? {
@@ -66,7 +68,7 @@ impl Queue<'_> {
         Ok(true)
     }
 
-    /// Makes a dead message ready, as if it had never been delivered.
+    /// Makes a dead letter ready again, as if it had never been delivered.
     fn revive(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
         let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
         let new = Status { forgiven: old.deliveries, ..old };
@@ -85,8 +87,8 @@ impl Queue<'_> {
         self.enqueue(id, Some(old), Status { expires, until: 0, ..new })
     }
 
-    /// When a redriven message expires. Mending what killed it often takes longer than its time to
-    /// live.
+    /// Returns the new expiry time of a redriven message. The expiry is renewed because fixing the
+    /// cause of the failure often takes longer than the message's time to live.
     fn renewed_expiry(&self, old: Status) -> u64 {
         match self.state.settings.get(QueueSetting::RetentionMs) {
             _ if old.expires == 0 => 0,
@@ -95,7 +97,7 @@ impl Queue<'_> {
         }
     }
 
-    /// Removes a message from the dead ones, and returns its status.
+    /// Takes a message out of the dead letters and returns its status.
     fn take_dead(&mut self, id: u64, reason_bytes: usize) -> Result<Option<Status>> {
         self.elements.remove_existing(dead(id), reason_bytes);
         self.state.dead = self.state.dead.saturating_sub(1);

@@ -1,8 +1,8 @@
-//! FIFO groups (ADR 64).
+//! Implements FIFO groups (docs/internals/queues.md).
 //!
-//! The invariant: **between two writes, a group has a row if and only if exactly one of its
-//! messages is ready, delayed or leased.** That is its active message. All others are blocked or
-//! dead.
+//! The invariant is that **between writes, a group has a row if and only if exactly one of its
+//! messages is ready, delayed or leased.** That message is the group's active message. All of its
+//! other messages are blocked or dead letters.
 
 use std::mem;
 
@@ -16,8 +16,8 @@ use crate::queue::layout::{FifoGroup, Status, blocked, fifo_group, id_of, load_s
 use flin_storage::engine::{EngineError, Result};
 
 impl Queue<'_> {
-    /// Gives a message that is new or was dead its place: behind the active one of its group, or
-    /// else among the delayed or ready.
+    /// Enqueues a new or redriven message. The message is blocked if its FIFO group has an active
+    /// message, and otherwise becomes delayed or ready.
     pub(super) fn enqueue(&mut self, id: u64, old: Option<Status>, new: Status) -> Result<()> {
         if new.group != 0 {
             if let Some(mut group) = self.fifo_group(new.group)? {
@@ -34,8 +34,8 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Notes that a message with this `status` is dead or gone. Its successor follows later, so
-    /// that the ready messages do not change while a lease goes through them.
+    /// Records that a message with this `status` was dead-lettered or removed. Its successor is
+    /// activated later, so that the ready messages do not change while a lease iterates over them.
     pub(super) fn vacate(&mut self, status: Status) {
         let was_active = !matches!(status.state, MessageState::Blocked | MessageState::Dead);
         self.vacated.extend((status.group != 0 && was_active).then_some(status.group));
@@ -48,6 +48,7 @@ impl Queue<'_> {
                 self.elements.remove(fifo_group(number))?;
                 continue;
             };
+
             let from = blocked(number, group.first);
             let mut id = 0;
             let mut skips = is_active(Bug::ActivateOutOfOrder);
@@ -66,8 +67,8 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Removes a message from the blocked ones of its group, of which none has a smaller id than
-    /// `first` then.
+    /// Takes a message out of its group's blocked messages. `first` is a lower bound on the ids of
+    /// the remaining blocked messages.
     pub(super) fn unblock(&mut self, number: u64, id: u64, first: u64) -> Result<()> {
         let group = self.fifo_group(number)?.unwrap_or_default();
         let group =
@@ -78,8 +79,8 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Makes a message delayed or ready. If it has expired, its timer removes it: doing so here
-    /// could take a whole group along.
+    /// Makes a message delayed or ready. An expired message is left for its timer to remove,
+    /// because removing it here could cascade through the entire FIFO group.
     fn activate(&mut self, id: u64, old: Option<Status>, new: Status) {
         let state = if new.until > self.now { MessageState::Delayed } else { MessageState::Ready };
         match state {

@@ -1,4 +1,5 @@
-//! The ready messages of a queue: their heads in the record, and the elements behind these.
+//! Manages a queue's ready messages. The first ids of each rank (its head) are stored in the
+//! record, and the rest are stored as elements.
 
 use bytes::Bytes;
 
@@ -10,7 +11,7 @@ use crate::timers::record::at_once;
 use flin_storage::engine::Result;
 
 impl Queue<'_> {
-    /// Removes a message from the ready ones.
+    /// Takes a message out of the ready messages.
     pub(super) fn remove_ready(&mut self, rank: usize, id: u64) {
         let messages = &mut self.state.ready[rank];
         messages.count = messages.count.saturating_sub(1);
@@ -20,7 +21,8 @@ impl Queue<'_> {
         }
     }
 
-    /// As [`Queue::remove_ready`] for the first message of a rank: later scans begin behind it.
+    /// Like [`Queue::remove_ready`], but for the first message of a rank, so that later scans can
+    /// start after it.
     pub(super) fn remove_first_ready(&mut self, rank: usize, id: u64) {
         self.remove_ready(rank, id);
         let first = &mut self.state.ready[rank].first;
@@ -31,9 +33,11 @@ impl Queue<'_> {
         let messages = &mut self.state.ready[rank];
         let behind_head = messages.behind_head();
         messages.count += 1;
-        // The id that needs an element, because it is not in the head.
+
+        // The id that does not fit in the head and must be stored as an element.
         let mut behind = Some(id);
-        // An element for an old id would make scans begin before the tombstones of all later ones.
+        // Storing an old id as an element would force scans to pass over the tombstones of all
+        // later ids.
         let is_before_elements = self.state.is_format_4 && id < messages.first;
         if behind_head == 0
             || is_before_elements
@@ -43,15 +47,16 @@ impl Queue<'_> {
             messages.head.insert(index, id);
             behind = if messages.head.len() > HEAD_MAX { messages.head.pop() } else { None };
         }
+
         if let Some(id) = behind {
-            // If it is the only one behind the head, scans can skip every tombstone before it.
+            // If this is the only id outside the head, scans can skip every tombstone before it.
             messages.first = if behind_head == 0 { id } else { messages.first.min(id) };
             self.elements.insert_new(ready(rank, id), Bytes::new());
         }
     }
 
-    /// Moves the first ids into the head of the highest priority that has ready messages, if that
-    /// head is empty.
+    /// Refills the head of the highest priority that has ready messages from its first elements, if
+    /// that head is empty.
     pub(super) fn refill_head(&mut self) -> Result<()> {
         let Some(rank) = self.state.ready.iter().position(|ready| ready.count > 0) else {
             return Ok(());
@@ -60,23 +65,26 @@ impl Queue<'_> {
         if !messages.head.is_empty() {
             return Ok(());
         }
+
         let count = messages.count.min(HEAD_MAX as u64) as usize;
         let head = first_behind_head(&self.elements, &self.state, rank, count)?;
         for id in &head {
             self.elements.remove_existing(ready(rank, *id), 0);
         }
+
         let messages = &mut self.state.ready[rank];
         messages.first = head.last().map_or(messages.first, |last| last + 1);
         messages.head = head;
         Ok(())
     }
 
-    /// Removes the oldest ready message of the lowest priority, if the queue is configured to.
-    /// Returns whether there is room now.
+    /// Drops the oldest ready message with the lowest priority, if the queue is configured to do
+    /// so. Returns whether a message was dropped to free up capacity.
     pub(super) fn drop_oldest(&mut self) -> Result<bool> {
         if self.state.settings.get(QueueSetting::DropOldest) == 0 {
             return Ok(false);
         }
+
         let Some(rank) = self.state.ready.iter().rposition(|ready| ready.count > 0) else {
             return Ok(false);
         };
@@ -86,13 +94,14 @@ impl Queue<'_> {
         };
         let Some(id) = id else { return Ok(false) };
         let Some(status) = load_status(&self.elements, id)? else { return Ok(false) };
+
         self.remove_first_ready(rank, id);
         self.remove_message(id, status)?;
         self.activate_successors().map(|()| true)
     }
 
-    /// Drops messages while there are more than the limit, which may have been lowered. What the
-    /// budget leaves is due at once.
+    /// Drops messages until the queue is within its length limit, which may have been lowered. If
+    /// the budget runs out, the remaining work is scheduled to be due immediately.
     pub(super) fn shrink(&mut self) -> Result<()> {
         let limit = self.state.settings.dropping_limit().unwrap_or(u64::MAX);
         while self.state.live_count() > limit && self.state.ready_count() > 0 {

@@ -1,8 +1,9 @@
-//! The timers of a queue: delays and leases end, messages expire, deduplication ids are forgotten.
+//! Manages a queue's timers, which end delays and leases, expire messages, and forget deduplication
+//! ids.
 //!
-//! A write may come at an earlier time than the one before: an optimistic transaction runs by the
-//! clock of its coordinator, and a backup may be restored where the clocks are behind. So the time
-//! alone never proves that a timer has not fired.
+//! A write may have an earlier timestamp than the previous write, because an optimistic transaction
+//! uses its coordinator's clock, and a backup may be restored on hosts whose clocks are behind. The
+//! current time alone therefore never proves that a timer has not fired.
 
 use std::ops::ControlFlow;
 
@@ -20,6 +21,7 @@ impl Queue<'_> {
         if self.now < self.state.next_timer {
             return Ok(());
         }
+
         let mut due = Vec::new();
         let mut next = u64::MAX;
         let from = timer(self.state.timers_done_until, &Timer::EndWait(0));
@@ -32,11 +34,13 @@ impl Queue<'_> {
             due.push((Bytes::copy_from_slice(element), timer));
             ControlFlow::Continue(())
         })?;
+
         self.budget -= due.len();
         self.state.next_timer = next;
         self.state.timers_done_until = next.min(self.now);
+
         for (element, timer) in due {
-            // A timer that fired before may have removed this one.
+            // An earlier timer in this loop may have removed this one.
             if self.elements.remove(element)?.is_none() {
                 continue;
             }
@@ -66,7 +70,7 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Removes a message whose time to live is over. Leased and dead ones are kept.
+    /// Removes an expired message, unless it is leased or a dead letter.
     fn expire(&mut self, id: u64) -> Result<()> {
         match load_status(&self.elements, id)? {
             Some(status) if status.state != MessageState::Dead => self.remove(id, status).map(drop),
@@ -74,7 +78,7 @@ impl Queue<'_> {
         }
     }
 
-    /// Forgets a deduplication id, unless it was used again meanwhile.
+    /// Forgets a deduplication id, unless it has since been reused.
     fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
         if self.message_pushed_with(id)?.is_none() {
             self.elements.remove(deduplication(id))?;

@@ -17,13 +17,13 @@ use crate::queue::state::{QueueState, RANKS};
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
-/// The most messages of a page.
+/// The maximum number of messages in a page.
 const PAGE_MESSAGES_MAX: u32 = 200;
-/// How much of a payload or reason a page has.
+/// The length to which a page truncates payloads and reasons.
 const PREVIEW_BYTES: usize = 256;
-/// Larger messages are not loaded for a page.
+/// The size of the largest message whose body is loaded for a page.
 const PREVIEWED_BYTES_MAX: u64 = 16 << 10;
-/// The most different reasons that are counted.
+/// The maximum number of distinct reasons that are counted.
 const REASONS_MAX: usize = 100;
 
 pub(super) fn read(
@@ -61,7 +61,7 @@ pub(super) fn read(
     }
 }
 
-/// Ends a scan after so many elements or bytes.
+/// The number of elements and bytes that a scan has examined, used to bound its work.
 #[derive(Default)]
 struct Budget {
     elements: u32,
@@ -69,7 +69,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// Counts an element; returns false if it is one too many.
+    /// Counts an element. Returns `false` if the budget was already exhausted.
     fn admits(&mut self, bytes: usize) -> bool {
         let has_room = self.elements < DEAD_EXAMINED_MAX && self.bytes < PAGE_BYTES_MAX;
         (self.elements, self.bytes) = (self.elements + 1, self.bytes + bytes);
@@ -77,7 +77,7 @@ impl Budget {
     }
 }
 
-/// The messages of a page, with the reasons of dead ones.
+/// A page under construction, which collects message ids and the reasons of dead letters.
 struct Page<'a> {
     queue: &'a dyn Elements,
     state: &'a QueueState,
@@ -94,7 +94,7 @@ impl<'a> Page<'a> {
         Page { queue, state, count, now, budget: Budget::default(), found: Vec::new(), next: None }
     }
 
-    /// Ends the page before `position` if it is full, or has examined enough.
+    /// Ends the page before `position` if the page is full or its budget is exhausted.
     fn examine(&mut self, position: MessagePosition, bytes: usize) -> ControlFlow<()> {
         if self.found.len() < self.count && self.budget.admits(bytes) {
             return ControlFlow::Continue(());
@@ -112,10 +112,12 @@ impl<'a> Page<'a> {
                 self.found.push((id, None));
                 ControlFlow::Continue(())
             };
+
             let mut head = messages.head.iter().filter(|id| at(**id) >= from);
             if head.try_for_each(|id| add(*id)).is_break() {
                 break;
             }
+
             if messages.behind_head() > 0 && at(u64::MAX) >= from {
                 let first = ready(rank, at(messages.first).max(from).id);
                 queue.visit_prefix(&first[..2], &first, &mut |element, _| add(id_of(element)))?;
@@ -124,8 +126,8 @@ impl<'a> Page<'a> {
         Ok(())
     }
 
-    /// Adds the messages that have a timer. Those that are ready follow all ranks, because times
-    /// are greater than ranks.
+    /// Adds the messages that have a delay or lease timer. Messages whose wait has ended sort after
+    /// all other ready messages, because timestamps are greater than ranks.
     fn add_waiting(&mut self, wanted: MessageState, from: MessagePosition) -> Result<()> {
         let state = self.state;
         let is_ready = wanted == MessageState::Ready;
@@ -141,10 +143,11 @@ impl<'a> Page<'a> {
         if count == 0 || first >= end {
             return Ok(());
         }
+
         self.queue.visit_range(&first, Some(&end), &mut |element, message_state| {
             let Some((order, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
             let Timer::EndWait(id) = timer else {
-                // The other timers of a millisecond follow those that end waits.
+                // Within a millisecond, all other timers sort after the timers that end a wait.
                 let next = MessagePosition { order: order.saturating_add(1), id: 0 };
                 return self.examine(next, element.len());
             };
@@ -194,6 +197,7 @@ fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
     let mut is_complete = true;
     let mut matching = 0;
     let mut counts = BTreeMap::<Bytes, u64>::new();
+
     queue.visit_prefix(b"D", b"D", &mut |_, reason| {
         is_complete = budget.admits(reason.len());
         if !is_complete {
@@ -208,6 +212,7 @@ fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
         }
         ControlFlow::Continue(())
     })?;
+
     let row = |(reason, count)| Reply::Array(vec![Reply::Bytes(reason), Reply::of_count(count)]);
     let counts = Reply::Array(counts.into_iter().map(row).collect());
     Ok(Reply::Array(vec![Reply::Int(is_complete.into()), Reply::Int(matching), counts]))

@@ -1,4 +1,5 @@
-//! Keys in their order, with one seek for each folder, however many keys it has.
+//! Lists keys in key order. Each directory costs a single seek, regardless of how many keys it
+//! contains.
 
 use std::ops::ControlFlow;
 
@@ -19,14 +20,15 @@ use flin_storage::engine::{Result, Visit};
 
 const EXAMINED_MAX: u32 = 500;
 
-/// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their
-/// values, so large ones end a page early.
+/// Serves [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records include their
+/// values, so large records end a page early.
 pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
     let mut left = request.count.clamp(1, EXAMINED_MAX);
     let mut bytes = 0;
     let mut found = Vec::new();
     let mut is_unreadable = false;
     let mut next = Some(request.from.clone().max(request.prefix.clone()));
+
     while left > 0
         && bytes < PAGE_BYTES_MAX
         && let Some(from) = next.take()
@@ -38,17 +40,20 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
                 next = prefix_end(folder).map(Bytes::from);
                 return ControlFlow::Break(());
             }
+
             match Record::parse(&Bytes::copy_from_slice(record)) {
                 None => is_unreadable = true,
                 Some(record) if record.is_due(view.now) => {}
                 Some(record) => {
                     if request.with_values && record.kind == Kind::String {
-                        // The chunks of a string are read after the scan.
+                        // A string's chunks are only read after the scan, but count towards the
+                        // page size here.
                         bytes += length_of(&record).unwrap_or(0).saturating_sub(record.value.len());
                     }
                     found.push((Bytes::copy_from_slice(name), Some(record)));
                 }
             }
+
             if left > 0 && bytes < PAGE_BYTES_MAX {
                 return ControlFlow::Continue(());
             }
@@ -56,6 +61,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
             ControlFlow::Break(())
         })?;
     }
+
     if is_unreadable {
         return Err(unreadable_record(view.partition).into());
     }
@@ -63,7 +69,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
     Ok(Reply::Array(vec![Reply::of_value(next), Reply::Array(rows.collect::<ReadResult<_>>()?)]))
 }
 
-/// Visits the names with the prefix, from `from` on, and their records.
+/// Visits the names that match the request's prefix, along with their records, starting at `from`.
 fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'_>) -> Result<()> {
     let database = request.database;
     let prefix = &request.prefix;
@@ -72,6 +78,7 @@ fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'
     if to.as_ref().is_some_and(|to| from[..] >= to[..]) {
         return Ok(());
     }
+
     let skipped = database.key(&Bytes::new()).len();
     let visit = &mut |key: &[u8], record: &[u8]| visit(&user_key_of_data(key)[skipped..], record);
     match to {
@@ -91,7 +98,7 @@ fn folder_of<'n>(name: &'n [u8], request: &Browse) -> Option<&'n [u8]> {
     Some(&name[..=start + at])
 }
 
-/// A key with its record, or a folder.
+/// Builds the row for a key and its record, or for a directory if there is no record.
 fn row(
     view: &PartitionView<'_>,
     request: &Browse,
@@ -105,7 +112,7 @@ fn row(
     let value =
         record.map(|record| string::read::whole(view, &request.database.key(&name), record));
 
-    // The field for the value is only sent if it was asked for.
+    // Only send the value field if the request asked for it.
     let mut row = Reply::of(BrowseRow { value: value.transpose()?, name, kind, expires_ms, bytes });
     if !request.with_values
         && let Reply::Array(fields) = &mut row

@@ -1,5 +1,5 @@
-//! The queues, streams and topics among all keys. The hash index has their types, so no other value
-//! is loaded.
+//! Lists the queues, streams and topics among a partition's keys. The hash index stores each key's
+//! data type, so the values of other keys are never loaded.
 
 use std::ops::ControlFlow;
 
@@ -13,18 +13,19 @@ use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
 use crate::{queue, stream};
 
-/// The limits of a page, which delays the writes of all partitions of the node while it is read.
+/// The limits on a page's size. Reading a page delays writes to all partitions on the node.
 const EXAMINED_MAX: u64 = 1_000;
 const FOUND_MAX: usize = 50;
 
-/// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine
-/// key without its partition.
+/// Serves [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an
+/// engine key without its partition prefix.
 pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
-    // The indexes of database 0 and of all others are adjacent.
+    // The hash index of database 0 is adjacent to the hash index of the other databases.
     let (start, _) = space_range(view.partition, Space::Hash);
     let (_, end) = space_range(view.partition, Space::DatabaseHash);
     let partition = crate::keys::prefix_of(view.partition);
     let from = [&partition[..], from].concat().clamp(start, end.clone());
+
     let mut examined = 0;
     let mut bytes = 0;
     let mut found = Vec::new();
@@ -45,6 +46,7 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
         }
         ControlFlow::Continue(())
     })?;
+
     let rows = found.into_iter().map(|(key, kind)| {
         let counts = match kind {
             Kind::Queue => queue::read::read(view, &key, &QueueRead::Lengths)?,

@@ -1,4 +1,4 @@
-//! A consumer group that is being changed: its pending entries and its consumers.
+//! Modifies a consumer group's pending entries and consumers.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,22 +14,23 @@ use crate::stream::layout::{
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
 
-/// After so many acknowledgements a group looks up its first pending entry again. A search passes
-/// no more tombstones before that.
+/// The number of acknowledgements after which a consumer group looks up its first pending entry
+/// again. This bounds the number of tombstones that a search skips before reaching that entry.
 const TOMBSTONES_MAX: u64 = 64;
 
-/// A group with those of its consumers that a write changes. [`ConsumerGroup::save`] writes both.
+/// A consumer group, along with the consumers that the current write has changed.
+/// [`ConsumerGroup::save`] writes both.
 pub(super) struct ConsumerGroup<'s, 'o> {
     pub stream: &'s mut Stream<'o>,
     pub name: Bytes,
     pub group: Group,
     changed_consumers: BTreeMap<Bytes, Consumer>,
-    /// All entries of the stream in a range of ids: those around the last lookup.
+    /// A cache of all stream entries in the range of ids around the most recent lookup.
     entry_cache: (RangeInclusive<EntryId>, Vec<(EntryId, Entry)>),
 }
 
 impl<'s, 'o> ConsumerGroup<'s, 'o> {
-    /// Loads the group; `None` if there is none of this name.
+    /// Loads the consumer group with this name. Returns `None` if it does not exist.
     pub fn open(stream: &'s mut Stream<'o>, name: Bytes) -> Result<Option<Self>> {
         let Some(group) = load(&stream.elements, &group(&name))? else { return Ok(None) };
         let changed_consumers = BTreeMap::new();
@@ -38,13 +39,13 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(Some(ConsumerGroup { stream, name, group, changed_consumers, entry_cache }))
     }
 
-    /// Whether the group has a consumer of this name.
+    /// Returns whether the consumer group has a consumer with this name.
     pub fn has_consumer(&self, name: &Bytes) -> Result<bool> {
         let stored = || self.stream.elements.get(&consumer(&self.name, name));
         Ok(self.changed_consumers.contains_key(name) || stored()?.is_some())
     }
 
-    /// The consumer of this name, which is created if necessary.
+    /// Returns the consumer with this name, creating it if necessary.
     pub fn consumer(&mut self, name: &Bytes) -> Result<&mut Consumer> {
         if !self.changed_consumers.contains_key(name) {
             let stored = load(&self.stream.elements, &consumer(&self.name, name))?;
@@ -54,7 +55,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(self.changed_consumers.get_mut(name).expect("it was inserted if it was missing"))
     }
 
-    /// An entry of the stream.
+    /// Looks up a stream entry.
     pub fn entry(&mut self, id: EntryId) -> Result<Option<Entry>> {
         let Some(state) = self.stream.state.filter(|state| id >= state.first) else {
             return Ok(None);
@@ -69,12 +70,13 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(found.ok().map(|index| entries[index].1.detached()))
     }
 
-    /// A pending entry.
+    /// Looks up a pending entry.
     pub fn pending(&self, id: EntryId) -> Result<Option<Pending>> {
         load(&self.stream.elements, &pending(&self.name, id))
     }
 
-    /// The first `count` pending ids from `from` on, of all consumers or of one.
+    /// Returns the first `count` pending ids starting at `from`, either for all consumers or for a
+    /// single `consumer`.
     pub fn pending_ids(
         &self,
         consumer: Option<&[u8]>,
@@ -84,7 +86,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         self.group.pending_ids(&self.stream.elements, (&self.name, consumer), from, count)
     }
 
-    /// Assigns an entry to a consumer; `old` is its pending entry from before.
+    /// Assigns an entry to a consumer. `old` is the previous pending entry, if there was one.
     pub fn assign(&mut self, id: EntryId, old: Option<&Pending>, new: Pending) -> Result<()> {
         let element = pending(&self.name, id);
         match old {
@@ -97,6 +99,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
             }
             Some(old) => self.stream.elements.replace(element, old.encode().len(), new.encode()),
         }
+
         let owner = old.map(|old| &old.consumer);
         if owner != Some(&new.consumer) {
             if let Some(owner) = owner {
@@ -109,7 +112,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(())
     }
 
-    /// Removes an entry from the pending ones, and returns whether it was one.
+    /// Removes an entry from the pending entries, and returns whether it was pending.
     pub fn remove_pending(&mut self, id: EntryId) -> Result<bool> {
         let Some(old) = self.pending(id)? else { return Ok(false) };
         self.stream.elements.remove_existing(pending(&self.name, id), old.encode().len());
@@ -134,7 +137,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(())
     }
 
-    /// Writes the group and the changed consumers.
+    /// Writes the consumer group and its changed consumers.
     pub fn save(mut self) -> Result<()> {
         if self.group.pending == 0 || self.group.tombstones >= TOMBSTONES_MAX {
             let first = self.pending_ids(None, EntryId::default(), 1)?.pop();

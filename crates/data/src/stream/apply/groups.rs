@@ -1,4 +1,4 @@
-//! Writes of consumer groups: entries are delivered, claimed and acknowledged.
+//! Applies writes to consumer groups, which deliver, claim and acknowledge entries.
 
 use bytes::Bytes;
 
@@ -16,16 +16,17 @@ use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, 
 use crate::stream::results::entry_reply;
 use flin_storage::engine::Result;
 
-/// XAUTOCLAIM examines at most this many pending entries for each that it may return, as in Redis.
+/// The maximum number of pending entries that XAUTOCLAIM examines for each entry that it may
+/// return, as in Redis.
 const EXAMINED_PER_CLAIM: usize = 10;
 
 /// The result of claiming one entry.
 enum Claimed {
-    /// It belongs to the consumer now; its reply.
+    /// The entry was assigned to the consumer. The value is the entry's reply.
     Yes(Reply),
-    /// It is not pending, or was delivered too recently.
+    /// The entry is not pending, or was delivered too recently.
     No,
-    /// It was deleted from the stream.
+    /// The entry was deleted from the stream.
     Deleted,
 }
 
@@ -34,6 +35,7 @@ impl Stream<'_> {
         if let ConsumerGroupWrite::Create { since, create } = write {
             return self.create_group(&name, since, create);
         }
+
         let exists = self.state.is_some();
         let Some(mut group) = ConsumerGroup::open(self, name)? else {
             return match write {
@@ -50,6 +52,7 @@ impl Stream<'_> {
                 _ => Err(Refusal::NoGroup.into()),
             };
         };
+
         if let ConsumerGroupWrite::Delete = write {
             group.delete()?;
             return Ok(Reply::Int(1));
@@ -72,7 +75,7 @@ impl Stream<'_> {
         Ok(Reply::Ok)
     }
 
-    /// The id after which a group begins to read.
+    /// Returns the id after which a consumer group starts reading.
     fn last_before(&self, since: StartPosition) -> EntryId {
         match since {
             StartPosition::Now => self.state.map_or(EntryId::default(), |state| state.last),
@@ -82,7 +85,7 @@ impl Stream<'_> {
 }
 
 impl ConsumerGroup<'_, '_> {
-    /// Removes the group with its consumers and pending entries.
+    /// Removes the consumer group along with its consumers and pending entries.
     fn delete(self) -> Result<()> {
         let ids = self.pending_ids(None, EntryId::default(), usize::MAX)?;
         let elements = &mut self.stream.elements;
@@ -92,6 +95,7 @@ impl ConsumerGroup<'_, '_> {
                 elements.remove_existing(pending_of_consumer(&self.name, &old.consumer, id), 0);
             }
         }
+
         for (element, value) in elements.with_prefix(&consumers(&self.name))? {
             elements.remove_existing(element, value.len());
         }
@@ -105,7 +109,7 @@ impl ConsumerGroup<'_, '_> {
     fn change(&mut self, write: ConsumerGroupWrite) -> Result<Reply> {
         let now_ms = self.stream.now_ms;
         Ok(match write {
-            // `Stream::change_group` does both.
+            // `Stream::change_group` handles both of these.
             ConsumerGroupWrite::Create { .. } | ConsumerGroupWrite::Delete => Reply::Nil,
             ConsumerGroupWrite::Set { since } => {
                 self.group.last = self.stream.last_before(since);
@@ -170,11 +174,12 @@ impl ConsumerGroup<'_, '_> {
         let range = (from, EntryId::MAX);
         let (found, _) = entries(&self.stream.elements, &state, range, limit)?;
         let Some((last, _)) = found.last() else { return Ok(Reply::Nil) };
+
         self.group.last = *last;
         self.consumer(consumer)?.seen_ms = now_ms;
         if !acknowledged {
             for (id, _) in &found {
-                // After XGROUP SETID an entry may still be pending for another consumer.
+                // After XGROUP SETID, an entry may still be pending for another consumer.
                 let old = self.pending(*id)?;
                 let consumer = consumer.clone();
                 let new = Pending { delivered_ms: now_ms, deliveries: 1, consumer };
@@ -197,6 +202,7 @@ impl ConsumerGroup<'_, '_> {
             let parts = entry.into_array().unwrap_or_default().into_iter();
             Reply::Array(parts.chain(numbers.map(Reply::of_count)).collect())
         };
+
         let claim = Claim { idle_ms, ..Claim::default() };
         let until_ms = now_ms.saturating_sub(idle_ms);
         let mut replies = Vec::new();
@@ -211,6 +217,7 @@ impl ConsumerGroup<'_, '_> {
                 replies.push(with_history(entry, [now_ms - old.delivered_ms, old.deliveries]));
             }
         }
+
         if limit.entries > 0 && limit.bytes > 0 {
             let new = self.deliver(consumer, limit, acknowledged)?.into_array().unwrap_or_default();
             replies.extend(new.into_iter().map(|entry| with_history(entry, [0, 0])));
@@ -222,13 +229,15 @@ impl ConsumerGroup<'_, '_> {
         let delivered_ms = self.stream.now_ms;
         self.consumer(consumer)?.seen_ms = delivered_ms;
         let Some(from) = after.next() else { return Ok(Reply::Array(Vec::new())) };
+
         let mut replies = Vec::new();
         let mut bytes = 0;
         for id in self.pending_ids(Some(consumer), from, limit.entries)? {
-            // The consumer gets the others with its next request.
+            // The consumer receives the remaining entries with its next request.
             if bytes > limit.bytes {
                 break;
             }
+
             let entry = self.entry(id)?;
             if entry.is_some()
                 && let Some(old) = self.pending(id)?
@@ -237,6 +246,7 @@ impl ConsumerGroup<'_, '_> {
                 let new = Pending { delivered_ms, deliveries, consumer: consumer.clone() };
                 self.assign(id, Some(&old), new)?;
             }
+
             let reply = entry_reply(id, entry.map(|entry| entry.fields));
             bytes += reply.value_bytes();
             replies.push(reply);
@@ -249,11 +259,13 @@ impl ConsumerGroup<'_, '_> {
         let Some(entry) = self.entry(id)? else {
             return self.remove_pending(id).map(|_| Claimed::Deleted);
         };
+
         let old = self.pending(id)?;
         let is_idle = |old: &Pending| now_ms.saturating_sub(old.delivered_ms) >= claim.idle_ms;
         if !old.as_ref().map_or(claim.force, is_idle) {
             return Ok(Claimed::No);
         }
+
         let deliveries = old.as_ref().map_or(1, |old| old.deliveries);
         let counted = deliveries.saturating_add(u64::from(!claim.names_only));
         let new = Pending {
@@ -263,6 +275,7 @@ impl ConsumerGroup<'_, '_> {
         };
         self.consumer(consumer)?.seen_ms = now_ms;
         self.assign(id, old.as_ref(), new)?;
+
         let reply =
             if claim.names_only { Reply::of(id) } else { entry_reply(id, Some(entry.fields)) };
         Ok(Claimed::Yes(reply))
@@ -281,6 +294,7 @@ impl ConsumerGroup<'_, '_> {
         let mut deleted = Vec::new();
         let mut bytes = 0;
         let mut next = EntryId::default();
+
         let ids = self.pending_ids(None, from, examined_max + 1)?;
         for (examined, id) in ids.into_iter().enumerate() {
             let enough = claimed.len() + deleted.len() >= count || bytes > RUN_REPLY_BYTES;

@@ -1,4 +1,4 @@
-//! Removes the oldest entries of a stream: on request, and beyond its limits.
+//! Removes a stream's oldest entries, either on request or to enforce the stream's limits.
 
 use std::ops::ControlFlow;
 
@@ -14,27 +14,30 @@ use flin_storage::engine::Result;
 /// The smallest id that an entry can have.
 const FIRST_ID: EntryId = EntryId { ms: 0, sequence: 1 };
 
-/// How much to remove: entries are removed until one of both is reached. The `count` is at most
-/// that of the stream.
+/// The amount to remove. Entries are removed until either `count` or `bytes` is reached. `count`
+/// never exceeds the number of entries in the stream.
 struct Excess {
     count: u64,
     bytes: u64,
 }
 
 impl Stream<'_> {
-    /// Removes the oldest entries beyond the stream's limits, after a write. A trim reads the
-    /// oldest entry, so entries may get 1 % older than allowed before a write looks for them.
+    /// Removes the oldest entries that exceed the stream's limits after a write. A trim has to read
+    /// the oldest entry, so entries may outlive the retention period by 1% before a write checks
+    /// for them.
     pub(super) fn enforce_limits(&mut self) -> Result<()> {
         let [_, ms, ..] = self.state.unwrap_or_default().limits;
         self.remove_beyond_limits(ms / 100).map(drop)
     }
 
-    /// The same with any `slack_ms`. Returns how many entries it has removed.
+    /// Removes the oldest entries that exceed the stream's limits, allowing them to outlive the
+    /// retention period by `slack_ms`. Returns the number of entries removed.
     pub(super) fn remove_beyond_limits(&mut self, slack_ms: u64) -> Result<u64> {
         let Some(StreamState { limits: [length, ms, bytes, _], first, entries, .. }) = self.state
         else {
             return Ok(0);
         };
+
         let step = match self.is_format_4 {
             true => (length / 10 + 1).min(Trim::ROUGH_STEP),
             false => Trim::ROUGH_STEP,
@@ -51,16 +54,17 @@ impl Stream<'_> {
             let keep = TrimStrategy::From(EntryId { ms: oldest, sequence: 0 });
             removed += self.trim(Trim { keep, roughly: true, most: 0 })?;
         }
+
         let (stored, entries) = self.state.map_or((0, 0), |state| (state.bytes, state.entries));
         if bytes > 0 && stored > bytes {
-            // The last entry stays, however large it is.
+            // Always keep the last entry, regardless of its size.
             let excess = Excess { count: entries.saturating_sub(1), bytes: stored - bytes };
             removed += self.remove_oldest(excess, EntryId::MAX, false)?;
         }
 
         if let Some(state) = self.state.as_mut().filter(|_| self.is_format_4) {
-            // What is beyond a limit may have to stay, like a part of a batch. So only progress
-            // asks for another step.
+            // Some excess may be impossible to remove, such as part of a batch. Only schedule
+            // another step if this one made progress.
             let is_beyond = too_many(state.entries) > 0 || (bytes > 0 && state.bytes > bytes);
             let next_step = (is_beyond && removed > 0).then(|| at_once(self.now_ms));
             state.timer_ms = next_step.or(state.end_of_retention());
@@ -68,7 +72,7 @@ impl Stream<'_> {
         Ok(removed)
     }
 
-    /// Removes the oldest entries and returns how many.
+    /// Removes the oldest entries and returns the number removed.
     pub(super) fn trim(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
         let entries = self.state.map_or(0, |state| state.entries);
         let limit = if most == 0 { u64::MAX } else { most };
@@ -85,8 +89,8 @@ impl Stream<'_> {
         self.remove_oldest(Excess { count, bytes: u64::MAX }, end, !roughly)
     }
 
-    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only
-    /// if `splits` is set.
+    /// Removes the oldest entries up to `end` and returns the number removed. A batch is only
+    /// partially removed if `splits` is set.
     fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
         if let Some(state) = self.state.filter(|state| self.keeps_few(state, &excess, end)) {
             return self.keep_newest(state, state.entries - excess.count);
@@ -94,6 +98,7 @@ impl Stream<'_> {
 
         let count = excess.count.min(self.removals_max);
         let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
+
         let mut oldest = Vec::new();
         let mut removed = 0;
         let mut freed = 0;
@@ -113,11 +118,12 @@ impl Stream<'_> {
                 removed += removable;
             }
             if !is_whole && splits {
-                // The batch stays as it is, but reads begin behind the removed entries.
+                // The batch is left unchanged, but reads start after the removed entries.
                 first.sequence += removable;
             }
             continue_if(is_whole && removed < count && freed < excess.bytes)
         })?;
+
         state.first = first;
         state.entries = state.entries.saturating_sub(removed);
         state.bytes = state.bytes.saturating_sub(freed);
@@ -126,9 +132,10 @@ impl Stream<'_> {
         Ok(removed)
     }
 
-    /// Whether [`Stream::keep_newest`] can remove the `excess`, and reads fewer entries for that.
-    /// It does not see what it removes, so the excess must be a plain count, and each entry one
-    /// element: not in a batch, and without the key of a compacted stream.
+    /// Returns whether [`Stream::keep_newest`] can remove `excess` and would read fewer entries to
+    /// do so. That method never looks at the entries it removes, so the excess must be a plain
+    /// count and each entry must be exactly one element. This rules out batches and entries with a
+    /// compaction key.
     fn keeps_few(&self, state: &StreamState, excess: &Excess, end: EntryId) -> bool {
         let is_counted = excess.bytes == u64::MAX && end >= state.last;
         let are_single = state.keys == 0 && state.last_batched < state.first.max(FIRST_ID);
@@ -139,9 +146,9 @@ impl Stream<'_> {
             && self.elements.removes_as_range(excess.count)
     }
 
-    /// Removes all but the `kept` newest entries, and returns how many. It reads only those that
-    /// stay: emptying a stream of a million entries so holds up its Raft group for 2 ms, and
-    /// reading the removed ones takes 100 ms for each 100,000.
+    /// Removes all but the `kept` newest entries, and returns the number removed. It only reads the
+    /// entries that are kept. Emptying a stream of a million entries this way blocks its Raft group
+    /// for 2 ms, whereas reading the removed entries takes 100 ms per 100,000.
     fn keep_newest(&mut self, state: StreamState, kept: u64) -> Result<u64> {
         let mut last_removed = state.last;
         let mut entries = 0;

@@ -1,4 +1,4 @@
-//! Writes of streams.
+//! Applies writes to streams.
 
 mod consumer_group;
 mod groups;
@@ -25,24 +25,24 @@ use crate::stream::operation::{ENTRIES_MAX, EntryId, NewEntryId, Producer, Strea
 use crate::timers::record::indexed_time;
 use flin_storage::engine::Result;
 
-/// The most batches from which one operation deletes single entries. The entries of each, up to a
-/// megabyte, are written anew.
+/// The maximum number of batches from which one operation may delete individual entries. Each such
+/// batch has up to a megabyte of entries, all of which must be rewritten.
 const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
 
 /// How long a producer is remembered after its last append.
 const PRODUCER_RETENTION_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The most producers that a stream remembers.
+/// The maximum number of producers that a stream remembers.
 const PRODUCERS_MAX: usize = 1_000;
 
 struct Stream<'o> {
     elements: Collection<'o>,
-    /// `None`: there is no stream.
+    /// The stream's state, or `None` if the stream does not exist.
     state: Option<StreamState>,
     now_ms: u64,
-    /// Whether the entry or the record is of feature level 4.
+    /// Whether the log entry or the stream's record is at feature level 4.
     is_format_4: bool,
-    /// The most entries that one trim removes.
+    /// The maximum number of entries that one trim removes.
     removals_max: u64,
 }
 
@@ -54,10 +54,12 @@ pub(crate) fn apply(
     Ok(update(context, key, |stream| reply_of(stream.change(write)))?.ok_or(Refusal::WrongType)?)
 }
 
-/// Removes some entries beyond the limits of the stream at `key`, and returns how many.
+/// Removes some of the entries that exceed the limits of the stream at `key`. Returns the number of
+/// entries removed.
 pub(crate) fn fire_timers(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<usize> {
     let removed = update(context, key, |stream| {
-        // Clients wait meanwhile, but a batch can only be removed as a whole.
+        // Keep this step small because it blocks clients, but large enough for a batch, which can
+        // only be removed as a whole.
         stream.removals_max = BATCH_ENTRIES_MAX as u64;
         stream.remove_beyond_limits(0)
     })?;
@@ -66,7 +68,7 @@ pub(crate) fn fire_timers(context: &mut ApplyContext<'_>, key: &Bytes) -> Result
     Ok(removed)
 }
 
-/// Gives the stream at `key`, which is from before feature level 4, the timer of its retention.
+/// Sets the retention timer of the stream at `key`, which predates feature level 4.
 pub(crate) fn set_timer(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<()> {
     let set = |stream: &mut Stream<'_>| {
         stream.state.iter_mut().for_each(|state| state.timer_ms = state.end_of_retention());
@@ -75,7 +77,7 @@ pub(crate) fn set_timer(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<(
     update(context, key, set).map(drop)
 }
 
-/// Lets `change` work on the stream at `key`; `None` if the key holds another data type.
+/// Runs `change` on the stream at `key`. Returns `None` if the key holds another data type.
 fn update<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -98,7 +100,7 @@ fn update<T>(
     Ok(Some(result))
 }
 
-/// Whether the existing stream at `key` has an entry before `id`.
+/// Returns whether the stream at `key`, which must exist, has an entry before `id`.
 pub(crate) fn has_entry_before(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -154,6 +156,7 @@ impl Stream<'_> {
         let Some(following) = state.last.next() else {
             return Err(Refusal::EntryIdsExhausted.into());
         };
+
         let id = match id {
             NewEntryId::Now => following.max(EntryId { ms: self.now_ms, sequence: 0 }),
             NewEntryId::In(ms) if ms == state.last.ms && following.ms > ms => {
@@ -166,6 +169,7 @@ impl Stream<'_> {
         if id <= state.last {
             return Err(Refusal::EntryIdTooSmall.into());
         }
+
         (state.last, state.added, state.entries) = (id, state.added + 1, state.entries + 1);
         self.state = Some(state);
         self.store(id, StoredEntries::Entry(Entry { number: state.added, fields }));
@@ -185,12 +189,14 @@ impl Stream<'_> {
         {
             return Err(Refusal::LastIdBeforeEntry.into());
         }
+
         match added {
             Some(added) if added < state.entries => return Err(Refusal::TooFewEntriesAdded.into()),
             Some(added) => state.added_offset = added.wrapping_sub(state.added) as i64,
             None => {}
         }
-        // An empty stream can go back before entries that were trimmed.
+
+        // An empty stream's last id may move back before entries that have been trimmed.
         (state.last, state.first) = (id, state.first.min(id));
         if deleted != EntryId::default() {
             state.deleted = deleted;
@@ -198,7 +204,8 @@ impl Stream<'_> {
         Ok(Reply::Ok)
     }
 
-    /// Adds an element with one entry or a batch, and counts its bytes.
+    /// Stores an element that contains one entry or a batch, and adds its size to the stream's
+    /// total.
     fn store(&mut self, id: EntryId, entries: StoredEntries) {
         let element = entry(id);
         let value = entries.encode();
@@ -228,30 +235,34 @@ impl Stream<'_> {
         if self.is_repeated(producer)? {
             return Ok(Reply::Nil);
         }
+
         let mut state = self.state.unwrap_or_default();
         if state.is_compacted() {
-            // Compaction removes single entries, so they are stored one by one.
+            // Compaction removes individual entries, so store the entries individually.
             let entries = unpack(&batch)?.into_iter().map(flin_batch::Entry::into_parts).collect();
             let ids = self.append(entries, None)?.into_array().unwrap_or_default();
             return Ok(Reply::Array(
                 [ids.first(), ids.last()].into_iter().flatten().cloned().collect(),
             ));
         }
+
         let count = u64::from(batch.count().get());
         let Some((first, last)) = ids_after(state.last, self.now_ms, count) else {
             return Err(Refusal::EntryIdsExhausted.into());
         };
+
         let number = state.added + 1;
         (state.last, state.last_batched) = (last, last);
         (state.added, state.entries) = (state.added + count, state.entries + count);
         self.state = Some(state);
         self.store(last, StoredEntries::Batch(number, batch));
+
         self.enforce_limits()?;
         Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)]))
     }
 
-    /// Records the producer's sequence number, and returns whether the write was done before. One
-    /// that is out of order is refused.
+    /// Records the producer's sequence number, and returns whether this write is a retry of one
+    /// that was already applied. Rejects a write that is out of order.
     fn is_repeated(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
         let Some(producer) = producer else { return Ok(false) };
         match self.record_sequence(producer)? {
@@ -260,8 +271,8 @@ impl Stream<'_> {
         }
     }
 
-    /// In a compacted stream, makes the last added entry the one of `key`, and deletes the one
-    /// before it.
+    /// In a compacted stream, makes the most recently added entry the latest entry for `key`, and
+    /// deletes that key's previous entry.
     fn compact(&mut self, key: Bytes) -> Result<()> {
         let Some(state) = self.state.filter(|state| state.is_compacted() && !key.is_empty()) else {
             return Ok(());
@@ -278,7 +289,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Removes the key of an entry that is being removed.
+    /// Removes the compaction key of an entry that is being removed.
     fn remove_key(&mut self, id: EntryId) -> Result<()> {
         let Some(state) = self.state.as_mut().filter(|state| state.keys > 0) else { return Ok(()) };
         if let Some(key) = self.elements.remove(key_of_entry(id))? {
@@ -288,18 +299,20 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Deletes an entry; returns whether it existed.
+    /// Deletes an entry and returns whether it existed.
     fn delete(&mut self, id: EntryId) -> Result<bool> {
         let Some(state) = self.state.filter(|state| id >= state.first) else { return Ok(false) };
         self.split_batch_of(id)?;
         let oldest = first_ids(&self.elements, state.first)?.map(|ids| ids.first);
         let element = entry(id);
         let Some(value) = self.elements.remove(element.clone())? else { return Ok(false) };
+
         let state = self.state.get_or_insert(state);
         state.entries = state.entries.saturating_sub(1);
         state.bytes = state.bytes.saturating_sub((element.len() + value.len()) as u64);
         state.deleted = state.deleted.max(id);
-        // Later scans skip the tombstones before the oldest entry.
+
+        // Let later scans skip the tombstones before the oldest entry.
         state.first = match oldest {
             Some(oldest) if oldest != id => oldest,
             _ => id.next().unwrap_or(EntryId::MAX),
@@ -308,7 +321,7 @@ impl Stream<'_> {
         Ok(true)
     }
 
-    /// In how many batches these entries are.
+    /// Counts the distinct batches that contain the given entries.
     fn count_batches_of(&self, ids: &[EntryId]) -> Result<usize> {
         let state = self.state.unwrap_or_default();
         let mut batches = BTreeSet::new();
@@ -318,7 +331,7 @@ impl Stream<'_> {
         Ok(batches.len())
     }
 
-    /// Replaces the batch that contains an entry by single entries.
+    /// Replaces the batch that contains the entry `id` with individually stored entries.
     fn split_batch_of(&mut self, id: EntryId) -> Result<()> {
         let mut state = self.state.unwrap_or_default();
         let Some(last) = batch_of(&self.elements, &state, id)? else { return Ok(()) };
@@ -335,7 +348,8 @@ impl Stream<'_> {
     }
 }
 
-/// The first and the last of `count` consecutive ids in one millisecond, greater than `last`.
+/// Allocates `count` consecutive ids within one millisecond, all greater than `last`. Returns the
+/// first and last of them.
 fn ids_after(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId)> {
     let first = last.next()?.max(EntryId { ms: now_ms, sequence: 0 });
     let first = match first.sequence.checked_add(count) {
@@ -345,9 +359,10 @@ fn ids_after(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId
     Some((first, EntryId { sequence: first.sequence + (count - 1), ..first }))
 }
 
-/// Idempotent producers: an append that is repeated is done once.
+/// Idempotent producers, whose retried appends are only applied once.
 impl Stream<'_> {
-    /// Compares a producer's sequence number with its last one, and stores it if it is greater.
+    /// Compares a producer's sequence number with its previous one, and stores the new number if it
+    /// is greater.
     fn record_sequence(&mut self, sent: Producer) -> Result<Ordering> {
         let element = producer(&sent.name);
         let known: Option<ProducerState> = load(&self.elements, &element)?;
@@ -362,7 +377,8 @@ impl Stream<'_> {
         Ok(order)
     }
 
-    /// Removes the producers that were silent for too long, and makes room for one more.
+    /// Removes the producers that have been inactive for too long, and frees up capacity for one
+    /// more.
     fn evict_producers(&mut self) -> Result<()> {
         let found = self.elements.with_prefix(&producer(b""))?;
         let mut producers = Vec::with_capacity(found.len());
@@ -370,6 +386,7 @@ impl Stream<'_> {
             let seen_ms = ProducerState::decode(value.clone())?.seen_ms;
             producers.push((seen_ms, element, value.len()));
         }
+
         producers.sort_unstable();
         let surplus = (producers.len() + 1).saturating_sub(PRODUCERS_MAX);
         for (index, (seen_ms, element, bytes)) in producers.into_iter().enumerate() {

@@ -1,8 +1,9 @@
-//! The reads and writes of streams, in the terms of Redis.
+//! Defines the read and write operations on streams, using Redis terminology.
 //!
-//! A stream keeps entries in the order in which they were added. Readers pass the id after which
-//! they read, and remove nothing. A consumer group shares the entries of a stream: each is
-//! delivered to one consumer, and pending until that one acknowledges it.
+//! A stream stores entries in insertion order. Readers specify the id after which they want to
+//! read, and reading does not remove anything. A consumer group shares a stream's entries among its
+//! consumers. Each entry is delivered to one consumer and remains pending until that consumer
+//! acknowledges it.
 
 mod read;
 mod write;
@@ -15,62 +16,65 @@ use std::str::FromStr;
 use crate::codec::{ZeroIsNone, wire};
 use crate::refusal::Refusal;
 
-/// The most entries that one operation delivers, claims or trims, whatever count it has. A trim
-/// that keeps fewer may remove more.
+/// The maximum number of entries that one operation delivers, claims or trims, regardless of the
+/// requested count. A trim that keeps fewer entries than this may remove more.
 pub const ENTRIES_MAX: u32 = 100_000;
 
-/// The id of an entry. Entries are ordered by it.
+/// The id of an entry, which determines its order in the stream.
 #[wire]
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
 )]
 #[display("{ms}-{sequence}")]
 pub struct EntryId {
-    /// When the entry was added, in milliseconds since 1970, unless the producer chose another id.
+    /// The time at which the entry was added, in milliseconds since the Unix epoch, unless the
+    /// producer chose the id.
     pub ms: u64,
-    /// Distinguishes the entries of one millisecond.
+    /// The sequence number that distinguishes entries within the same millisecond.
     pub sequence: u64,
 }
 
-/// How the id of a new entry is chosen.
+/// The way in which a new entry's id is chosen.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewEntryId {
-    /// The current time, or the id after the last one if that is greater.
+    /// Uses the current time, or the successor of the last id if that is greater.
     Now = 0,
-    /// In this millisecond, after the last entry in it.
+    /// Uses the given millisecond and the next free sequence number within it.
     In(u64) = 1,
-    /// This id, which must be greater than the last one.
+    /// Uses the given id, which must be greater than the last id.
     Exactly(EntryId) = 2,
 }
 
-/// Removes the oldest entries.
+/// A request to remove the oldest entries.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// Which entries stay.
+    /// The entries to keep.
     pub keep: TrimStrategy,
-    /// Approximate: up to a hundred surplus entries may stay, which costs less.
+    /// Whether the trim is approximate. An approximate trim is cheaper, but may leave up to 100
+    /// excess entries.
     pub roughly: bool,
-    /// The most entries to remove; 0: as many as possible, see [`ENTRIES_MAX`].
+    /// The maximum number of entries to remove, or 0 to remove as many as possible (see
+    /// [`ENTRIES_MAX`]).
     pub most: u64,
 }
 
-/// Which entries of a trimmed stream stay.
+/// The rule that determines which entries a trim keeps.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimStrategy {
-    /// This many of the newest entries (MAXLEN).
+    /// Keeps this many of the newest entries (MAXLEN).
     Length(u64) = 0,
-    /// The entries from this id on (MINID).
+    /// Keeps the entries with this id or a greater one (MINID).
     From(EntryId) = 1,
 }
 
-/// Where a consumer group begins to read.
+/// The position at which a consumer group starts reading.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartPosition {
-    /// After the last entry that exists now (`$`).
+    /// After the stream's current last entry (`$`).
     Now = 0,
     /// After this id.
     After(EntryId) = 1,
@@ -80,31 +84,32 @@ pub enum StartPosition {
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// Only entries that were delivered at least this many milliseconds ago.
+    /// The minimum time since an entry was last delivered, in milliseconds.
     pub idle_ms: u64,
-    /// Return only ids, and do not count this as a delivery (JUSTID).
+    /// Whether to return only ids and not count the claim as a delivery (JUSTID).
     pub names_only: bool,
-    /// The new delivery time; `None`: now.
+    /// The new delivery time, or `None` for the current time.
     #[wire(ZeroIsNone)]
     pub delivered: Option<Delivered>,
-    /// The new number of deliveries; `None`: one more.
+    /// The new delivery count, or `None` to increment it.
     pub deliveries: Option<u64>,
-    /// Claim entries that are not pending, too (FORCE).
+    /// Whether to also claim entries that are not pending (FORCE).
     pub force: bool,
 }
 
-/// A delivery time in the past. One in the future or before 1970 means now.
+/// A delivery time in the past. A time in the future or before the Unix epoch is treated as the
+/// current time.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivered {
     /// This many milliseconds ago.
     Ago(u64) = 1,
-    /// This many milliseconds after 1970.
+    /// This many milliseconds after the Unix epoch.
     At(u64) = 2,
 }
 
 impl Delivered {
-    /// The time in milliseconds since 1970.
+    /// Returns the time in milliseconds since the Unix epoch.
     pub fn at_ms(self, now_ms: u64) -> u64 {
         match self {
             Delivered::Ago(ms) => now_ms.checked_sub(ms).unwrap_or(now_ms),
@@ -117,7 +122,7 @@ impl EntryId {
     /// The greatest id.
     pub const MAX: EntryId = EntryId { ms: u64::MAX, sequence: u64::MAX };
 
-    /// The next id; `None` after the greatest.
+    /// Returns the next id, or `None` if this is the greatest id.
     pub fn next(self) -> Option<EntryId> {
         match self.sequence.checked_add(1) {
             Some(sequence) => Some(EntryId { sequence, ..self }),
@@ -125,7 +130,7 @@ impl EntryId {
         }
     }
 
-    /// The previous id; `None` before 0-0.
+    /// Returns the previous id, or `None` if this is 0-0.
     pub fn previous(self) -> Option<EntryId> {
         match self.sequence.checked_sub(1) {
             Some(sequence) => Some(EntryId { sequence, ..self }),
@@ -133,10 +138,11 @@ impl EntryId {
         }
     }
 
-    /// Parses `ms-sequence`, or `ms` alone, which gets this `sequence`.
+    /// Parses an id of the form `ms-sequence`, or just `ms`, in which case `sequence` supplies the
+    /// sequence number.
     ///
     /// # Errors
-    /// [`Refusal::MalformedEntryId`] for anything else.
+    /// Returns [`Refusal::MalformedEntryId`] for any other input.
     pub fn parse(text: &[u8], sequence: u64) -> Result<EntryId, Refusal> {
         let number = |text: &str| text.parse().map_err(|_| Refusal::MalformedEntryId);
         let text = std::str::from_utf8(text).map_err(|_| Refusal::MalformedEntryId)?;
@@ -156,6 +162,7 @@ impl FromStr for EntryId {
 }
 
 impl Trim {
-    /// An approximate trim to a length removes a multiple of this many entries.
+    /// The granularity of an approximate trim by length, which always removes a multiple of this
+    /// many entries.
     pub const ROUGH_STEP: u64 = 100;
 }

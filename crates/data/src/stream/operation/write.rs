@@ -1,4 +1,4 @@
-//! Writes of streams and of their consumer groups.
+//! The write operations on streams and their consumer groups.
 
 use bytes::Bytes;
 use flin_batch::Batch;
@@ -7,60 +7,63 @@ use super::{Claim, EntryId, NewEntryId, StartPosition, Trim};
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
-/// The names of a stream's limits: the number of entries, their age in milliseconds, their size in
-/// bytes, and 1 if only the last entry of each key is kept. 0 is no limit. The oldest entries
-/// beyond a limit are removed, those beyond the number in steps of up to a tenth.
+/// The names of a stream's limits: the maximum number of entries, their maximum age in
+/// milliseconds, their maximum size in bytes, and a flag that is 1 if only the latest entry for
+/// each key is kept. A value of 0 means no limit. When a limit is exceeded, the oldest entries are
+/// removed. The length limit is enforced in steps of up to 10% of the limit.
 pub const STREAM_LIMITS: [&str; 4] = ["max-length", "retention-ms", "max-bytes", "compact"];
 
-/// An idempotent producer: an append that it repeats is done once.
+/// An idempotent producer. If it retries an append, the append is only applied once.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// Its name.
+    /// The producer's name.
     pub name: Bytes,
-    /// The sequence number of the append: greater than all before, or the same if the append is
-    /// repeated.
+    /// The append's sequence number. It must be greater than all previous numbers, or equal to the
+    /// last one if the append is a retry.
     pub sequence: u64,
 }
 
-/// A write of a stream, which is created with its first entry and stays when its last one is
-/// removed.
+/// A write operation on a stream. A stream is created with its first entry, and continues to exist
+/// after its last entry is removed.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamWrite {
-    /// Adds an entry with fields and values in turn, and then trims the stream. Returns `Bytes`,
-    /// its id; `Nil` if there is no stream and `if_present` forbids to create one.
+    /// Adds an entry with alternating field names and values, and then trims the stream. Returns
+    /// `Bytes`: the entry's id. Returns `Nil` if the stream does not exist and `if_present`
+    /// prevents creating it.
     Add { id: NewEntryId, fields: Vec<Bytes>, trim: Option<Trim>, if_present: bool } = 1,
-    /// Adds entries. Returns an `Array` of `Bytes`, their ids; `Nil` if the producer repeats its
-    /// last append, which adds nothing.
+    /// Adds entries. Returns an `Array` of their ids (`Bytes`). If the producer is retrying its
+    /// last append, adds nothing and returns `Nil`.
     Append {
-        /// The key of each, which may be empty, and its fields and values in turn.
+        /// The entries, each consisting of a key (which may be empty) and alternating field names
+        /// and values.
         entries: Vec<(Bytes, Vec<Bytes>)>,
-        /// The producer, if it may repeat the append.
+        /// The producer, if it may retry the append.
         producer: Option<Producer>,
-        /// Only if the stream exists.
+        /// Whether the stream must already exist.
         if_present: bool,
     } = 5,
-    /// Adds the entries of a batch, which stay compressed. Returns an `Array` of `Bytes`, the first
-    /// and the last id; the ids between them are consecutive. The other fields and `Nil` are as for
-    /// [`StreamWrite::Append`].
+    /// Adds the entries of a batch, which stay compressed. Returns an `Array` of the first and last
+    /// ids (`Bytes`). The ids in between are consecutive. The other fields and the `Nil` reply have
+    /// the same meaning as in [`StreamWrite::Append`].
     AppendBatch { batch: Batch, producer: Option<Producer>, if_present: bool } = 7,
-    /// Sets the given limits, and creates the stream if there is none. Returns `Ok`.
+    /// Sets the given limits, creating the stream if necessary. Returns `Ok`.
     Limit([Option<u64>; STREAM_LIMITS.len()]) = 6,
-    /// Removes the oldest entries. Returns `Int`: how many.
+    /// Removes the oldest entries. Returns `Int`: the number of entries removed.
     Trim(Trim) = 2,
-    /// Removes entries. Returns `Int`: how many existed.
+    /// Removes entries. Returns `Int`: the number of entries that existed.
     Delete { ids: Vec<EntryId> } = 3,
-    /// Sets the id after which new entries follow. Returns `Ok`.
+    /// Sets the stream's last id, which new entries must follow. Returns `Ok`.
     SetLastId {
-        /// The id, which no entry may exceed.
+        /// The new last id. No existing entry may have a greater id.
         id: EntryId,
-        /// The number of entries that were ever added; `None` keeps it.
+        /// The number of entries ever added, or `None` to leave it unchanged.
         added: Option<u64>,
-        /// The greatest id that was deleted; 0-0 keeps it.
+        /// The greatest deleted id, or 0-0 to leave it unchanged.
         deleted: EntryId,
     } = 8,
-    /// A write of the consumer group `name`, which defines the reply.
+    /// Modifies the consumer group `name`. The inner write defines the reply.
     Group { name: Bytes, write: ConsumerGroupWrite } = 4,
 }
 
@@ -74,7 +77,7 @@ impl StreamWrite {
             || matches!(self, Self::Group { write: ConsumerGroupWrite::Create { .. }, .. })
     }
 
-    /// Whether waiting clients may find something now.
+    /// Returns whether this write may give blocked clients something to read.
     pub(crate) fn fills(&self) -> bool {
         let Self::Group { write, .. } = self else { return self.adds_entries() };
         matches!(write, ConsumerGroupWrite::Set { .. } | ConsumerGroupWrite::Delete)
@@ -108,52 +111,53 @@ fn check_producer(producer: Option<&Producer>) -> Result<(), Refusal> {
     producer.map_or(Ok(()), |producer| check_name(&producer.name))
 }
 
-/// A write of a consumer group. Consumers are created when they first ask for entries.
+/// A write operation on a consumer group. A consumer is created when it first requests entries.
 ///
-/// Each entry in a reply is an `Array` of its id (`Bytes`) and an `Array` of its fields and values
-/// in turn, or `Nil` if the entry was deleted.
+/// Each entry in a reply is an `Array` of its id (`Bytes`) and its fields. The fields are an
+/// `Array` of alternating names and values, or `Nil` if the entry has been deleted.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupWrite {
-    /// Creates the group, which begins to read at `since`. With `create` it also creates an empty
-    /// stream if there is none (MKSTREAM). Returns `Ok`.
+    /// Creates the consumer group, which starts reading at `since`. With `create`, also creates an
+    /// empty stream if none exists (MKSTREAM). Returns `Ok`.
     Create { since: StartPosition, create: bool } = 1,
-    /// Changes the position of the group. Returns `Ok`.
+    /// Changes the consumer group's position. Returns `Ok`.
     Set { since: StartPosition } = 2,
-    /// Sets how many entries the group is said to have read at its position (ENTRIESREAD), at most
-    /// as many as were ever added. Returns `Ok`.
+    /// Sets the number of entries that the consumer group is reported to have read at its current
+    /// position (ENTRIESREAD), capped at the number of entries ever added. Returns `Ok`.
     SetEntriesRead { count: u64 } = 11,
-    /// Removes the group. Returns `Int`: 1, or 0 if there was none.
+    /// Removes the consumer group. Returns `Int`: 1, or 0 if it did not exist.
     Delete = 3,
-    /// Creates a consumer. Returns `Int`: 1, or 0 if it exists.
+    /// Creates a consumer. Returns `Int`: 1, or 0 if it already exists.
     CreateConsumer { consumer: Bytes } = 4,
-    /// Removes a consumer with its pending entries. Returns `Int`: how many it had.
+    /// Removes a consumer and its pending entries. Returns `Int`: the number of pending entries it
+    /// had.
     DeleteConsumer { consumer: Bytes } = 5,
-    /// Delivers at most `count` new entries to a consumer; 0: as many as fit into a reply of
-    /// moderate size. They may be `acknowledged` at once (NOACK). Returns an `Array` of them; `Nil`
-    /// if there are none.
+    /// Delivers up to `count` new entries to a consumer. If `count` is 0, delivers as many as fit
+    /// in a moderately sized reply. With `acknowledged`, the entries are acknowledged immediately
+    /// (NOACK). Returns an `Array` of the entries, or `Nil` if there are none.
     Deliver { consumer: Bytes, count: u32, acknowledged: bool } = 6,
-    /// As `Deliver`, but first claims entries that were delivered at least `idle_ms` ago, the
-    /// longest idle first. `count` covers both kinds, and `acknowledged` only the new entries. Each
-    /// entry has two more `Int`: for how many milliseconds it was idle, and how often it was
-    /// delivered before.
+    /// Like `Deliver`, but first claims entries that were delivered at least `idle_ms` ago,
+    /// starting with the longest idle. `count` covers both claimed and new entries, while
+    /// `acknowledged` only applies to new entries. Each entry has two additional `Int`s: its idle
+    /// time in milliseconds, and its number of previous deliveries.
     ClaimAndDeliver { consumer: Bytes, count: u32, acknowledged: bool, idle_ms: u64 } = 12,
-    /// Delivers the pending entries of a consumer that follow the id `after` again, with `count` as
-    /// in `Deliver`. Returns an `Array` of them.
+    /// Redelivers a consumer's pending entries with ids greater than `after`. `count` has the same
+    /// meaning as in `Deliver`. Returns an `Array` of the entries.
     Redeliver { consumer: Bytes, after: EntryId, count: u32 } = 7,
-    /// Acknowledges entries. Returns `Int`: how many of them were pending.
+    /// Acknowledges entries. Returns `Int`: the number of entries that were pending.
     Acknowledge { ids: Vec<EntryId> } = 8,
-    /// Assigns pending entries to another consumer. Returns an `Array` of them. `last` becomes the
-    /// last delivered id of the group, if it is greater (LASTID).
+    /// Assigns pending entries to another consumer. Returns an `Array` of the entries. If `last` is
+    /// greater than the consumer group's last delivered id, it replaces that id (LASTID).
     Claim { consumer: Bytes, ids: Vec<EntryId>, claim: Claim, last: EntryId } = 9,
-    /// Assigns at most `count` pending entries from the id `from` on to another consumer. Returns
-    /// an `Array` of the id to continue with (0-0 at the end), an `Array` of the entries, and an
-    /// `Array` of the ids of deleted entries, which are not pending any more.
+    /// Assigns up to `count` pending entries to another consumer, starting at the id `from`.
+    /// Returns an `Array` of the id to continue from (0-0 at the end), an `Array` of the entries,
+    /// and an `Array` of the ids of deleted entries, which are no longer pending.
     ClaimAll { consumer: Bytes, from: EntryId, count: u32, claim: Claim } = 10,
 }
 
 impl ConsumerGroupWrite {
-    /// The consumer, if the write names one.
+    /// Returns the consumer that the write names, if any.
     fn consumer(&self) -> Option<&Bytes> {
         match self {
             ConsumerGroupWrite::CreateConsumer { consumer }

@@ -1,7 +1,9 @@
-//! The bytes of every variant of every operation and reply, as the releases wrote them. Logs and
-//! other nodes have these bytes, so a line here never changes, and a new variant gets a new line.
+//! Pins the encoding of every variant of every operation and reply to the bytes that released
+//! versions wrote. Existing logs and other nodes depend on these bytes, so never change a line
+//! here. Add a new line for each new variant.
 //!
-//! Fields of the same type have different values, so that a change of their order is noticed.
+//! Fields of the same type are given different values, so that the tests notice if they are
+//! reordered.
 
 mod reads;
 mod records;
@@ -13,10 +15,11 @@ use bytes::Bytes;
 use flin_data::Malformed;
 use flin_data::operation::{EntryId, KeyPage, Kind, PairPage, Read, Refusal, Reply, Write};
 
-/// The version of a list, and the number of its items.
+/// The header of a list with one item: the format version, followed by the item count.
 const LIST_OF_ONE: [u8; 2] = [1, 1];
 
-/// Checks that `value` is encoded as `head` and `hex`, and decoded from exactly these bytes.
+/// Checks that `value` encodes to `head` followed by `hex`, and that these bytes decode to `value`
+/// but no shorter prefix of them does.
 #[track_caller]
 fn pin<T: Debug + PartialEq>(
     value: T,
@@ -48,7 +51,7 @@ fn pin_reply(reply: Reply, hex: &str) {
     pin(vec![reply], (&LIST_OF_ONE, hex), |replies| Reply::encode_all(replies), Reply::decode_all);
 }
 
-/// The bytes of `hex`, which may have spaces between its fields.
+/// Decodes `hex`, which may contain spaces between its fields.
 fn unhex(hex: &str) -> Bytes {
     hex::decode(hex.replace(' ', "")).expect("hexadecimal").into()
 }

@@ -1,4 +1,4 @@
-//! The bytes of reads.
+//! Pins the encoding of reads.
 
 use flin_data::database::Database;
 use flin_data::event::ChangesRequest;

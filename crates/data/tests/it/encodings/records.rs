@@ -1,4 +1,4 @@
-//! The bytes of envelopes, and of the records of groups and partitions.
+//! Pins the encoding of envelopes, Raft group records and partition records.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +82,7 @@ fn record_of_a_group_keeps_its_bytes() {
     );
 }
 
-/// It has private fields, so it is decoded first.
+/// The record has private fields, so the test constructs it by decoding.
 #[test]
 fn record_of_a_partition_keeps_its_bytes() {
     let hex = concat!(

@@ -1,7 +1,9 @@
-//! The recordings have every kind of write at each level, except those that are named here.
+//! Checks that the recordings cover every kind of write at each feature level, apart from the
+//! exceptions listed here.
 //!
-//! A new variant does not compile until [`Coverage`] lists it. The tests then fail until it has a
-//! recording or an exception. The variants of a nested enum count only if their parent occurs.
+//! A new variant causes a compile error until it is listed in [`Coverage`]. After that, the tests
+//! fail until the variant is either recorded or listed as an exception. The variants of a nested
+//! enum are only checked if their parent variant occurs.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,7 @@ use super::recording::{Recording, content};
 #[test]
 fn recording_of_level_1_has_every_write_of_that_level() {
     Coverage::of_bare_entries(&Recording::read(1)).assert_lacks(&[
-        // Level 2 has added these.
+        // Added in level 2.
         "Write::Database",
         "Write::Restore",
         "Write::SortedSet",
@@ -32,11 +34,11 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "QueueWrite::RedriveOne",
         "QueueWrite::RemoveDead",
         "StreamWrite::SetLastId",
-        // Level 3 has added these.
+        // Added in level 3.
         "Write::Rename",
         "ConsumerGroupWrite::ClaimAndDeliver",
         "ConsumerGroupWrite::SetEntriesRead",
-        // Level 4 has added these.
+        // Added in level 4.
         "Write::IndexTimers",
         "QueueWrite::Remove",
     ]);
@@ -47,7 +49,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
     Coverage::of_bare_entries(&Recording::read(2)).assert_lacks(&[
         // Nodes send `DatabaseWrite::Flush` instead.
         "Write::Flush",
-        // Level 3 has added these.
+        // Added in level 3.
         "Write::Rename",
         "ConsumerGroupWrite::ClaimAndDeliver",
         "ConsumerGroupWrite::SetEntriesRead",
@@ -56,7 +58,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "RestoreWrite::InquireFormat3",
         "TransactionWrite::PrepareFlush",
         "TransactionWrite::Stage",
-        // Level 4 has added these.
+        // Added in level 4.
         "Write::IndexTimers",
         "DatabaseWrite::ResetTime",
         "QueueWrite::Remove",
@@ -76,9 +78,10 @@ fn recordings_have_every_write_of_level_3() {
         "Write::Flush",
         "DatabaseWrite::Flush",
         "DatabaseWrite::Remove",
-        // It takes a node that fails in the middle of a hand-over, and it changes no row.
+        // This step only occurs when a node fails in the middle of a handover, and it changes no
+        // rows.
         "HandoverStep::CallOff",
-        // Level 4 has added these.
+        // Added in level 4.
         "Write::IndexTimers",
         "DatabaseWrite::ResetTime",
         "QueueWrite::Remove",
@@ -87,7 +90,7 @@ fn recordings_have_every_write_of_level_3() {
     ]);
 }
 
-/// Notes all variants of an enum as known, and that of `$value` as seen.
+/// Records all variants of an enum as known, and the variant of `$value` as seen.
 macro_rules! note {
     ($coverage:ident, $value:ident, $name:ident: $($variant:ident)+) => {{
         let seen = match $value {
@@ -97,7 +100,7 @@ macro_rules! note {
     }};
 }
 
-/// Variants by their paths, such as `ListWrite::Push`.
+/// The known and the seen variants, identified by paths such as `ListWrite::Push`.
 #[derive(Default)]
 struct Coverage {
     known: BTreeSet<String>,

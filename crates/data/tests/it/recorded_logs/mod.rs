@@ -1,6 +1,6 @@
-//! Logs that released versions have written give the same bytes today.
+//! Tests that logs written by released versions still produce the same bytes.
 //!
-//! `tests/recorded-logs` has the recordings, and `record.py`, which made them:
+//! The recordings are in `tests/recorded-logs`, along with `record.py`, the script that made them:
 //!
 //! | level | written by |
 //! |---|---|
@@ -8,13 +8,16 @@
 //! | 2 | 0.2.0, then 0.3.0 at that level, and at level 3 after the upgrade was finalized |
 //! | 3 | a new cluster of 0.3.0 |
 //!
-//! `level-N.log.zst` has all entries of the groups with partitions, group by group. Each follows
-//! its group (2 bytes) and its length (4 bytes), both big endian.
+//! `level-N.log.zst` contains all log entries of the Raft groups that own partitions, one group
+//! after another. Each entry is preceded by its group id (2 bytes) and its length (4 bytes), both
+//! big endian.
 //!
-//! `level-N.rows` has a paragraph for each time that the cluster was stopped: a title, and a line
-//! for each partition with what RocksDB held. See [`Replica::describe`] for its form.
+//! `level-N.rows` contains one paragraph for each time that the cluster was stopped. A paragraph
+//! consists of a title and one line per partition, which summarizes the partition's data in
+//! RocksDB. See [`Replica::describe`] for the format.
 //!
-//! If a test here fails, the change needs a new feature level. Recordings never change.
+//! If a change makes one of these tests fail, the change needs a new feature level. Never modify
+//! the recordings.
 
 mod coverage;
 mod recording;
@@ -60,7 +63,8 @@ fn entries_give_the_recorded_rows_and_digests_in_long_runs() {
     Recording::all().iter().for_each(|recording| replay(recording, usize::MAX));
 }
 
-/// A section keeps its writes encoded, so they have to be decoded to test their codec.
+/// Decodes and re-encodes the writes of a section. A section stores its writes in encoded form, so
+/// encoding the section alone would not test their codec.
 fn encode_again(section: &Section) -> Section {
     let writes = section.writes().expect("the writes can be decoded");
     let mut again = Section::new(section.partition, section.index, section.digest, &writes);
@@ -81,14 +85,14 @@ fn replay(recording: &Recording, run_entries_max: usize) {
     }
 }
 
-/// The record of the partition, which is the first word of its line.
+/// Decodes the partition record, which is the first word of the partition's line.
 fn stored_record(line: &str) -> PartitionState {
     let word = line.split_once(' ').map_or(line, |(first, _)| first);
     let bytes = hex::decode(word).expect("the record is hexadecimal");
     PartitionState::decode(bytes.into()).expect("the record can be decoded")
 }
 
-/// A partition that begins empty, and applies its recorded entries as a follower does.
+/// A partition that starts out empty and applies its recorded entries like a follower.
 struct Replica {
     name: String,
     partition: PartitionId,
@@ -114,7 +118,9 @@ impl Replica {
             for _ in 0..run_entries_max {
                 let entry = self.entries.next().expect("the log has every applied entry");
                 apply(&mut run, self.partition, entry, &self.name);
-                if run.is_full() || run.state(self.partition).is_some_and(|it| it.applied == last) {
+                if run.is_full()
+                    || run.state(self.partition).is_some_and(|state| state.applied == last)
+                {
                     break;
                 }
             }
@@ -125,18 +131,20 @@ impl Replica {
         }
     }
 
-    /// The record of the partition in hexadecimal, then `space:rows:hash` for each other key space.
-    /// The hash is SHA-256 of all keys and values, each behind its length, and cut to 6 bytes.
+    /// Returns the partition record in hexadecimal, followed by `space:rows:hash` for each of the
+    /// other key spaces. The hash is the SHA-256 of all keys and values, each prefixed with its
+    /// length, truncated to 6 bytes.
     ///
-    /// The owner and the term are those of `stored`, since the Raft group sets them.
+    /// The owner and the term are copied from `stored`, because the Raft group sets them.
     fn describe(&self, stored: PartitionState) -> String {
-        let own = PartitionState::load(&self.store, self.partition).expect("it can be decoded");
-        let own = own.expect("each run saves the record");
-        let own = PartitionState { owner: stored.owner, applied_term: stored.applied_term, ..own };
-        let mut words = vec![hex::encode(own.encode())];
+        let state = PartitionState::load(&self.store, self.partition).expect("it can be decoded");
+        let state = state.expect("each run saves the record");
+        let state =
+            PartitionState { owner: stored.owner, applied_term: stored.applied_term, ..state };
+        let mut words = vec![hex::encode(state.encode())];
 
         let rows: Vec<_> = self.store.0.iter().filter(|(key, _)| !Space::Meta.has(key)).collect();
-        for space in rows.chunk_by(|one, other| one.0[2] == other.0[2]) {
+        for space in rows.chunk_by(|a, b| a.0[2] == b.0[2]) {
             let mut hash = Sha256::new();
             for part in space.iter().flat_map(|(key, value)| [&key[..], &value[..]]) {
                 hash.update(u32::try_from(part.len()).expect("rows are short").to_be_bytes());

@@ -8,25 +8,26 @@ use flin_data::command::{Command, Content};
 use flin_data::envelope::{Envelope, Section};
 use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 
-/// The log of a node, and its rows at several times.
+/// A node's log, and the rows that the node had stored at several points in time.
 pub struct Recording {
-    /// The feature level at which it begins.
+    /// The feature level at which the recording starts.
     pub level: u32,
-    /// Group by group, and then in the order of their log.
+    /// The log entries, ordered by Raft group and then by log index.
     pub entries: Vec<(GroupId, Bytes)>,
     rows: String,
 }
 
-/// What the node had stored when it was stopped.
+/// The data that the node had stored when it was stopped.
 pub struct Stop<'a> {
     pub title: &'a str,
-    /// A line for each partition.
+    /// One line per partition.
     pub partitions: Vec<&'a str>,
 }
 
-/// What an entry has for one partition.
+/// The portion of a log entry that applies to one partition.
 pub enum PartitionEntry {
-    /// Below level 3 every entry of a group counts for its only partition, also an empty one.
+    /// An entry below level 3, where every entry of a Raft group counts towards the group's only
+    /// partition, even if the entry is empty.
     Bare(Content<Command>),
     Section(Section, Timestamp),
 }
@@ -37,9 +38,9 @@ impl Recording {
     }
 
     pub fn read(level: u32) -> Recording {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded-logs");
-        let rows = fs::read_to_string(folder.join(format!("level-{level}.rows")));
-        let log = fs::read(folder.join(format!("level-{level}.log.zst"))).expect("it has a log");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded-logs");
+        let rows = fs::read_to_string(directory.join(format!("level-{level}.rows")));
+        let log = fs::read(directory.join(format!("level-{level}.log.zst"))).expect("it has a log");
         let mut log = Bytes::from(zstd::decode_all(&log[..]).expect("the log is compressed"));
 
         let mut entries = Vec::new();
@@ -60,13 +61,13 @@ impl Recording {
         stops.collect()
     }
 
-    /// The entries of level 3.
+    /// Returns the level 3 entries, decoded as envelopes.
     pub fn envelopes(&self) -> Vec<Envelope> {
         let entries = self.entries.iter().filter(|(_, entry)| Envelope::is_envelope(entry));
         entries.map(|(_, entry)| Envelope::decode(entry.clone()).expect("it is valid")).collect()
     }
 
-    /// The entries of `partition` in their order, whichever groups have logged them.
+    /// Returns the entries of `partition` in order, regardless of which Raft groups logged them.
     pub fn entries_of(&self, partition: PartitionId) -> Vec<PartitionEntry> {
         let first = self.entries.iter().filter(|(group, _)| *group == partition.first_group());
         let bare = first.take_while(|(_, entry)| !Envelope::is_envelope(entry));
@@ -74,16 +75,19 @@ impl Recording {
 
         let mut sections = Vec::new();
         for envelope in self.envelopes() {
-            sections.extend(envelope.section(partition).map(|own| (own.clone(), envelope.stamp)));
+            sections.extend(
+                envelope.section(partition).map(|section| (section.clone(), envelope.stamp)),
+            );
         }
         sections.sort_by_key(|(section, _)| section.index);
 
-        let sections = sections.into_iter().map(|(own, stamp)| PartitionEntry::Section(own, stamp));
+        let sections =
+            sections.into_iter().map(|(section, stamp)| PartitionEntry::Section(section, stamp));
         bare.chain(sections).collect()
     }
 }
 
-/// The content of an entry that is not an envelope.
+/// Decodes an entry that is not an envelope.
 pub fn content(entry: &Bytes) -> Content<Command> {
     if entry.is_empty() {
         return Content::Nothing;

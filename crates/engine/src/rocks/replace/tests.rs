@@ -1,4 +1,4 @@
-//! Installs over partitions, with more files than level 0 can take.
+//! Tests of installs that replace partitions, using more files than level 0 can hold.
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};
@@ -15,7 +15,8 @@ use crate::rocks::RocksOptions;
 use crate::rocks::files::live_files;
 
 const GROUP: GroupId = GroupId(1_025);
-/// The partitions that are replaced: more than the 36 files at which RocksDB stops writes.
+/// The partitions to replace. Their number exceeds the 36 files at which RocksDB stops writes by
+/// default.
 const REPLACED: Range<u16> = 4..52;
 const ALL: Range<u16> = 0..56;
 const ROWS: u8 = 8;
@@ -29,7 +30,7 @@ fn key(partition: u16, row: u8) -> Bytes {
     [&partition_range(PartitionId(partition)).0[..], &[b'E', row]].concat().into()
 }
 
-/// A value that begins with `version`, and cannot be compressed.
+/// Returns an incompressible value that starts with `version`.
 fn value(version: u8, bytes: u64) -> Bytes {
     let hasher = RandomState::new();
     let noise = (0..bytes / 8).flat_map(|word| hasher.hash_one(word).to_le_bytes());
@@ -74,7 +75,7 @@ fn install_nothing(engine: &RocksEngine) {
     engine.install("nothing", &ranges()).unwrap();
 }
 
-/// The version of each row of a partition.
+/// Returns the version of each row in a partition.
 fn versions(reader: &dyn Reader, partition: u16) -> flin_storage::engine::Result<Vec<u8>> {
     let (from, to) = partition_range(PartitionId(partition));
     let mut versions = Vec::new();
@@ -85,7 +86,8 @@ fn versions(reader: &dyn Reader, partition: u16) -> flin_storage::engine::Result
     Ok(versions)
 }
 
-/// Each partition of the snapshot has one file, which no compaction has written or has to write.
+/// Asserts that each partition of the snapshot is a single file in the last level, which no
+/// compaction has rewritten or needs to rewrite.
 fn assert_installed_in_last_level(engine: &RocksEngine, version: u8) {
     let files = engine.db.live_files().unwrap();
     for partition in REPLACED {
@@ -113,9 +115,10 @@ fn snapshot_for_an_empty_node_goes_to_the_last_level() {
 fn snapshot_between_other_partitions_goes_to_the_last_level() {
     let (engine, _dir) = open();
     write(&engine, ALL.filter(|partition| !REPLACED.contains(partition)), 1, 1_000);
-    // The first file of a database moves to the last level without being cut, like all files of
-    // earlier versions.
+    // A database's first file moves to the last level without being split, so it resembles the
+    // files that earlier versions wrote.
     engine.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+
     install(&engine, 2);
     assert_installed_in_last_level(&engine, 2);
 }
@@ -150,6 +153,7 @@ fn small_snapshot_is_one_file_and_needs_no_compaction() {
             let files = engine.db.live_files().unwrap().into_iter();
             files.filter(|file| file.level == 0).map(|file| file.name).collect::<Vec<_>>()
         };
+
         write(&engine, ALL, 0, 8_000);
         compact(&engine);
         engine.db.set_options(&[("disable_auto_compactions", "true")]).unwrap();
@@ -162,7 +166,7 @@ fn small_snapshot_is_one_file_and_needs_no_compaction() {
         let flushed = level_0().pop().unwrap();
 
         install_with_first_value(&engine, value(2, 1_000));
-        // The others have tombstones, and the record of the group.
+        // The other level 0 files contain tombstones and the group's record.
         assert!(level_0().contains(&flushed) && level_0().len() <= 5, "{:?}", level_0());
         for partition in ALL {
             let rows = if REPLACED.contains(&partition) { &[2][..] } else { &[1; ROWS as usize] };
@@ -202,6 +206,7 @@ fn empty_stage_frees_deleted_partitions_and_their_large_values() {
         while engine.take_reclaim_request() {
             engine.reclaim(b"", &[0xFF; 3]);
         }
+
         assert!(file_bytes(&engine) < before / 4, "{} of {before}", file_bytes(&engine));
         assert!(versions(&engine, REPLACED.start).unwrap().is_empty());
         assert_eq!(versions(&engine, REPLACED.end).unwrap(), [1; ROWS as usize]);
@@ -216,6 +221,7 @@ fn large_values_of_dropped_partitions_are_freed_on_a_full_disk_and_after_a_resta
         engine.write(Batch { edits: ALL.map(put).collect() }).unwrap();
         engine.db.flush().unwrap();
     }
+
     compact(&engine);
     let before = file_bytes(&engine);
     install_nothing(&engine);
@@ -228,6 +234,7 @@ fn large_values_of_dropped_partitions_are_freed_on_a_full_disk_and_after_a_resta
         engine.reclaim(b"", &[0xFF; 3]);
         passes += 1;
     }
+
     assert!(file_bytes(&engine) < before / 2, "{} of {before} after {passes}", file_bytes(&engine));
     assert_eq!(versions(&engine, REPLACED.end).unwrap(), [1; 32]);
 }
@@ -262,7 +269,7 @@ fn engine_with_a_missing_or_shortened_file_does_not_open() {
     compact(&engine);
     let files = live_files(&engine.db).unwrap();
     drop(engine);
-    // RocksDB itself checks 16.
+    // RocksDB itself checks only 16 files.
     assert!(files.len() > 48);
 
     let blob = files.iter().find(|file| file.name.ends_with(".blob")).unwrap();
@@ -273,6 +280,7 @@ fn engine_with_a_missing_or_shortened_file_does_not_open() {
             let error = RocksEngine::open(dir.path(), RocksOptions::default()).unwrap_err();
             assert!(error.source.to_string().contains(&file.name), "{}", error.source);
         };
+
         std::fs::write(&path, &content[..content.len() - 1]).unwrap();
         assert_refused();
         std::fs::remove_file(&path).unwrap();

@@ -1,4 +1,5 @@
-//! The indexes that the table computes, against an engine that writes them with each record.
+//! Tests that compare the derived indexes in the row cache against an engine that writes index rows
+//! along with each record.
 
 use flin_data::database::Database;
 use flin_data::keys::{Kind, Record, Space, expiry_range, indexes, partition_range, space_range};
@@ -9,13 +10,13 @@ use crate::table::drain::DrainedRows;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The record at an engine key, or its removal.
+    /// Writes or removes the record at an engine key.
     Write(Bytes, Option<Bytes>),
     Flush(PartitionId),
     RemovePartition(PartitionId),
     Seal,
     Drain,
-    /// A scan of the expiry index up to this time, which sorts a part of it.
+    /// Scans the expiry index up to the given time, which sorts part of the index.
     Expired(PartitionId, u64),
     Compare,
 }
@@ -40,7 +41,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         EngineKey::Data(&database.key(&name.into())).to_bytes(partition)
     });
     prop_oneof![
-        20 => (key, prop::option::of(any_record())).prop_map(|(key, it)| Step::Write(key, it)),
+        20 => (key, prop::option::of(any_record())).prop_map(|(key, record)| Step::Write(key, record)),
         1 => partition().prop_map(Step::Flush),
         1 => partition().prop_map(Step::RemovePartition),
         1 => Just(Step::Seal),
@@ -50,7 +51,8 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Compares single rows of the indexes, also those that must not exist.
+/// Asserts that both readers return the same index rows for a record, including rows that must not
+/// exist.
 fn assert_same_rows(one: &dyn Reader, other: &dyn Reader, record_key: &[u8]) {
     for expires in [None, Some(0), Some(1), Some(2), Some(3)] {
         let mut key = Vec::new();
@@ -76,11 +78,12 @@ fn run(step: &Step, table: &Table<MemoryEngine>, plain: &MemoryEngine) {
         Step::Drain => return table.flush().unwrap(),
         Step::Expired(partition, now) => {
             let (from, to) = expiry_range(*partition, Timestamp(0), Timestamp(*now));
-            let expired = |it| scan(it, (&from, &to), Direction::Descending, usize::MAX);
+            let expired = |reader| scan(reader, (&from, &to), Direction::Descending, usize::MAX);
             return assert_eq!(expired(table as &dyn Reader), expired(plain));
         }
         Step::Compare => return assert_eq!(content(table), content(plain)),
     };
+
     write(plain, edits.clone());
     write(table, edits);
     if let Step::Write(key, _) = step {
@@ -98,6 +101,7 @@ proptest! {
         let below = MemoryEngine::new();
         let table = Table::new(below.clone(), sealing_at(usize::MAX));
         before.iter().for_each(|step| run(step, &table, &plain));
+
         plain.with_snapshot(&mut |expected| {
             table.with_snapshot(&mut |view| {
                 after.iter().for_each(|step| run(step, &table, &plain));
@@ -111,6 +115,7 @@ proptest! {
                 Ok(())
             })
         }).unwrap();
+
         prop_assert_eq!(content(&table), content(&plain));
         table.flush().unwrap();
         prop_assert_eq!(content(&below), content(&plain));
@@ -129,6 +134,7 @@ fn key_that_comes_and_goes_between_two_drains_never_reaches_the_engine() {
         });
         run(&Step::Write(key("session"), record), &table, &plain);
     }
+
     let dirty = table.shared.dirty();
     let rows = dirty.active.read();
     assert_eq!(rows.histories().len(), 1);

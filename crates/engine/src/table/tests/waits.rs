@@ -1,4 +1,4 @@
-//! Who waits for a drain, and for how long.
+//! Tests of which writers wait for a flush, and for how long.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Wake, Waker};
@@ -14,6 +14,7 @@ fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
     for name in ["sealed", "full", "overfull"] {
         engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
     }
+
     thread::scope(|scope| {
         let writers = ["a", "b"].map(|name| scope.spawn(|| write(&engine, vec![put(name, "1")])));
         while get(&engine, "a").and(get(&engine, "b")).is_none() {

@@ -1,5 +1,6 @@
-//! Crash tests of the engine over RocksDB: what a power failure may leave of its files is opened
-//! again, and must be the state after some step, with everything that was durable.
+//! Crash tests for the RocksDB engine. Each test reopens the files that a power failure could leave
+//! behind, and checks that they match the state after some step and include everything that was
+//! durable.
 
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;
@@ -13,16 +14,17 @@ use flin_fakes::MemoryEngine;
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
 
-/// The steps of the recorded process.
+/// The number of steps that the recorded process takes.
 const STEPS: usize = 300;
 
-/// After so many steps the engine is closed and opened again.
+/// The number of steps after which the engine is closed and reopened.
 const STEPS_PER_OPENING: usize = 130;
 
-/// The key with the number of the last step. No install changes it.
+/// The key that stores the number of the last step. Installs never change it.
 const STEP: &[u8] = b"step";
 
-/// Small memtables, for many flushes and compactions. Some values go to blob files.
+/// Returns options with small memtables, to cause many flushes and compactions. Some values are
+/// large enough to go to blob files.
 fn options() -> RocksOptions {
     RocksOptions {
         write_buffer_bytes: 64 << 10,
@@ -35,7 +37,7 @@ fn is_install(step: usize) -> bool {
     step % 40 == 25
 }
 
-/// Does one of the operations that a node does with its engine.
+/// Performs one of the operations that a node runs on its engine.
 fn take_step(engine: &dyn Engine, number: usize) {
     let value = Bytes::from(format!("{number:0>1500}"));
     if is_install(number) {
@@ -47,6 +49,7 @@ fn take_step(engine: &dyn Engine, number: usize) {
         engine.install("range", &[(b"r".into(), b"s".into())]).expect("install");
         return;
     }
+
     let own = Bytes::from(format!("k{:02}", number % 50));
     let in_range = Bytes::from(format!("r{number:04}"));
     let mut edits = vec![
@@ -62,13 +65,14 @@ fn take_step(engine: &dyn Engine, number: usize) {
         let to = Bytes::from_static(b"k20");
         edits.push(Edit::DeleteRange { from, to });
     }
+
     engine.write(WriteBatch { edits }).expect("write");
     if number % 60 == 50 {
         engine.flush().expect("flush");
     }
 }
 
-/// A hash of all pairs.
+/// Returns a hash of all key-value pairs.
 fn content(engine: &dyn Reader) -> u64 {
     let mut hasher = DefaultHasher::new();
     let mut visit = |key: &[u8], value: &[u8]| {
@@ -79,7 +83,7 @@ fn content(engine: &dyn Reader) -> u64 {
     hasher.finish()
 }
 
-/// The step that leads to each content.
+/// Maps each content hash to the step that produces it.
 fn contents() -> HashMap<u64, usize> {
     let model = MemoryEngine::new();
     let mut contents = HashMap::from([(content(&model), 0)]);
@@ -103,7 +107,7 @@ fn recorded_process_uses_the_engine() {
         step_begun(step);
         take_step(&engine, step);
         let persisted = engine.get_persisted(STEP).expect("get").unwrap_or_default();
-        // An install is durable when it returns, and so is everything before.
+        // An install is durable when it returns, and so is everything before it.
         let persisted = String::from_utf8_lossy(&persisted).parse().unwrap_or(0);
         step_durable(if is_install(step) { step } else { persisted });
         if step.is_multiple_of(STEPS_PER_OPENING) {
@@ -113,8 +117,8 @@ fn recorded_process_uses_the_engine() {
     }
 }
 
-/// Opens an engine, and returns the last step according to `contents`. Checks that it can be
-/// written to.
+/// Opens an engine, checks that it is writable, and returns the step that its content corresponds
+/// to in `contents`.
 fn open(dir: &Path, contents: &HashMap<u64, usize>) -> Result<usize, String> {
     let describe = |error: EngineError| format!("{error}: {}", error.source);
     let engine = RocksEngine::open(dir, options()).map_err(describe)?;

@@ -1,4 +1,4 @@
-//! Crash tests: a writing process is killed with `kill -9`.
+//! Crash tests, in which a process is killed with `kill -9` while it is writing.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use flin::{Batch, Durability, Flin, Options};
 
-/// Environment variables with the directory of the writing process, and whether its durability is
-/// relaxed.
+/// The environment variables that tell the child process which directory to use and whether to use
+/// relaxed durability.
 const CHILD_DIR: &str = "FLIN_TEST_CHILD_DIR";
 const CHILD_RELAXED: &str = "FLIN_TEST_CHILD_RELAXED";
 
 const THREADS: usize = 4;
 
-/// Precedes the key of each finished write in the child's output, which also has lines of the test
-/// harness.
+/// The prefix of each completed write's key in the child's output, which also contains lines from
+/// the test harness.
 const DONE: &str = "done ";
 
-/// Kills the child when it is dropped.
+/// A guard that kills the child process when dropped.
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {
@@ -54,6 +54,7 @@ fn survive(relaxed: bool) {
             command.env(CHILD_RELAXED, "yes");
         }
         let mut child = KillOnDrop(command.spawn().unwrap());
+
         let lines = BufReader::new(child.0.stdout.take().unwrap()).lines();
         let (sender, receiver) = channel();
         let listener = thread::spawn(move || {
@@ -62,13 +63,14 @@ fn survive(relaxed: bool) {
                 .filter_map(|line| line.split_once(DONE).map(|(_, key)| key.to_owned()));
             done.for_each(|key| drop(sender.send(key)));
         });
+
         for _ in 0..100 {
             let key = receiver.recv_timeout(Duration::from_secs(60));
             written.push(key.expect("waited a minute for the child to write"));
         }
         drop(child);
         listener.join().unwrap();
-        // Its output before the end counts as well.
+        // Writes that the child reported just before it was killed count too.
         written.extend(receiver.try_iter());
 
         let db = Flin::open(directory.path()).unwrap();
@@ -89,6 +91,7 @@ fn child_process_writes_until_it_is_killed() {
     let durability = if relaxed { Durability::Relaxed } else { Durability::Fsync };
     let db = Options::new().durability(durability).open(Path::new(&directory)).unwrap();
     let run = db.increment("runs", 1).unwrap();
+
     thread::scope(|scope| {
         for thread in 0..THREADS {
             let db = &db;

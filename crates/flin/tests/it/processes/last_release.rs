@@ -1,20 +1,21 @@
-//! What the last release makes of a directory that this version has written to.
+//! Tests how the previous release handles a directory that this version has written to.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use flin::Flin;
 
-/// The last release.
+/// The version of the previous release.
 const VERSION: &str = "0.4.0";
 
-/// The node ends before it uses these addresses.
+/// A bootstrap file for the node, which exits before it uses these addresses.
 const BOOTSTRAP: &str = r#"{
     "clusterId": "5f1c0000-0000-4000-8000-00000000f11e", "partitions": 1, "replicationFactor": 1, "phase": "Formed",
     "members": [{"name": "a", "nodeId": 1, "peerAddress": "127.0.0.1:1", "clientAddress": "127.0.0.1:2", "zone": ""}]
 }"#;
 
-/// What its node says about a directory. Its library checks the format with the same function.
+/// Returns the output of the previous release's node when it rejects `directory`. That release's
+/// library checks the format with the same function.
 fn refusal_of(directory: &Path) -> String {
     let releases = std::env::var_os("RELEASES_DIR").map(PathBuf::from).unwrap_or_default();
     let node = releases.join(VERSION).join("flin-node");
@@ -29,7 +30,7 @@ fn refusal_of(directory: &Path) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Versions before 0.4.0 keep all values in RocksDB, and refuse this format.
+/// Versions before 0.4.0 keep all values in RocksDB and reject this format.
 #[test]
 fn directory_with_values_in_its_log_is_marked_with_format_4() {
     let directory = tempfile::tempdir().unwrap();
@@ -45,7 +46,7 @@ fn last_release_accepts_the_format_of_a_directory_with_values_in_its_log() {
     let directory = tempfile::tempdir().unwrap();
     Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
 
-    // The node checks the format before it looks at the owner.
+    // The node checks the format before the owner, so this error shows that it accepted the format.
     let refusal = refusal_of(directory.path());
     assert!(refusal.contains("has the data of an embedded database"), "{refusal}");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Tests that start or kill a process, or mount a disk.
+//! Tests that start or kill a process, or that mount a disk.
 
 mod killed;
 mod last_release;

@@ -1,13 +1,13 @@
-//! The content of stored databases: one of everything that the library offers.
+//! The contents of the stored databases, which cover every feature of the library.
 //!
-//! It uses only what version 0.1.0 has, which wrote the first of them.
+//! This module uses only the API of version 0.1.0, which wrote the first of these databases.
 
 use std::time::Duration;
 
 use flin::{Batch, EntryId, Flin, Push, Ttl};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The longest time in a queue.
+/// The longest duration that a queue accepts.
 const TEN_YEARS: Duration = Duration::from_secs(10 * YEAR.as_secs());
 const HUNDRED_YEARS: Duration = Duration::from_secs(100 * YEAR.as_secs());
 
@@ -15,7 +15,7 @@ fn value(number: usize) -> String {
     format!("value {number} {}", "x".repeat(number % 100))
 }
 
-/// Writes everything into a new database.
+/// Writes the full contents into a new database.
 pub fn write(db: &Flin) -> flin::Result<()> {
     for number in 0..500 {
         db.set(format!("string/{number:03}"), value(number))?;
@@ -26,6 +26,7 @@ pub fn write(db: &Flin) -> flin::Result<()> {
     db.set_with_ttl("expiring", "later", HUNDRED_YEARS)?;
     db.set_with_ttl("expired", "gone", Duration::from_millis(1))?;
     db.increment("counter", 42)?;
+
     let mut batch = Batch::new();
     batch.set("batch/1", "one").set_with_ttl("batch/2", "two", HUNDRED_YEARS).delete("string/007");
     db.write(batch)?;
@@ -35,6 +36,7 @@ pub fn write(db: &Flin) -> flin::Result<()> {
     for payload in ["done", "dead", "leased"] {
         jobs.push_with(payload, Push { priority: 9, ..Push::default() })?;
     }
+
     let done = jobs.take(TEN_YEARS)?.expect("a message");
     assert!(jobs.acknowledge(&done)?);
     for reason in ["no paper", "no ink"] {
@@ -42,6 +44,7 @@ pub fn write(db: &Flin) -> flin::Result<()> {
         assert!(jobs.give_back(&failed, Duration::ZERO, reason)?);
     }
     jobs.take(TEN_YEARS)?.expect("a message");
+
     for (priority, payload) in [(1, "second"), (5, "first"), (1, "third")] {
         let deduplication = Some(payload.into());
         jobs.push_with(payload, Push { priority, deduplication, ..Push::default() })?;
@@ -55,8 +58,8 @@ pub fn write(db: &Flin) -> flin::Result<()> {
     events.trim(90).map(drop)
 }
 
-/// Checks that a copy of the database has all of this, and `others` keys besides. Takes the
-/// messages of the queue.
+/// Checks that a copy of the database has the full contents, plus `others` additional keys. Leases
+/// the messages in the queue as a side effect.
 pub fn check(db: &Flin, others: u64) {
     for number in 0..500 {
         let found = db.get(format!("string/{number:03}")).unwrap();
@@ -67,14 +70,17 @@ pub fn check(db: &Flin, others: u64) {
     for (key, value) in [("empty", ""), ("counter", "42"), ("batch/1", "one"), ("batch/2", "two")] {
         assert_eq!(db.get(key).unwrap().unwrap(), value, "{key}");
     }
+
     assert_eq!(db.get("expired").unwrap(), None);
     assert_eq!(db.ttl("batch/1").unwrap(), Some(Ttl::Forever));
     for key in ["expiring", "batch/2"] {
-        // It gets shorter, but not by ninety years.
+        // The time to live shrinks as the sample ages, but not by ninety years.
         let ttl = db.ttl(key).unwrap();
         assert!(matches!(ttl, Some(Ttl::Left(left)) if left > TEN_YEARS), "{key}: {ttl:?}");
     }
-    // 499 strings, five single keys, two of the batch, a queue and a stream.
+
+    // The count covers 499 strings, five individual keys, two keys from the batch, a queue and a
+    // stream.
     assert_eq!(db.count().unwrap(), 508 + others);
     let in_order = db.scan_prefix("string/").map(|pair| pair.unwrap().0);
     assert!(in_order.eq((0..500).filter(|n| *n != 7).map(|n| format!("string/{n:03}"))));
@@ -85,7 +91,8 @@ pub fn check(db: &Flin, others: u64) {
     let dead = jobs.dead().unwrap();
     let dead = dead.iter().map(|message| (&message.payload[..], message.reason.as_deref()));
     assert!(dead.eq([(&b"dead"[..], Some(&b"no ink"[..]))]));
-    // After ten years the leased and the delayed message are ready, too.
+
+    // Once the sample is ten years old, the leased and the delayed message become ready too.
     let taken = std::iter::from_fn(|| jobs.take(TEN_YEARS).unwrap());
     let mut taken: Vec<_> = taken.map(|message| message.payload).collect();
     taken.retain(|payload| payload != "leased" && payload != "delayed");

@@ -1,12 +1,16 @@
-//! Databases that released versions have stored, opened by this version.
+//! Tests that this version can open databases written by released versions.
 //!
-//! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one
-//! whose process was killed after it had written more, and from format 2 on one that was restored
-//! from a backup. From format 3 on one more was restored from the backup of a cluster, which alone
-//! brings rows of that format. From format 4 on there is such a database for each feature level,
-//! and a closed and a killed one with [`value_files`]. `cargo xtask record-release` adds an
-//! archive: it compiles this module against the crates of the release, so the module uses no other
-//! one of these tests.
+//! `crates/flin/tests/stored-data` contains one archive per format. Each archive contains:
+//!
+//! - a database that was closed, and one whose process was killed after writing more;
+//! - from format 2, a database that was restored from a backup;
+//! - from format 3, a database that was restored from a cluster's backup, which is the only way to
+//!   get rows in that format;
+//! - from format 4, one such database per feature level, plus a closed and a killed database with
+//!   [`value_files`].
+//!
+//! `cargo xtask record-release` adds an archive by compiling this module against the release's
+//! crates, so this module must not depend on any other test module.
 
 mod content;
 mod value_files;
@@ -17,17 +21,17 @@ use std::time::Duration;
 
 use flin::{Backups, EntryId, Flin};
 
-/// Keys that were written just before the process ended without closing the database: `late/0` is
-/// `0`, and so on.
+/// The number of keys that are written just before the process exits without closing the database.
+/// `late/0` has the value `0`, and so on.
 const LATE_KEYS: u64 = 300;
-/// An environment variable with the directory for a process that ends like this.
+/// The environment variable that tells that child process which directory to use.
 const CHILD_DIR: &str = "FLIN_TEST_STORED_DATA_DIR";
 
 fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     let mut tar = Command::new("tar");
     tar.args(arguments).arg("--file").arg(archive).arg("--directory").arg(folder);
     if arguments.contains(&"--create") {
-        // Without the messages of RocksDB, which name the machine.
+        // Exclude RocksDB's log files, which contain the host name.
         tar.args(["--exclude=LOG*", "--exclude=backups", "."]);
     }
     let output = tar.output().expect("tar starts");
@@ -35,7 +39,7 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     assert!(output.status.success(), "tar (which needs zstd) failed: {said}");
 }
 
-/// Checks both databases in a folder.
+/// Checks the closed and the killed database in `folder`.
 fn check(folder: &Path) {
     content::check(&Flin::open(folder.join("closed")).unwrap(), 0);
     let db = Flin::open(folder.join("killed")).unwrap();
@@ -54,12 +58,13 @@ fn check_value_files(folder: &Path) {
     value_files::check_killed(&folder.join("values-killed"));
 }
 
-/// The name of the database that was restored from the backup of a cluster at a feature level.
+/// Returns the name of the database that was restored from a cluster's backup at feature level
+/// `level`.
 fn from_cluster(level: u32) -> String {
     if level == 3 { "from-cluster".into() } else { format!("from-cluster-{level}") }
 }
 
-/// Restores the stored backup of each feature level from 3 on, and returns the last level.
+/// Restores the stored backup of each feature level from 3 upwards, and returns the highest level.
 fn restore_from_clusters(folder: &Path) -> u32 {
     let in_checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../backup/tests/stored-data");
     let samples = std::env::var_os("STORED_BACKUPS").map_or(in_checkout, PathBuf::from);
@@ -83,7 +88,7 @@ fn check_from_clusters(folder: &Path, last_level: u32) {
     }
 }
 
-/// Checks the keys of a backup which the library can read. The long strings are in chunks.
+/// Checks the keys in the backup that the library can read. The long strings are stored in chunks.
 fn check_rows_of_format_3(db: &Flin) {
     assert_eq!(db.get("text").unwrap().unwrap(), "hello");
     let appended: String = (0..40).map(|number| format!("{number};").repeat(400)).collect();
@@ -107,7 +112,7 @@ fn check_rows_of_format_3(db: &Flin) {
     );
 }
 
-/// Checks a string beyond 16 MiB, a trimmed stream, and the order of restored FIFO groups.
+/// Checks a string longer than 16 MiB, a trimmed stream, and the order of restored FIFO groups.
 fn check_rows_of_format_4(db: &Flin) {
     let long = db.get("string:long").unwrap().unwrap();
     assert_eq!(long[16_777_211..16_777_224], *b"\0over-16-MiB\0");
@@ -130,13 +135,13 @@ fn check_rows_of_format_4(db: &Flin) {
     }
 }
 
-/// The format in the name of an archive.
+/// Returns the format number in an archive's file name.
 fn format_of(archive: &Path) -> u32 {
     let name = archive.file_name().unwrap().to_str().unwrap();
     name.trim_start_matches("format-").trim_end_matches(".tar.zst").parse().unwrap()
 }
 
-/// A test of `xtask` checks that the format of each release has an archive.
+/// A test in `xtask` checks that there is an archive for each release's format.
 #[test]
 fn databases_of_every_format_are_all_there() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data");
@@ -180,7 +185,7 @@ fn first_write_raises_the_format_and_old_keys_are_still_counted() {
     assert_eq!(db.get_many(&keys).unwrap(), vec![Some(vec![7; 5_000].into()); 20]);
 }
 
-/// With `NEW_SAMPLE` this keeps the databases as a sample.
+/// If `NEW_SAMPLE` is set, this test saves the databases as a sample.
 #[test]
 fn new_databases_have_the_content_of_stored_ones() {
     let directory = tempfile::tempdir().unwrap();
@@ -214,7 +219,8 @@ fn child_process_ends_without_closing_the_database() {
     let Some(directory) = std::env::var_os(CHILD_DIR).map(PathBuf::from) else { return };
     let _unclosed = value_files::write_unclosed(&directory.join("values-killed")).unwrap();
 
-    // What is written before it is closed once is in the state, and the rest only in the log.
+    // Data written before the first close ends up in the engine's state. The remaining writes are
+    // only in the log.
     content::write(&Flin::open(directory.join("killed")).unwrap()).unwrap();
     let db = Flin::open(directory.join("killed")).unwrap();
     for number in 0..LATE_KEYS {

@@ -1,5 +1,5 @@
-//! What format 4 adds to stored databases: records that point into value files, the bytes that the
-//! collector has counted, and the keys that were counted twice.
+//! Covers the data that format 4 adds to stored databases: records that point into value files, the
+//! collector's byte counts, and the number of keys that were counted twice.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,33 +10,34 @@ use flin::{Batch, Durability, Flin, Options, Ttl};
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 const HUNDRED_YEARS: Duration = Duration::from_secs(100 * YEAR.as_secs());
 
-/// In the stored sample, each session has left a value file, and the collector has run.
+/// The number of times that the database is opened and written to. In the stored sample, each
+/// session left a value file, and the collector has run.
 const SESSIONS: usize = 7;
 const KEYS_PER_SESSION: usize = 100;
-/// The lengths around those from which a value stays in the log, with relaxed durability and with
-/// `Fsync`, and a length of many blocks.
+/// The lengths on both sides of the thresholds at which a value stays in the log, with relaxed
+/// durability and with `Fsync`, plus a length that spans many blocks.
 const LENGTHS: [usize; 5] = [255, 256, 4_095, 4_096, 300_000];
 
-/// For a few overwritten keys the database stores how many it has counted twice.
+/// With this few overwritten keys, the database stores how many keys it counted twice.
 const FEW_OVERWRITTEN: usize = 5;
-/// For many it stores that it has to count again.
+/// With this many overwritten keys, the database only records that it has to recount.
 const MANY_OVERWRITTEN: usize = 200;
-/// The keys that are overwritten just before the process ends.
+/// The number of keys that are overwritten just before the process exits.
 const LATE_OVERWRITTEN: usize = 50;
 
-/// A value that differs for each key and generation, and compresses well.
+/// Returns a compressible value that is unique to the key and generation.
 fn value(key: &str, generation: u8, length: usize) -> Vec<u8> {
     format!("{key} {generation};").bytes().cycle().take(length).collect()
 }
 
-/// One of the many keys, with its value in a generation.
+/// Returns a numbered key and its value in the given generation.
 fn numbered(number: usize, generation: u8) -> (String, Vec<u8>) {
     let key = format!("value/{number:03}");
     let value = value(&key, generation, 256 + number);
     (key, value)
 }
 
-/// A key with a value of each of the [`LENGTHS`].
+/// Returns one key-value pair for each of the [`LENGTHS`].
 fn of_each_length(prefix: &str) -> [(String, Vec<u8>); 5] {
     LENGTHS.map(|length| (format!("{prefix}/{length}"), value(prefix, 0, length)))
 }
@@ -49,12 +50,12 @@ fn open_relaxed(path: &Path) -> flin::Result<Flin> {
     Options::new().durability(Durability::Relaxed).open(path)
 }
 
-/// Writes a new database, and closes it.
+/// Writes a new database and closes it.
 pub fn write_closed(path: &Path) -> flin::Result<()> {
     write(path, FEW_OVERWRITTEN)
 }
 
-/// Writes a new database, and returns it open. Its last writes are only in the log.
+/// Writes a new database and returns it still open, so its last writes are only in the log.
 pub fn write_unclosed(path: &Path) -> flin::Result<Flin> {
     write(path, MANY_OVERWRITTEN)?;
 
@@ -93,7 +94,8 @@ fn write(path: &Path, overwritten: usize) -> flin::Result<()> {
     db.delete("deleted")?;
     db.set("shortened", "short")?;
 
-    // This comes last, because sets only skip their lookup once a thread has built the key filter.
+    // This step comes last, because sets skip their lookup only after a background thread has built
+    // the key filter.
     let mut batch = Batch::new();
     for (key, value) in (0..overwritten).map(|number| numbered(number, 1)) {
         batch.set(key, value);
@@ -101,12 +103,12 @@ fn write(path: &Path, overwritten: usize) -> flin::Result<()> {
     db.write(batch)
 }
 
-/// Checks a copy of the database of [`write_closed`], and changes it.
+/// Checks and then modifies a copy of the database that [`write_closed`] created.
 pub fn check_closed(path: &Path) {
     check(path, expected(FEW_OVERWRITTEN));
 }
 
-/// Checks a copy of the database of [`write_unclosed`], and changes it.
+/// Checks and then modifies a copy of the database that [`write_unclosed`] created.
 pub fn check_killed(path: &Path) {
     let mut expected = expected(MANY_OVERWRITTEN);
     expected.extend(of_each_length("late"));
@@ -115,7 +117,7 @@ pub fn check_killed(path: &Path) {
     check(path, expected);
 }
 
-/// The keys and values after [`write`].
+/// Returns the keys and values that are expected after [`write`].
 fn expected(overwritten: usize) -> BTreeMap<String, Vec<u8>> {
     let numbers = 0..SESSIONS * KEYS_PER_SESSION;
     let mut expected: BTreeMap<_, _> =
@@ -136,7 +138,7 @@ fn check(path: &Path, mut expected: BTreeMap<String, Vec<u8>>) {
     let db = open_relaxed(path).unwrap();
     assert_content(&db, &expected);
 
-    // New values must not take the place of stored ones.
+    // New values must not overwrite the stored values.
     set_all(&db, of_each_length("new")).unwrap();
     expected.extend(of_each_length("new"));
     drop(db);

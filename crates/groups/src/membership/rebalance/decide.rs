@@ -1,5 +1,5 @@
-//! What the balancer changes next, as a pure function of the meta state, the leaders' reports, and
-//! the planned moves.
+//! Decides the balancer's next changes as a pure function of the meta state, the leaders' reports
+//! and the planned moves.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +12,26 @@ use flin_storage::ids::{GroupId, HandoverId, NodeId};
 
 use crate::routing::cluster_view::LIVENESS_TIMEOUT_MS;
 
-/// What the balancer knows of groups and nodes besides the meta state.
+/// The information about groups and nodes that the balancer has in addition to the meta state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observation {
-    /// How long the balancer has watched each member without a pause.
+    /// How long the balancer has watched each member without interruption.
     pub(super) watched_ms: BTreeMap<NodeId, u64>,
-    /// The last report about each group.
+    /// The latest report about each group.
     pub(super) groups: BTreeMap<GroupId, ObservedGroup>,
-    /// How long ago each node reported last; without those that have not since this node started.
+    /// The time since each node's last report. Nodes that have not reported since this node started
+    /// are omitted.
     pub(super) unresponsive_ms: BTreeMap<NodeId, u64>,
-    /// What the measurements suggest, if the state records something else.
+    /// The workload that the measurements suggest, if it differs from the one in the meta state.
     pub(super) workload: Option<Workload>,
 }
 
-/// What the leader of a group last reported.
+/// The latest report from a group's leader.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ObservedGroup {
     /// The estimated bytes of live data.
     pub(super) bytes: u64,
-    /// How far the group's job is.
+    /// The progress of the group's job.
     pub(super) job: Option<JobReport>,
     /// Whether the report is recent.
     pub(super) is_recent: bool,
@@ -38,28 +39,28 @@ pub(super) struct ObservedGroup {
     pub(super) voters: Option<Vec<Placement>>,
     /// The leader's term and applied index at the time of the report.
     pub(super) as_of: Position,
-    /// Its last hand-over as the source.
+    /// The outcome of the last handover in which the group was the source.
     pub(super) resolved: Outcome,
 }
 
 impl ObservedGroup {
-    /// The settled voters, unless `state` has a later placement of the group. A report that was
-    /// sent before the end of a move and comes after it would undo the move in the placement, but
-    /// not in the group.
+    /// Returns the settled voters, unless `state` has a newer placement for the group. A report
+    /// that was sent before a move finished but arrived afterwards would otherwise revert the move
+    /// in the placement, though not in the group itself.
     fn settled_voters(&self, state: &ClusterState, group: GroupId) -> Option<&[Placement]> {
         self.voters.as_deref().filter(|_| !state.is_overtaken(group, self.as_of))
     }
 }
 
 impl Observation {
-    /// The live data of a group; 0 if unknown.
+    /// Returns the size of a group's live data, or 0 if it is unknown.
     pub(super) fn bytes(&self, group: GroupId) -> u64 {
         self.groups.get(&group).map_or(0, |known| known.bytes)
     }
 
-    /// How long a node has certainly not reported. Time before this node became the balancer does
-    /// not count, since it may have been this node that was cut off. Nor does the time before the
-    /// other node joined.
+    /// Returns how long a node is known to have been silent. Time before this node became the
+    /// balancer does not count, because this node may have been the one that was cut off. Neither
+    /// does time before the other node joined.
     pub(super) fn unresponsive_ms(&self, node: NodeId) -> u64 {
         let watched_ms = self.watched_ms.get(&node).copied().unwrap_or(0);
         self.unresponsive_ms.get(&node).map_or(watched_ms, |elapsed_ms| watched_ms.min(*elapsed_ms))
@@ -69,16 +70,16 @@ impl Observation {
         self.unresponsive_ms.get(&node).is_some_and(|elapsed_ms| *elapsed_ms <= LIVENESS_TIMEOUT_MS)
     }
 
-    /// The recent report of a group's leader that job `job` is finished, if there is one.
+    /// Returns the leader's recent report that `job` has finished, if there is one.
     fn finished_job(&self, group: GroupId, job: u64) -> Option<JobReport> {
         let known = self.groups.get(&group).filter(|known| known.is_recent)?;
         known.job.filter(|report| report.finished && report.job == job)
     }
 }
 
-/// The changes to propose, in order: first those that record what has happened (finished moves,
-/// nodes that were lost or are back), then the new moves of `plan`, which is only valid for this
-/// `state`.
+/// Returns the changes to propose, in order. Changes that record events (finished moves, and nodes
+/// that were lost or came back) come first, followed by the new moves in `plan`, which is valid
+/// only for this `state`.
 pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan) -> Vec<Change> {
     let mut changes = finished_moves(state, observation);
     changes.extend(finished_handovers(state, observation));
@@ -86,9 +87,11 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
     changes.extend(impossible_jobs(state, observation));
     changes.extend(liveness_changes(state, observation));
     changes.extend(empty_members(state));
+
     let undo = plan.undo.into_iter();
     let undo = undo.filter(|(group, job)| observation.finished_job(*group, *job).is_none());
     changes.extend(undo.map(|(group, job)| Change::UndoMove { group, job }));
+
     let based_on = state.revision;
     if let Some(workload) = observation.workload.clone() {
         changes.push(Change::SetWorkload { based_on, workload });
@@ -102,6 +105,7 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
     if !plan.leaders.is_empty() {
         changes.push(Change::PreferLeaders { based_on, leaders: plan.leaders });
     }
+
     changes
 }
 
@@ -114,7 +118,7 @@ fn finished_moves(state: &ClusterState, observation: &Observation) -> Vec<Change
     state.jobs.iter().filter_map(finish).collect()
 }
 
-/// A hand-over is finished when its source has followed the decision of the target.
+/// Finishes each handover whose source has applied the target's decision.
 fn finished_handovers(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let finish = |(id, handover): (&HandoverId, &Handover)| {
         let resolved = observation.groups.get(&handover.source)?.resolved;
@@ -123,7 +127,7 @@ fn finished_handovers(state: &ClusterState, observation: &Observation) -> Vec<Ch
     state.handovers.iter().filter_map(finish).collect()
 }
 
-/// Adopts the voters of groups without a job if the placement has others.
+/// Adopts the actual voters of each group that has no job, if they differ from the placement.
 fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let adopt = |(group, known): (&GroupId, &ObservedGroup)| {
         let voters = known.settled_voters(state, *group)?;
@@ -139,12 +143,13 @@ fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Cha
     observation.groups.iter().filter_map(adopt).collect()
 }
 
-/// Undoes jobs of groups whose voters are neither those of the placement nor those that the job
-/// leads to.
+/// Rolls back the job of each group whose voters match neither the placement nor the job's intended
+/// result.
 ///
-/// That happens when a leader goes on with a job because it has not heard of its end. The next job
-/// is then planned for voters that the group does not have, and may never finish: the node that is
-/// to get a replica may have one. After the undo [`unexpected_voters`] corrects the placement.
+/// This happens when a leader continues a job because it has not learned that the job ended. The
+/// next job is then planned for voters that the group does not have, and may never finish, because
+/// the node that should receive a replica may already have one. After the rollback,
+/// [`unexpected_voters`] corrects the placement.
 fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let undo = |(group, job): (&GroupId, &Job)| {
         let voters = observation.groups.get(group)?.settled_voters(state, *group)?;
@@ -154,36 +159,41 @@ fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Chang
         let placed = state.replicas_of(*group);
         let is_unexpected =
             voters.iter().any(|voter| !placed.contains(voter) && job.add != Some(*voter));
-        let is_missing = placed.iter().any(|it| !voters.contains(it) && job.remove != Some(*it));
+        let is_missing =
+            placed.iter().any(|voter| !voters.contains(voter) && job.remove != Some(*voter));
         (is_unexpected || is_missing).then_some(Change::UndoMove { group: *group, job: job.id })
     };
     state.jobs.iter().filter_map(undo).collect()
 }
 
-/// Marks nodes as lost that have not reported for too long, and as serving when they are back.
+/// Marks nodes as lost when they have not reported for too long, and as serving when they come
+/// back.
 ///
-/// No node is marked as lost while the others cannot hold all replicas. There would be no place for
-/// new copies, and the node would get more replicas moved to it when it is back.
+/// No node is marked as lost if the remaining nodes cannot hold all replicas. There would be
+/// nowhere to put new copies, and more replicas would be moved to the node when it came back.
 fn liveness_changes(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let of = |wanted| {
         let members = state.members.iter();
         members.filter(move |(_, member)| member.state == wanted).map(|(node, _)| *node)
     };
+
     let returned = of(MemberState::Lost).filter(|node| observation.is_alive(*node));
     let returned: Vec<NodeId> = returned.collect();
+
     let after_ms = state.rebalance.replace_after_seconds.saturating_mul(1_000);
     let is_lost = |node: &NodeId| after_ms > 0 && observation.unresponsive_ms(*node) > after_ms;
     let (mut lost, serving): (Vec<_>, Vec<_>) = of(MemberState::Serving).partition(is_lost);
     if serving.len() + returned.len() < usize::from(state.replication_factor) {
         lost.clear();
     }
+
     let set = |lost| move |node| Change::SetLost { node, lost };
     returned.into_iter().map(set(false)).chain(lost.into_iter().map(set(true))).collect()
 }
 
 /// Removes members that were replaced and have no replicas left.
 fn empty_members(state: &ClusterState) -> Vec<Change> {
-    let replaced = state.members.iter().filter(|(_, it)| it.state == MemberState::Replaced);
+    let replaced = state.members.iter().filter(|(_, member)| member.state == MemberState::Replaced);
     let gone = replaced.filter(|(node, _)| state.holds(**node) == 0);
     gone.map(|(node, _)| Change::RemoveMember { node: *node }).collect()
 }
@@ -195,7 +205,8 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// So many serving nodes, numbered from 1, with 8 partitions of 3 replicas; lost after 10 s.
+    /// Returns a cluster of `nodes` serving nodes, numbered from 1, with 8 partitions of 3 replicas
+    /// each. A node is lost after 10 seconds.
     pub(in crate::membership::rebalance) fn cluster(nodes: u64) -> ClusterState {
         let member = |id: u64| GenesisMember {
             name: format!("n{id}"),
@@ -254,6 +265,7 @@ pub(super) mod tests {
         {
             assert_eq!(decide(&state, &observation, plan()), [], "{observation:?}");
         }
+
         // A finished move is not undone.
         let undo = || Plan { undo: vec![(GROUP, 5)], ..plan() };
         assert_eq!(decide(&state, &reported(5, true, true), undo()), finish);
@@ -275,6 +287,7 @@ pub(super) mod tests {
             .copied()
             .chain([Placement { replica: ReplicaId(3), node: NodeId(4) }])
             .collect();
+
         assert_eq!(decide(&state, &observation(None), plan()), []);
         assert_eq!(decide(&state, &observation(Some(reordered)), plan()), []);
         let adopt =
@@ -283,6 +296,7 @@ pub(super) mod tests {
         let adopts = |change: &Change| matches!(change, Change::AdoptVoters { .. });
         let decided = decide(&with_job(state.clone()), &observation(Some(moved.clone())), plan());
         assert!(!decided.iter().any(adopts), "{decided:?}");
+
         // A move has finished since the report.
         let known = [(GROUP, Position { term: Term(1), index: LogIndex(9) })].into();
         let state = ClusterState { known, ..state };
@@ -301,17 +315,20 @@ pub(super) mod tests {
             decide(state, &Observation { groups, ..all_alive(4) }, plan())
         };
         let replaced = |by: Placement| [&placed[1..], &[by]].concat();
-        // Before the job, after it, and on the way.
+
+        // The voters before, after and during the job.
         for voters in [placed.clone(), replaced(added), [&placed[..], &[added]].concat()] {
             assert_eq!(decided(&state, &voters), [], "{voters:?}");
         }
-        // A replica that an earlier job had brought to the same node, and one that nobody asked to
-        // go.
+
+        // A replica that an earlier job placed on the same node, and a missing replica that no job
+        // removes.
         let earlier = Placement { replica: ReplicaId(3), node: added.node };
         let undo = [Change::UndoMove { group: GROUP, job: 5 }];
         for voters in [replaced(earlier), placed[..2].to_vec()] {
             assert_eq!(decided(&state, &voters), undo, "{voters:?}");
         }
+
         if let Some(job) = state.jobs.get_mut(&GROUP) {
             job.undo = true;
         }
@@ -323,15 +340,18 @@ pub(super) mod tests {
      {
         let lost = |node| Change::SetLost { node: NodeId(node), lost: true };
         let back = |node| Change::SetLost { node: NodeId(node), lost: false };
+
         struct Row {
             what: &'static str,
             nodes: u64,
-            /// Nodes that do not report, and since when; `None`: they never have.
+            /// The silent nodes and how long each has been silent, or `None` if it has never
+            /// reported.
             not_reporting: &'static [(u64, Option<u64>)],
             already: &'static [(u64, MemberState)],
             watched_ms: u64,
             expected: Vec<Change>,
         }
+
         let row = |what, nodes, not_reporting, expected| Row {
             what,
             nodes,
@@ -371,10 +391,11 @@ pub(super) mod tests {
                 ..row("draining anyway", 4, &[(4, None)], vec![])
             },
         ];
+
         for row in rows {
             let mut state = cluster(row.nodes);
-            for (node, now) in row.already {
-                state.members.get_mut(&NodeId(*node)).expect("a member").state = *now;
+            for (node, member_state) in row.already {
+                state.members.get_mut(&NodeId(*node)).expect("a member").state = *member_state;
             }
             let mut observation = all_alive(row.nodes);
             observation.watched_ms.values_mut().for_each(|ms| *ms = row.watched_ms);

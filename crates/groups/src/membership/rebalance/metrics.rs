@@ -14,10 +14,10 @@ use super::progress::{Progress, StallWatch};
 use crate::metrics::Registration;
 use crate::routing::cluster_view::ClusterView;
 
-/// The balancer's metrics; clones share them.
+/// The balancer's metrics. Clones share the same metrics.
 ///
-/// Those about the whole cluster are set on the node that leads the meta group and zero on all
-/// others, so that a sum over all nodes is right.
+/// Cluster-wide metrics are set on the node that leads the meta group and are zero on all other
+/// nodes, so summing over all nodes gives the correct value.
 #[derive(Clone)]
 pub struct RebalanceMetrics {
     moving: Gauge,
@@ -33,7 +33,7 @@ pub struct RebalanceMetrics {
     history: Arc<Mutex<History>>,
 }
 
-/// What the samples of this node have shown.
+/// The history derived from this node's samples.
 #[derive(Default)]
 struct History {
     move_rate: MoveRate,
@@ -41,7 +41,7 @@ struct History {
 }
 
 impl RebalanceMetrics {
-    /// Metrics that `registry` exports.
+    /// Creates the metrics and registers them with `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let mut new = Registration(registry);
         let metrics = RebalanceMetrics {
@@ -71,7 +71,7 @@ impl RebalanceMetrics {
         metrics
     }
 
-    /// Records the live data of this node, and how much the cluster has moved.
+    /// Records the size of this node's live data, and how much data the cluster has moved.
     pub(crate) fn sample(&self, cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) {
         let held = state.groups_on(cluster_view.node());
         let data_bytes = held.map(|(group, _)| cluster_view.leadership(group).bytes).sum();
@@ -84,15 +84,16 @@ impl RebalanceMetrics {
         history.stall_watch.sample(now);
     }
 
-    /// Sets the metrics about the whole cluster; `None` on a node that is not the balancer.
+    /// Sets the cluster-wide metrics. `balanced` is `None` on a node that is not the balancer.
     pub(crate) fn set_plan(&self, balanced: Option<(&ClusterState, &Plan, &Progress)>) {
         let moving = balanced.map_or(0, |(state, ..)| state.jobs.len() as u64);
         self.moving.set(gauge_value(moving));
         self.handovers_running
             .set(gauge_value(balanced.map_or(0, |(state, ..)| state.handovers.len() as u64)));
         self.replicas_left.set(balanced.map_or(0, |(_, plan, _)| plan.replicas_left.into()));
-        self.bytes_left.set(gauge_value(balanced.map_or(0, |(.., now)| now.bytes_left)));
-        self.stalled.set(gauge_value(balanced.map_or(0, |(.., now)| now.stalls.len() as u64)));
+        self.bytes_left.set(gauge_value(balanced.map_or(0, |(.., progress)| progress.bytes_left)));
+        self.stalled
+            .set(gauge_value(balanced.map_or(0, |(.., progress)| progress.stalls.len() as u64)));
     }
 
     /// Counts a finished move.
@@ -100,7 +101,7 @@ impl RebalanceMetrics {
         if undone { &self.moves_undone } else { &self.moves_finished }.inc();
     }
 
-    /// Counts a finished hand-over.
+    /// Counts a finished handover.
     pub(crate) fn record_handover(&self, is_merge: bool, is_taken: bool) {
         let outcome = match (is_taken, is_merge) {
             (false, _) => "called_off",
@@ -110,7 +111,7 @@ impl RebalanceMetrics {
         self.handovers.get_or_create(&[("outcome", outcome)]).inc();
     }
 
-    /// How far `plan` is, by the latest reports and the samples of the last minute.
+    /// Returns the progress of `plan`, based on the latest reports and the last minute's samples.
     pub fn progress(
         &self,
         cluster_view: &ClusterView,

@@ -1,14 +1,14 @@
-//! The balancer: decides where replicas and leaders should be. It runs on the node that leads the
-//! meta group.
+//! The balancer decides where replicas and leaders should be placed. It runs on the node that leads
+//! the meta group.
 //!
-//! Once a second, and at once after each change of the meta state, it reads the reports of the
-//! groups' leaders, decides what to change ([`decide()`], a pure function), and proposes that to
-//! the meta group. It keeps nothing between two passes that would matter for a decision, so the
-//! next leader of the meta group decides alike. The groups themselves carry the moves out
+//! Once a second, and immediately after each change to the meta state, the balancer reads the group
+//! leaders' reports, decides what to change ([`decide()`], a pure function), and proposes the
+//! changes to the meta group. It keeps no state between passes that affects its decisions, so the
+//! meta group's next leader makes the same decisions. The groups carry out the moves themselves
 //! ([`moves`](crate::membership::moves)).
 //!
-//! On all other nodes it only records the load, updates their metrics ([`RebalanceMetrics`]), and
-//! watches the [`Progress`] of the moves.
+//! On every other node, the balancer only records the load, updates the node's metrics
+//! ([`RebalanceMetrics`]), and tracks the [`Progress`] of the moves.
 
 mod decide;
 mod metrics;
@@ -41,18 +41,19 @@ pub use progress::Progress;
 pub use stall::{Stall, describe_stalls};
 pub use usage::usage;
 
-/// The time between two passes if the meta state does not change.
+/// The interval between passes while the meta state does not change.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same while hand-overs are open, which take less.
+/// The interval between passes while handovers are open, since they take less than a second.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(50);
-/// After a hand-over was called off, the next one waits this long: each attempt may pause its
+/// How long to wait before the next handover after one was called off. Each attempt may pause its
 /// partitions for a second.
 const HANDOVER_BACKOFF_MS: u64 = 5_000;
-/// After a longer pause between two passes the balancer may have been suspended or cut off from the
-/// network. That it has not heard of the other nodes then says nothing about them.
+/// The longest normal gap between passes. After a longer gap, the balancer may have been suspended
+/// or cut off from the network, so the lack of reports from other nodes says nothing about their
+/// health.
 const PAUSE_MS_MAX: u64 = 5_000;
 
-/// Balances while this node leads the meta group, until `stop` is cancelled.
+/// Balances the cluster whenever this node leads the meta group, until `stop` is cancelled.
 pub async fn rebalance(
     cluster_view: Arc<ClusterView>,
     router: Router,
@@ -71,6 +72,7 @@ pub async fn rebalance(
         stalls: 0,
         no_handovers_before_ms: 0,
     };
+
     let work = async {
         loop {
             let is_idle = states.borrow().as_ref().is_none_or(|state| state.handovers.is_empty());
@@ -79,6 +81,7 @@ pub async fn rebalance(
                 changed = states.changed() => if changed.is_err() { return },
                 () = balancer.clock.sleep(if is_idle { INTERVAL } else { HANDOVER_INTERVAL }) => {}
             }
+
             let state = states.borrow_and_update().clone();
             if let Some(state) = state {
                 balancer.pass(&state).await;
@@ -88,8 +91,8 @@ pub async fn rebalance(
     let _ = stop.run_until_cancelled(work).await;
 }
 
-/// What the planner has to know of the reports until `now_ms`: the sizes of all groups, and which
-/// members are down.
+/// Collects the planner's input from the reports received by `now_ms`: the size of every group, and
+/// the members that are down.
 pub fn balancer_input(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -123,7 +126,8 @@ struct Balancer {
     no_handovers_before_ms: u64,
 }
 
-/// Since when this node has watched each member as the balancer, without a pause.
+/// The time since which this node, acting as the balancer, has watched each member without
+/// interruption.
 #[derive(Debug, Default)]
 struct MemberWatch {
     since_ms: BTreeMap<NodeId, u64>,
@@ -131,7 +135,8 @@ struct MemberWatch {
 }
 
 impl MemberWatch {
-    /// Notes a pass over `members` at `now_ms`, and returns how long each one has been watched.
+    /// Records a pass over `members` at `now_ms`, and returns how long each member has been
+    /// watched.
     fn pass(
         &mut self,
         members: impl Iterator<Item = NodeId>,
@@ -152,11 +157,14 @@ impl Balancer {
         let node = self.cluster_view.node();
         self.metrics.sample(&self.cluster_view, state, now_ms);
         usage::record(&self.cluster_view, state, now_ms);
+
+        // Only the meta group's leader balances the cluster.
         if !state.formed || self.cluster_view.leadership(GroupId::META).leader != Some(node) {
             self.watch = MemberWatch::default();
             self.metrics.set_plan(None);
             return;
         }
+
         let mut plan = plan_moves(state, &balancer_input(&self.cluster_view, state, now_ms));
         if now_ms < self.no_handovers_before_ms {
             plan.handovers.clear();
@@ -172,7 +180,7 @@ impl Balancer {
         self.propose(state, &observation, plan).await;
     }
 
-    /// What this node knows of groups and members in the pass at `now_ms`.
+    /// Collects what this node knows about the groups and members for the pass at `now_ms`.
     fn observe(&mut self, state: &ClusterState, now_ms: u64) -> Observation {
         let watched_ms = self.watch.pass(state.members.keys().copied(), now_ms);
         let group = |group| {
@@ -192,9 +200,9 @@ impl Balancer {
         }
     }
 
-    /// Proposes the decided changes in order. Planned moves are only valid for `state`, so they are
-    /// left out once another change was accepted; the next pass, which follows at once, plans them
-    /// again.
+    /// Proposes the decided changes in order. Planned moves are valid only for `state`, so they are
+    /// skipped once another change has been accepted. The next pass follows immediately and plans
+    /// them again.
     async fn propose(&mut self, state: &ClusterState, observation: &Observation, plan: Plan) {
         let mut is_changed = false;
         for change in decide(state, observation, plan) {
@@ -208,6 +216,7 @@ impl Balancer {
             if is_planned && is_changed {
                 return;
             }
+
             match self.router.change(change.clone()).await {
                 Ok(()) => {
                     is_changed = true;
@@ -219,7 +228,7 @@ impl Balancer {
                 }
                 Err(RequestError::Refused(reason)) => {
                     let revision =
-                        self.cluster_view.topology().cluster.as_ref().map(|now| now.revision);
+                        self.cluster_view.topology().cluster.as_ref().map(|latest| latest.revision);
                     if is_planned && revision != Some(state.revision) {
                         debug!(reason, "the cluster changed while moves were planned");
                     } else if self.warned.as_ref() != Some(&reason) {
@@ -244,7 +253,7 @@ impl Balancer {
         }
     }
 
-    /// Logs what an accepted change means.
+    /// Logs a description of an accepted change.
     fn log_change(&self, state: &ClusterState, observation: &Observation, change: &Change) {
         match change {
             Change::StartMoves { moves, .. } => {
@@ -321,7 +330,8 @@ impl Balancer {
     }
 }
 
-/// Logs the decisions in a new workload. The mere renewal of a tie is not one.
+/// Logs the decisions contained in a new workload. Merely renewing a tie does not count as a
+/// decision.
 fn log_workload(old: &Workload, new: &Workload) {
     let tied = new.tied().len();
     if (old.tied().len(), &old.home, old.separation) != (tied, &new.home, new.separation) {
@@ -334,12 +344,12 @@ fn log_workload(old: &Workload, new: &Workload) {
     }
 }
 
-/// The node of a replica in log messages; 0 if there is none.
+/// Returns a replica's node id for log messages, or 0 if there is no replica.
 fn node_number(replica: Option<Placement>) -> u64 {
     replica.map_or(0, |placed| placed.node.0)
 }
 
-/// The name of a group in log messages.
+/// Returns a group's name for log messages.
 fn name(group: GroupId) -> String {
     if group == GroupId::META { "meta".to_owned() } else { group.to_string() }
 }

@@ -1,4 +1,4 @@
-//! What a node knows of the cluster when it looks at the progress of moves.
+//! A node's view of the cluster at the time when it checks the progress of moves.
 
 use flin_meta::{ClusterState, Job};
 use flin_storage::feature_level::FeatureLevel;
@@ -7,7 +7,7 @@ use flin_storage::ids::{GroupId, NodeId};
 use super::move_rate::Copied;
 use crate::routing::cluster_view::ClusterView;
 
-/// What a node knows at one moment.
+/// A node's view of the cluster at one instant.
 #[derive(Clone, Copy)]
 pub(super) struct Moment<'a> {
     pub(super) cluster_view: &'a ClusterView,
@@ -16,23 +16,27 @@ pub(super) struct Moment<'a> {
 }
 
 impl Moment<'_> {
-    /// What the running moves have copied, except those that are `unwanted`.
+    /// Returns how much the running moves have copied, excluding the `unwanted` moves.
     pub(super) fn copied(&self, unwanted: &[(GroupId, u64)]) -> Copied {
         let mut copied = Copied::default();
         for (group, job) in &self.state.jobs {
             let is_wanted = !job.undo && !unwanted.contains(&(*group, job.id));
             let Some(node) = added_node(job).filter(|_| is_wanted) else { continue };
+
             let known = self.cluster_view.leadership(*group);
-            let is_done = known.job.is_some_and(|it| it.job == job.id && it.finished && !it.undone);
+            let is_done = known
+                .job
+                .is_some_and(|report| report.job == job.id && report.finished && !report.undone);
             let reports = self.cluster_view.transfers(*group).map(|reported| reported.reports);
             let report = reports.into_iter().flatten().find(|report| report.node == node.0);
-            let done = if is_done { u64::MAX } else { report.map_or(0, |it| it.bytes_done) };
+            let done =
+                if is_done { u64::MAX } else { report.map_or(0, |report| report.bytes_done) };
             copied.add(done.min(known.bytes), known.bytes, self.state.partitions_of(*group).len());
         }
         copied
     }
 
-    /// The leader of a group, if it has reported lately.
+    /// Returns a group's leader, if it has reported recently.
     pub(super) fn leader(&self, group: GroupId) -> Option<NodeId> {
         let known = self.cluster_view.leadership(group);
         known.leader.filter(|_| known.is_recent(self.now_ms))
@@ -42,8 +46,8 @@ impl Moment<'_> {
         self.cluster_view.is_alive(node, self.now_ms)
     }
 
-    /// Whether the group's leader reports a transfer to a node that is up or that a move adds, or
-    /// is too old to report any.
+    /// Returns whether the group's leader reports a transfer to a node that is up or is being added
+    /// by a move. Also returns true if the leader's version is too old to report transfers.
     pub(super) fn may_be_copying(&self, group: GroupId) -> bool {
         let Some(leader) = self.leader(group) else { return false };
         let build = self.cluster_view.build(leader);

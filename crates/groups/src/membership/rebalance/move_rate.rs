@@ -1,4 +1,5 @@
-//! How fast replicas were moved in the last minute, and how long the rest takes at that rate.
+//! Measures how fast replicas were moved during the last minute, and estimates the time remaining
+//! at that rate.
 
 use std::collections::VecDeque;
 
@@ -6,38 +7,40 @@ use flin_meta::{ClusterState, Plan};
 
 /// The time over which the rate is measured.
 const WINDOW_MS: u64 = 60_000;
-/// The least time between two samples.
+/// The minimum time between samples.
 const SAMPLE_MS: u64 = 500;
-/// Smaller replicas take their time by number, whatever their data.
+/// The size below which a replica's move time is dominated by fixed overhead rather than by its
+/// data.
 const SMALL_REPLICA_BYTES: u64 = 1 << 20;
 
-/// Samples of how much was moved, at most one for each [`SAMPLE_MS`] of the last minute.
+/// Samples of how much has been moved, at most one per [`SAMPLE_MS`] over the last minute.
 #[derive(Debug, Default)]
 pub(super) struct MoveRate {
     samples: VecDeque<Sample>,
 }
 
-/// An amount of work, with the finished part of running moves.
+/// An amount of completed work, including the completed fraction of running moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Copied {
     pub(super) bytes: u64,
-    /// Replicas of partitions, in thousandths.
+    /// The number of partition replicas, in thousandths.
     millireplicas: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at_ms: u64,
-    /// What finished and running moves have copied. It falls when a transfer begins again.
+    /// The amount that finished and running moves have copied. It drops when a transfer restarts.
     copied: Copied,
-    /// The sum of its rises, so that a new attempt does not cancel the rate of the last.
+    /// The sum of all increases in `copied`, so that a restarted transfer does not cancel out the
+    /// rate of the previous attempt.
     work: Copied,
     /// Whether replicas were being moved.
     is_moving: bool,
 }
 
 impl Copied {
-    /// Adds a move of so many partitions that has copied `bytes_done` of `bytes_total`.
+    /// Adds a move of `partitions` partitions that has copied `bytes_done` of `bytes_total`.
     pub(super) fn add(&mut self, bytes_done: u64, bytes_total: u64, partitions: usize) {
         self.bytes = self.bytes.saturating_add(bytes_done);
         self.millireplicas +=
@@ -64,7 +67,8 @@ impl Copied {
 }
 
 impl MoveRate {
-    /// Records how much was moved by `now_ms`. The `running` moves have copied so much.
+    /// Records how much has been moved as of `now_ms`. `running` is the amount that unfinished
+    /// moves have copied.
     pub(super) fn sample(&mut self, state: &ClusterState, running: Copied, now_ms: u64) {
         let last = self.samples.back();
         if last.is_none_or(|last| last.at_ms + SAMPLE_MS <= now_ms) {
@@ -73,17 +77,19 @@ impl MoveRate {
             let is_moving = !state.jobs.is_empty();
             self.samples.push_back(Sample { at_ms: now_ms, copied, work, is_moving });
         }
+
         while self.samples.front().is_some_and(|first| first.at_ms + WINDOW_MS < now_ms) {
             self.samples.pop_front();
         }
-        // Of an idle time before the first move only the end counts, or that move would seem slow.
+
+        // Keep only the last idle sample before the first move, or that move would appear slow.
         while self.samples.len() > 1 && !self.samples[0].is_moving && !self.samples[1].is_moving {
             self.samples.pop_front();
         }
     }
 
-    /// The seconds until `plan` is done, of which the `running` moves have copied so much; `None`
-    /// if nothing was moved in the last minute.
+    /// Estimates the seconds until `plan` is complete, given the amount that the `running` moves
+    /// have already copied. Returns `None` if nothing was moved in the last minute.
     pub(super) fn seconds_left(&self, plan: &Plan, running: Copied) -> Option<u64> {
         let first = self.samples.front()?;
         let last = self.samples.back()?;
@@ -99,7 +105,7 @@ impl MoveRate {
     }
 }
 
-/// `amount * numerator / denominator`; `None` if the denominator is 0.
+/// Computes `amount * numerator / denominator`, or returns `None` if the denominator is 0.
 fn scaled(amount: u64, numerator: u64, denominator: u64) -> Option<u64> {
     let exact = (u128::from(amount) * u128::from(numerator)).checked_div(denominator.into())?;
     Some(u64::try_from(exact).unwrap_or(u64::MAX))
@@ -121,8 +127,8 @@ mod tests {
         ClusterState { jobs, moved, ..cluster(4) }
     }
 
-    /// Samples once a second from 0: how many bytes were moved, with one replica for each 100, and
-    /// whether replicas were being moved.
+    /// Takes one sample per second, starting at 0. Each sample gives the bytes moved (100 bytes per
+    /// replica) and whether replicas were being moved.
     fn move_rate(seconds: &[(u64, bool)]) -> MoveRate {
         let mut move_rate = MoveRate::default();
         for (second, (bytes, is_moving)) in (0..).zip(seconds) {
@@ -172,7 +178,8 @@ mod tests {
             running.add(gib << 30, 50 << 30, 1);
             move_rate.sample(&state(Moved::default(), true), running, second * 1_000);
         }
-        // 6 GiB in 4 s, and 48 are left. The many small replicas beside it do not count.
+        // 6 GiB were copied in 4 s, and 48 GiB remain. The many small replicas in the plan do not
+        // affect the estimate.
         assert_eq!(move_rate.seconds_left(&plan(64, 50 << 30), running), Some(32));
     }
 }

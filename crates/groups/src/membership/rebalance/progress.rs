@@ -1,9 +1,9 @@
-//! How far the running moves and snapshots are, and which of them are stalled.
+//! Tracks the progress of running moves and snapshots, and detects which of them are stalled.
 //!
-//! The leader of a group reports each transfer, and for how long it has not advanced. No leader can
-//! report that there is no leader, that leaders change faster than a snapshot is sent, or that a
-//! split is called off again and again. So every node watches for these itself, and any node can
-//! answer an administrator.
+//! A group's leader reports each transfer and how long it has gone without progress. However, no
+//! leader can report that a group has no leader, that leaders change faster than a snapshot can be
+//! sent, or that a split keeps being called off. Every node therefore watches for these cases
+//! itself, so any node can answer an administrator's query.
 
 use std::collections::BTreeMap;
 
@@ -15,61 +15,67 @@ use flin_storage::ids::{GroupId, HandoverId, NodeId, Term};
 use super::moment::{Moment, added_node};
 use super::stall::Stall;
 
-/// Work that has not advanced for this long is stalled.
+/// How long work may go without progress before it counts as stalled.
 const STALL_MS: u64 = 30_000;
-/// If no hand-over follows a call-off within this time, the balancer has stopped trying.
+/// The time within which a new handover follows a call-off. If none does, the balancer has stopped
+/// trying.
 const RETRY_MS_MAX: u64 = 3 * super::HANDOVER_BACKOFF_MS;
-/// A new leader may not know at once that a follower needs a snapshot. So long the earlier attempts
-/// are remembered.
+/// How long earlier attempts are remembered after a transfer disappears from the reports. A new
+/// leader may not know immediately that a follower needs a snapshot.
 const FORGET_MS: u64 = 10_000;
-/// One new leader begins a transfer again, which is no stall. So many in a row are one, unless the
-/// transfer gets further.
+/// The number of consecutive restarts by new leaders that counts as a stall, unless the transfer
+/// gets further than before. A single restart is normal.
 const RESTARTS_MIN: u32 = 2;
 
-/// The progress of all moves and snapshots at one moment.
+/// The progress of all moves and snapshots at one point in time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Progress {
-    /// The replicas that leaders bring up to date, by group.
+    /// The replicas that leaders are bringing up to date, ordered by group.
     pub transfers: Vec<Transfer>,
-    /// What has not advanced for 30 seconds.
+    /// The work that has made no progress for 30 seconds.
     pub stalls: Vec<Stall>,
-    /// The live data that is still to be moved, without what running moves have copied.
+    /// The bytes of live data that remain to be moved, excluding what running moves have already
+    /// copied.
     pub bytes_left: u64,
-    /// An estimate; `None` if nothing moves, a move is stalled, or no rate is known yet.
+    /// The estimated time remaining. `None` if nothing is being moved, a move is stalled, or the
+    /// rate is not known yet.
     pub seconds_left: Option<u64>,
 }
 
-/// When each piece of work last advanced, by the monotonic clock.
+/// The monotonic time at which each piece of work last made progress.
 #[derive(Debug, Default)]
 pub(super) struct StallWatch {
     sampled_ms: u64,
-    /// For each job, when it began, or its leader last had a transfer to answer for it.
+    /// For each job, the time when it started or when its leader last reported a transfer that
+    /// explains the wait.
     jobs: BTreeMap<u64, u64>,
-    /// The same for each open hand-over.
+    /// The same time for each open handover.
     handovers: BTreeMap<HandoverId, u64>,
     transfers: BTreeMap<(GroupId, NodeId), WatchedTransfer>,
-    /// The hand-overs that were taken and called off, as of the last sample.
+    /// The numbers of completed and called-off handovers as of the last sample.
     ended: Option<(u64, u64)>,
     call_offs: Option<CallOffs>,
 }
 
-/// A transfer, over all its leaders.
+/// A transfer, tracked across leader changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct WatchedTransfer {
     term: Term,
-    /// When it was last in a report.
+    /// When the transfer last appeared in a report.
     reported_ms: u64,
-    /// The furthest that any attempt has come, and when.
+    /// The furthest point that any attempt has reached. `advanced_ms` is when that point was
+    /// reached.
     bytes_done_max: u64,
     advanced_ms: u64,
-    /// The changes of leader since then, and when the last one was.
+    /// The number of leader changes since `advanced_ms`. `restarted_ms` is the time of the latest
+    /// change.
     restarts: u32,
     restarted_ms: u64,
-    /// When the node was last seen down.
+    /// When the receiving node was last seen to be down.
     down_ms: Option<u64>,
 }
 
-/// Hand-overs that were called off with no success between them.
+/// A series of handovers that were called off with no successful handover in between.
 #[derive(Clone, Copy, Debug)]
 struct CallOffs {
     first_ms: u64,
@@ -77,9 +83,9 @@ struct CallOffs {
 }
 
 impl StallWatch {
-    /// Records what has advanced. It is called about once a second.
+    /// Records which work has made progress. Called about once a second.
     pub(super) fn sample(&mut self, now: Moment<'_>) {
-        // This node was suspended, and has missed what advanced meanwhile.
+        // A long gap means that this node was suspended and missed any progress in the meantime.
         if now.now_ms.saturating_sub(self.sampled_ms) >= STALL_MS {
             *self = StallWatch::default();
         }
@@ -88,10 +94,12 @@ impl StallWatch {
         let since = |is_explained: bool, known: Option<&u64>| {
             known.copied().filter(|_| !is_explained).unwrap_or(now.now_ms)
         };
+
         let jobs = now.state.jobs.iter().map(|(group, job)| {
             (job.id, since(now.may_be_copying(*group), self.jobs.get(&job.id)))
         });
         self.jobs = jobs.collect();
+
         let handovers = now.state.handovers.iter().map(|(id, open)| {
             let is_copying = now.may_be_copying(open.source) || now.may_be_copying(open.target);
             (*id, since(is_copying, self.handovers.get(id)))
@@ -124,6 +132,7 @@ impl StallWatch {
         let taken = regrouped.splits + regrouped.merges;
         let called_off = regrouped.called_off;
         let Some(before) = self.ended.replace((taken, called_off)) else { return };
+
         let is_given_up = |call_offs: CallOffs| {
             now.state.handovers.is_empty() && call_offs.last_ms + RETRY_MS_MAX < now.now_ms
         };
@@ -135,10 +144,11 @@ impl StallWatch {
         }
     }
 
-    /// The progress of `plan`, without the time that is left.
+    /// Returns the progress of `plan`, without the estimate of the time remaining.
     pub(super) fn progress(&self, now: Moment<'_>, plan: &Plan) -> Progress {
         let bytes_left = plan.bytes_left.saturating_sub(now.copied(&plan.undo).bytes);
         let mut progress = Progress { bytes_left, ..Progress::default() };
+
         for group in now.state.groups().filter(|group| now.leader(*group).is_some()) {
             let Some(reported) = now.cluster_view.transfers(group) else { continue };
             for report in &reported.reports {
@@ -161,14 +171,14 @@ impl StallWatch {
                 progress.stalls.push(Stall::handing_over(now, open));
             }
         }
-        if self.call_offs.is_some_and(|it| it.last_ms - it.first_ms >= STALL_MS) {
+        if self.call_offs.is_some_and(|series| series.last_ms - series.first_ms >= STALL_MS) {
             progress.stalls.push(Stall::called_off());
         }
         progress
     }
 
-    /// `None` for a follower that is merely down: that is a missing node, and no transfer has
-    /// begun.
+    /// Describes a reported transfer. Returns `None` for a follower that is merely down, because
+    /// that counts as a missing node and no transfer has started.
     fn transfer(
         &self,
         now: Moment<'_>,
@@ -191,6 +201,9 @@ impl StallWatch {
                 problem = "the group keeps changing its leader, and each one begins again".into();
             }
         }
+
+        // Unless a move adds the node, the transfer can be stalled only for as long as the node has
+        // been up.
         if let Some(down_ms) = watched.down_ms.filter(|_| job.is_none()) {
             stalled_ms = stalled_ms.min(now.now_ms.saturating_sub(down_ms));
         }
@@ -224,8 +237,8 @@ impl WatchedTransfer {
         }
     }
 
-    /// For how long new leaders have kept it from getting further; `None` if they do not, or the
-    /// present one has lasted.
+    /// Returns how long leader changes have kept the transfer from getting further. Returns `None`
+    /// if they have not, or if the current leader has been stable for long enough.
     fn restarting_ms(&self, now_ms: u64) -> Option<u64> {
         let is_restarting = self.restarts >= RESTARTS_MIN && now_ms - self.restarted_ms < STALL_MS;
         is_restarting.then(|| now_ms - self.advanced_ms)
@@ -250,7 +263,8 @@ mod tests {
     const GROUP: GroupId = GroupId(3);
     const MIB: u64 = 1 << 20;
 
-    /// Five nodes as node 1 sees them. Node 2 leads all groups, which have 1,000 MiB each.
+    /// A five-node cluster as seen by node 1. Node 2 leads all groups, and each group holds 1,000
+    /// MiB.
     struct Scene {
         state: ClusterState,
         cluster_view: Arc<ClusterView>,
@@ -259,7 +273,7 @@ mod tests {
         down: Vec<u64>,
         feature_level: FeatureLevel,
         disk_free_bytes: u64,
-        /// The report about [`GROUP`]; `None` if it has no leader.
+        /// The report about [`GROUP`], or `None` if the group has no leader.
         led: Option<LedGroup>,
     }
 
@@ -286,7 +300,7 @@ mod tests {
             }
         }
 
-        /// A replica moves from node 3 to node 4.
+        /// Creates a scene in which a replica moves from node 3 to node 4.
         fn moving() -> Scene {
             let mut scene = Scene::idle();
             let add = Some(Placement { replica: ReplicaId(99), node: NodeId(4) });

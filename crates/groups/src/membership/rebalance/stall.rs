@@ -1,5 +1,5 @@
-//! Says what is stalled, why, and what to do. The words have no durations, so that a status changes
-//! only with the cause.
+//! Describes what is stalled, why, and how to fix it. The messages contain no durations, so that a
+//! status changes only when the cause does.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use flin_storage::ids::{GroupId, NodeId};
 
 use super::moment::Moment;
 
-/// The most stalls that one text describes.
+/// The maximum number of stalls that one message describes.
 const DESCRIBED_MAX: usize = 3;
 
-/// A transfer, move, split or merge that makes no progress.
+/// A transfer, move, split or merge that is making no progress.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 #[display("{subject} makes no progress: {cause} ({remedy})")]
 pub struct Stall {
@@ -21,7 +21,7 @@ pub struct Stall {
     remedy: String,
 }
 
-/// The first stalls in one line; empty if there are none.
+/// Describes the first few stalls in one line. Returns an empty string if there are none.
 pub fn describe_stalls(stalls: &[Stall]) -> String {
     let mut parts: Vec<_> = stalls.iter().take(DESCRIBED_MAX).map(Stall::to_string).collect();
     if stalls.len() > DESCRIBED_MAX {
@@ -36,7 +36,9 @@ impl Stall {
         let view = now.cluster_view;
         let from = view.name_of(NodeId(transfer.from));
         let to = view.name_of(node);
-        // The node's exact reserve is not known here. This only chooses the advice.
+
+        // The node's exact disk reserve is not known here. An approximation is enough, because it
+        // only selects the advice.
         let disk = view.disk(node);
         let needed_bytes = transfer.bytes_total - transfer.bytes_done + disk.total / 10;
         let is_full = disk.is_short || (disk.total > 0 && disk.free < needed_bytes);
@@ -46,6 +48,7 @@ impl Stall {
             (_, true, false) => format!("give {to} a larger volume, or delete data"),
             (_, false, _) => "read the logs of both nodes".to_owned(),
         };
+
         let cause = match transfer.problem.as_str() {
             "" => "the sender reports no error",
             problem => problem,
@@ -54,7 +57,7 @@ impl Stall {
         Stall { subject, cause: cause.to_owned(), remedy }
     }
 
-    /// A move that has no transfer.
+    /// Describes a stalled move that has no transfer.
     pub(super) fn moving(now: Moment<'_>, group: GroupId) -> Stall {
         let subject = format!("the move of {}", name(group.0.into()));
         Stall::waiting(now, subject, &[group], "its change of members does not end")
@@ -74,8 +77,8 @@ impl Stall {
         }
     }
 
-    /// Work that needs `groups`, and the meta group to record its end. `otherwise` is the cause if
-    /// all of them have a leader.
+    /// Describes stalled work that needs `groups`, plus the meta group to record its completion.
+    /// `otherwise` is the cause to report if all of these groups have a leader.
     fn waiting(now: Moment<'_>, subject: String, groups: &[GroupId], otherwise: &str) -> Stall {
         let needed = groups.iter().chain([&GroupId::META]);
         let leaderless = needed.copied().find(|group| now.leader(*group).is_none());
@@ -84,7 +87,7 @@ impl Stall {
             |group| format!("{} has no leader", name(group.0.into())),
         );
 
-        let replicas = groups.iter().chain(&leaderless).flat_map(|it| now.state.replicas_of(*it));
+        let replicas = groups.iter().chain(&leaderless).flat_map(|id| now.state.replicas_of(*id));
         let nodes: BTreeSet<_> = replicas.map(|placed| placed.node).collect();
         let down: BTreeSet<_> = nodes.iter().copied().filter(|node| !now.is_alive(*node)).collect();
         let names = |nodes: &BTreeSet<NodeId>| {

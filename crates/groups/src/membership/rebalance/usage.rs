@@ -6,8 +6,8 @@ use flin_storage::mutex::lock;
 
 use crate::routing::cluster_view::ClusterView;
 
-/// Adds the latest reports to the history. Every node does that, so a new leader of the meta group
-/// needs no time to learn the workload.
+/// Adds the latest reports to the history. Every node does this, so a new leader of the meta group
+/// already knows the workload.
 pub(super) fn record(view: &ClusterView, state: &ClusterState, now_ms: u64) {
     lock(&view.history).record(now_ms, || sample(view, state, now_ms));
 }
@@ -44,7 +44,8 @@ fn sample(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Sample {
     sample
 }
 
-/// The measurements of the last minute, with the present sizes. The caller sets the wall clock.
+/// Returns the last minute's measurements along with the current sizes. The caller must set the
+/// wall-clock time.
 pub fn usage(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Usage {
     let mut usage = lock(&view.history).usage(state.partitions);
 
@@ -64,7 +65,7 @@ pub fn usage(view: &ClusterView, state: &ClusterState, now_ms: u64) -> Usage {
         let disk = view.disk(*node);
         let entry = usage.nodes.entry(*node).or_default();
         entry.free_bytes = (disk.total > 0).then_some(disk.free);
-        // On a small volume the reserve can be reached before the disk counts as full.
+        // On a small volume, free space can fall to the reserve before the disk counts as full.
         entry.is_short_of_space = disk.is_short || disk.free < disk.reserve + disk.reserve / 2;
     }
     usage

@@ -1,13 +1,13 @@
-//! Linearizable reads from a follower, which spare the leader all but one question for each batch
-//! of reads.
+//! Linearizable follower reads, which cost the leader only one position query per batch of reads.
 //!
-//! The follower asks for the [`Position`] of its readers' partitions, and the leader answers under
-//! its lease. If the follower's replica is at that very position while it is read, the reply is the
-//! one that the leader would have given when it answered. Otherwise the read is forwarded.
+//! The follower asks for the [`Position`] of each partition that its readers need, and the leader
+//! responds under its lease. If the follower's replica is at exactly that position during the read,
+//! the reply is the same one that the leader would have given when it responded. Otherwise, the
+//! read is forwarded.
 //!
-//! A replica that is *ahead* of the answer must not be read, unlike with a read index (Ongaro's
-//! thesis, 6.4): it may have applied an entry that the leader's own readers do not see yet
-//! (ADR-0019).
+//! Unlike with a read index (Ongaro's thesis, 6.4), a replica that is *ahead* of the reported
+//! position must not be read. It may have applied an entry that the leader's own readers cannot see
+//! yet (docs/internals/replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -25,31 +25,33 @@ use crate::read::jobs::{ReadAccess, ReadsDone};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
 
-/// For so long the reads of a partition are forwarded without a question after its replica was at
-/// another position. A partition that is written all the time thus costs few questions.
+/// How long a partition's reads are forwarded without a position query after its replica was found
+/// at a different position. This keeps the number of queries low for partitions that are written
+/// constantly.
 const FORWARD_MS: u64 = 20;
 
-/// What the readers of one node share.
+/// The state shared by all readers on a node.
 #[derive(Default)]
 pub(super) struct FollowerReads {
     leaders: BTreeMap<NodeId, Questions>,
     partitions: BTreeMap<PartitionId, History>,
 }
 
-/// The questions to one leader, of which one at a time is under way.
+/// The position queries to one leader. At most one query is in flight at a time.
 #[derive(Default)]
 struct Questions {
-    /// How many have been asked.
+    /// The number of queries sent so far.
     asked: u64,
-    /// The partitions of the next one.
+    /// The partitions to include in the next query.
     wanted: BTreeSet<PartitionId>,
-    /// The reader that asks holds the lock, and the others queue up for it.
+    /// The latest response. The reader that sends a query holds the lock, and the other readers
+    /// queue behind it.
     last: Arc<tokio::sync::Mutex<Answer>>,
 }
 
 #[derive(Default)]
 struct Answer {
-    /// The number of its question, from 1 on.
+    /// The sequence number of the query that this response belongs to, starting at 1.
     number: u64,
     positions: BTreeMap<PartitionId, Position>,
 }
@@ -57,13 +59,13 @@ struct Answer {
 #[derive(Default)]
 struct History {
     forwards_until_ms: u64,
-    /// The reads that were answered here, and that the leader has not counted yet.
+    /// The number of reads that this node has answered and the leader has not counted yet.
     unreported_reads: u32,
 }
 
 impl Router {
-    /// Runs some of the first `count` requests of `job` on this node's follower, if that is exactly
-    /// as far as the `leader`.
+    /// Runs up to `count` requests from the start of `job` on this node's follower, provided that
+    /// it is at exactly the same position as the `leader`.
     pub(super) async fn read_at_positions(
         &self,
         leader: NodeId,
@@ -80,6 +82,7 @@ impl Router {
 
         let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions)).await;
         let progress = done.progress();
+
         let mut shared = lock(&self.follower_reads);
         for position in 0..progress.done {
             let history = shared.partitions.entry(job.partition(position)).or_default();
@@ -92,8 +95,9 @@ impl Router {
         progress
     }
 
-    /// The positions that `wanted` partitions have on their leader at one moment during this call,
-    /// as far as it tells them; `None` if that is not worth a question.
+    /// Returns the positions that the `wanted` partitions had on their leader at one instant during
+    /// this call, omitting any that the leader does not report. Returns `None` if a query is not
+    /// worthwhile.
     async fn positions_at(
         &self,
         leader: NodeId,
@@ -105,29 +109,32 @@ impl Router {
             let is_worth_asking = |partition: &PartitionId| {
                 let history = shared.partitions.get(partition);
                 self.groups.partitions.may_have_position(*partition)
-                    && history.is_none_or(|it| it.forwards_until_ms <= now_ms)
+                    && history.is_none_or(|recent| recent.forwards_until_ms <= now_ms)
             };
             if !wanted.iter().all(is_worth_asking) {
                 return None;
             }
+
             let questions = shared.leaders.entry(leader).or_default();
             questions.wanted.extend(wanted);
             (questions.asked, questions.last.clone())
         };
 
         let mut last = last.lock().await;
-        // A question that was under way already may have been answered before a write that this
-        // read has to see.
+        // A query that was already in flight may have been answered before a write that this read
+        // must see, so only a later query can be used.
         if last.number <= asked_before.saturating_sub(is_active(Bug::ShareEarlierQuestion).into()) {
-            // The other reads of this pipeline, and of connections that are ready, join meanwhile.
+            // Yield, so that the other reads in this pipeline and on ready connections can join the
+            // query.
             yield_now().await;
             *last = self.ask(leader).await;
         }
+
         let known = |partition: &PartitionId| Some((*partition, *last.positions.get(partition)?));
         Some(wanted.iter().filter_map(known).collect())
     }
 
-    /// Asks the next question. If that fails, the answer has no positions.
+    /// Sends the next query. If it fails, the returned response contains no positions.
     async fn ask(&self, leader: NodeId) -> Answer {
         let (number, partitions, question) = lock(&self.follower_reads).next_question(leader);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
@@ -137,6 +144,7 @@ impl Router {
             Some(Attempt::Done(Ok(replies))) => replies,
             Some(Attempt::Done(Err(_)) | Attempt::Retry(_)) | None => Vec::new(),
         };
+
         let known = |(partition, reply)| Some((partition, Position::from_reply(reply)?));
         let positions = partitions.into_iter().zip(&replies).filter_map(known).collect();
         Answer { number, positions }
@@ -144,7 +152,8 @@ impl Router {
 }
 
 impl FollowerReads {
-    /// The number of the next question to `leader`, its partitions, and the question.
+    /// Builds the next query to `leader`. Returns its sequence number, its partitions and the query
+    /// itself.
     fn next_question(&mut self, leader: NodeId) -> (u64, BTreeSet<PartitionId>, PositionsQuestion) {
         let questions = self.leaders.entry(leader).or_default();
         questions.asked += 1;

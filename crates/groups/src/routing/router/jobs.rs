@@ -1,5 +1,6 @@
-//! Runs a [job](crate::Job) in this node's executor, or sends it to the leader on another node.
-//! Each call is one attempt, and may do only the first requests. The caller looks for the leader.
+//! Runs a [request batch](crate::Job) in this node's executor, or sends it to the leader on another
+//! node. Each call makes one attempt and may execute only a prefix of the batch. The caller is
+//! responsible for finding the leader.
 
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, PartitionId};
@@ -16,12 +17,13 @@ use crate::mailbox::stopped;
 use crate::routing::forward::Run;
 use crate::routing::requests::{RequestError, Requests};
 
-/// How many reads of other groups a request gets before it counts as declined.
+/// The maximum number of reads from other groups that a request may need before it counts as
+/// declined.
 const FETCHES_MAX: usize = 5;
 
 impl Router {
-    /// Runs the first requests of `job` in this node's executor. After [`RequestError::Unknown`]
-    /// the executor may still use the job.
+    /// Runs a prefix of the requests in `job` in this node's executor. After
+    /// [`RequestError::Unknown`], the executor may still be using the batch.
     pub async fn execute_job(&self, job: &SharedJob) -> Attempt<JobProgress> {
         self.settle(self.try_execute_job(job).await)
     }
@@ -41,13 +43,15 @@ impl Router {
             let known = fetched.clone();
             let submitted = SubmittedJob { job, partition, request_bytes, fetched: known, answer };
             self.groups.execute(Request::Job(submitted));
+
             let JobOutcome { progress, needed, awaited } =
                 match within(&*self.clock, OUTCOME_TIME, outcome).await {
                     Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true)))?,
                     None => return Err(lost(false, TOO_LATE)),
                 };
 
-            let Some((other, read)) = needed.filter(|_| progress.done == 0).map(|it| *it) else {
+            let Some((other, read)) = needed.filter(|_| progress.done == 0).map(|boxed| *boxed)
+            else {
                 if !awaited.is_empty() {
                     let pushes = first_push..queues.next_push();
                     let turns = awaited.into_iter().map(|(partition, key)| {
@@ -58,6 +62,8 @@ impl Router {
                 }
                 return Ok(progress);
             };
+
+            // The first request needs data from another group. Fetch it and run the batch again.
             let replies = Box::pin(self.read(other, vec![read.clone()])).await;
             let Some(reply) = replies.ok().and_then(|mut replies| replies.pop()) else { break };
             fetched.push((other, read, reply));
@@ -65,7 +71,7 @@ impl Router {
         Ok(JobProgress { done: 0, is_declined: true })
     }
 
-    /// Sends an encoded job to the `leader` of `partition`, and returns its replies.
+    /// Sends an encoded batch to the `leader` of `partition` and returns the replies.
     pub async fn send_job(
         &self,
         leader: NodeId,
@@ -77,7 +83,8 @@ impl Router {
         self.forward(leader, Encoded { to, run, is_idempotent: only_reads }).await
     }
 
-    /// Counts `requests` that have each used all of `partitions` together (ADR 70).
+    /// Records that this many `requests` each used all of `partitions` together
+    /// (docs/internals/placement.md).
     pub fn count_joint_work(&self, partitions: &[PartitionId], requests: u64) {
         for partition in partitions {
             self.groups.partitions.of(*partition).traffic.add_joint(requests);
@@ -92,7 +99,7 @@ impl Router {
         }
     }
 
-    /// What lets a task of this node block its thread.
+    /// Returns the handle that lets a task on this node block its thread.
     pub fn blocking(&self) -> Blocking {
         self.groups.partitions.reader().map_or(Blocking::DIRECT, |reader| reader.disk.blocking)
     }

@@ -1,10 +1,11 @@
-//! Reads on this node's replica. [`Router::read_here`] finds the reason why it may answer.
+//! Serves reads from this node's replica. [`Router::read_here`] determines on what grounds the
+//! replica may answer.
 //!
-//! | the replica | may answer |
+//! | Role | When the replica may answer |
 //! |---|---|
-//! | leads | under its [lease](crate::read::lease), or once a majority has confirmed it |
-//! | follows | stale reads while it is [fresh](crate::read::freshness), or once it has caught up |
-//! | follows | other reads while it is [at the position](super::follower_reads) of its leader |
+//! | leader | under its [lease](crate::read::lease), or once a majority has confirmed it |
+//! | follower | stale reads: while [fresh](crate::read::freshness), or once it has caught up |
+//! | follower | other reads: while at its leader's [position](super::follower_reads) |
 
 use flin_data::operation::Read;
 use flin_storage::ids::PartitionId;
@@ -19,8 +20,8 @@ use crate::routing::requests::{
 };
 
 impl Router {
-    /// Runs some of the first `count` requests of `job`, which only read, on this node's replica.
-    /// The next one needs the executor of the leader, unless it is declined.
+    /// Runs up to `count` read-only requests from the start of `job` on this node's replica. The
+    /// next request needs the leader's executor, unless it was declined.
     pub async fn read_here(
         &self,
         topology: &Topology,
@@ -44,7 +45,8 @@ impl Router {
         Attempt::Done(Ok(progress))
     }
 
-    /// Reads with `access`. If that is not given, Raft first confirms that the replica is recent.
+    /// Reads with the given `access`. If the replica does not have that access, Raft first confirms
+    /// that the replica is up to date.
     async fn read_confirmed(
         &self,
         job: &mut dyn Job,
@@ -61,7 +63,7 @@ impl Router {
         Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).await.progress())
     }
 
-    /// Returns once the replica of `partition` is as recent as `access` would have proved.
+    /// Waits until the replica of `partition` is as up to date as `access` would have guaranteed.
     async fn confirm(&self, partition: PartitionId, access: &ReadAccess) -> BatchResult {
         let barrier = vec![read_barrier()];
         let confirmed = match access {
@@ -74,7 +76,8 @@ impl Router {
         confirmed.unwrap_or_else(|| Err(lost(true, TOO_LATE)))
     }
 
-    /// Answers the `reads` of one partition on this node; `None` if its leader has to be asked.
+    /// Answers one partition's `reads` on this node. Returns `None` if they have to go to the
+    /// leader.
     pub(super) async fn read_operations(
         &self,
         partition: PartitionId,
@@ -83,10 +86,11 @@ impl Router {
     ) -> Option<BatchResult> {
         let topology = self.cluster_view.topology();
         match ReadOperations::new(partition, reads) {
-            // The engine alone does not know the changed keys.
+            // The changed keys cannot be determined from the engine alone.
             Some(_) if matches!(reads, [Read::Changes(_)]) => None,
             Some(mut job) => {
-                // A position says nothing about locks and waiters.
+                // Matching positions say nothing about locks or waiters, so only key reads can rely
+                // on them.
                 let forward = route.forward && reads.iter().all(Read::names_its_keys);
                 match self.read_here(&topology, &mut job, 1, Route { forward, ..route }).await {
                     Attempt::Done(Ok(progress)) => job.into_result(progress),
@@ -113,7 +117,7 @@ impl Router {
     }
 }
 
-/// Whether the meta state places a replica of `partition` on this node.
+/// Returns whether the meta state places a replica of `partition` on this node.
 fn is_placed_here(topology: &Topology, partition: PartitionId) -> bool {
     let (Some(cluster), Some(group)) = (&topology.cluster, topology.group_of(partition)) else {
         return false;

@@ -1,4 +1,4 @@
-//! How long a request looks for a leader that takes it.
+//! Backoff and timeouts for a request that is looking for a leader to accept it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,38 +9,39 @@ use super::{Destination, Router};
 use crate::clock::within;
 use crate::routing::requests::{RequestError, Topology};
 
-/// How long a request looks for a leader.
+/// The maximum time that a request spends looking for a leader.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// How long a request that is not forwarded waits while no leader is known, so that its client can
-/// be redirected to the next leader. A transfer of the leadership takes milliseconds. The time
-/// starts again whenever this node is found to lead, as in a split or merge.
+/// be redirected to the next leader. A leadership transfer takes only milliseconds. The timer
+/// restarts whenever this node is found to be the leader, as happens during a split or merge.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
-/// The pause before a leader is looked for again, doubled each time up to the maximum.
+/// The initial pause before looking for a leader again. It doubles each time, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// The pauses between the attempts of one request.
+/// The backoff state between the attempts of one request.
 pub struct LeaderSearch<'a> {
     router: &'a Router,
     is_forwarded: bool,
     begun_us: u64,
     pause: Duration,
-    /// When a request that is not forwarded gives up.
+    /// The time since the start of the search at which a request that is not forwarded gives up.
     deadline: Duration,
 }
 
 impl<'a> LeaderSearch<'a> {
-    /// Begins the search of a request, which `is_forwarded` to other nodes or else redirected.
+    /// Starts the search for one request. If `is_forwarded` is true, the request is forwarded to
+    /// other nodes. Otherwise, its client is redirected.
     pub fn new(router: &'a Router, is_forwarded: bool) -> Self {
         let begun_us = router.clock.monotonic_us();
         LeaderSearch { router, is_forwarded, begun_us, pause: PAUSE_MIN, deadline: TRANSFER_TIME }
     }
 
-    /// Returns when the next attempt is due. The last one went by the topology `seen`, and has
+    /// Waits until the next attempt is due. The previous attempt used the topology `seen` and
     /// failed for `reason`.
     ///
     /// # Errors
-    /// The error of the request, once its time is over.
+    /// Returns the error for the request once it has run out of time.
     pub async fn pause(
         &mut self,
         partition: PartitionId,
@@ -63,15 +64,18 @@ impl<'a> LeaderSearch<'a> {
         if has_leader {
             self.deadline = (searched + TRANSFER_TIME).min(SEARCH_TIME);
         }
+
         if !self.is_forwarded && searched + self.pause > self.deadline {
             return Err(RequestError::NotLeader { leader: None });
         }
         if searched + self.pause > SEARCH_TIME {
             let seconds = SEARCH_TIME.as_secs();
-            let words = format!("{to} could not be reached within {seconds} s: {reason}");
-            return Err(RequestError::TryLater(words));
+            let message = format!("{to} could not be reached within {seconds} s: {reason}");
+            return Err(RequestError::TryLater(message));
         }
 
+        // Retry as soon as the topology changes. The pause only grows if it elapses without a
+        // change.
         let changed = cluster_view.topology_changed();
         if Arc::ptr_eq(seen, &cluster_view.topology())
             && within(&**clock, self.pause, changed).await.is_none()

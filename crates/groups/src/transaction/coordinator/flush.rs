@@ -1,4 +1,4 @@
-//! Empties databases in all partitions as one transaction.
+//! Empties databases across all partitions in a single transaction.
 
 use flin_data::database::Database;
 use flin_data::operation::{Read, Refusal, Reply};
@@ -12,11 +12,11 @@ use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Req
 use crate::transaction::participants::has_committed;
 
 impl<R: Requests> Coordinator<R> {
-    /// Empties `database`, or all those of clients. Replies `Ok`, or [`Refusal::Restoring`]. It
-    /// needs feature level 3.
+    /// Empties `database`, or all client databases if it is `None`. Replies with `Ok` or
+    /// [`Refusal::Restoring`]. Requires feature level 3.
     ///
     /// # Errors
-    /// As for [`Coordinator::run`].
+    /// Fails in the same ways as [`Coordinator::run`].
     pub async fn flush(&self, database: Option<Database>) -> Result<Reply, RequestError> {
         let clock = &self.participants.clock;
         let partitions = self.participants.partitioner()?.partitions();
@@ -24,6 +24,7 @@ impl<R: Requests> Coordinator<R> {
         let started = clock.now();
         let deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
         let mut conflicts = 0;
+
         loop {
             match self.try_flush(self.next_id(started), &all, database).await {
                 Ok(reply) => return Ok(reply),
@@ -46,14 +47,15 @@ impl<R: Requests> Coordinator<R> {
         let participants = &self.participants;
         // If a partition is unavailable, the flush fails here, before it has locked the others.
         let indexes = self.applied_indexes(all).await.map_err(not_done)?;
+
         let step = |(partition, read_index): (&PartitionId, LogIndex)| {
             let share = PrepareFlush { participants: all.to_vec(), read_index, database };
             (*partition, (read_index, TransactionWrite::PrepareFlush(share.into())))
         };
         let statuses = participants.prepare(id, all.iter().zip(indexes).map(step)).await;
         if has_committed(&statuses) {
-            // If it cannot be finished now, its locks hide the keys until the partitions have
-            // resolved it.
+            // If the flush cannot be finished now, its locks hide the keys until the partitions
+            // have resolved it.
             self.release(Committed { id, partitions: all.to_vec(), has_locks: true }).await;
             return Ok(Reply::Ok);
         }

@@ -1,4 +1,5 @@
-//! Sends the elements of large values ahead of their transaction. [`PagedCopy`] has the protocol.
+//! Sends the elements of large values ahead of their transaction. [`PagedCopy`] describes the
+//! protocol.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +12,23 @@ use crate::routing::requests::Requests;
 use crate::transaction::participants::for_all;
 
 impl<R: Requests> Coordinator<R> {
-    /// Locks `keys`, and stages everything that `commit` needs, with one page in each entry.
+    /// Locks `keys` and stages everything that `commit` needs, one page per log entry.
     pub(super) async fn stage(
         &self,
         attempt: &mut Attempt,
         keys: &BTreeSet<Bytes>,
         commit: &mut Commit,
     ) -> Result<()> {
-        // Earlier locks may have run out, or be of other keys. If these are refused, those still
-        // have to be released.
+        // Earlier locks may have expired or may cover other keys. If the new locks are rejected,
+        // the earlier ones still have to be released.
         let locked_first = attempt.locked.clone();
         let locked = self.lock(attempt, keys).await;
         attempt.locked.extend(&locked_first);
         locked?;
+
         self.send_page(attempt, None).await?;
-        // What has changed before the locks would be found only after the last page.
+        // Validate now. Otherwise, a change made before the keys were locked would be detected only
+        // after the last page.
         for (partition, prepare) in &commit.prepares {
             self.validate(*partition, prepare).await?;
         }
@@ -42,7 +45,7 @@ impl<R: Requests> Coordinator<R> {
         self.pass_fences(&locked_first, commit).await
     }
 
-    /// Stages the elements of a copy, with one page in memory at a time.
+    /// Stages the elements of a copy, keeping only one page in memory at a time.
     async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<()> {
         let replicas = self.replicas(attempt);
         while let Some(fetch) = copy.next_fetch() {
@@ -54,7 +57,8 @@ impl<R: Requests> Coordinator<R> {
         Ok(())
     }
 
-    /// Stages a page of a key. The other partitions get an empty one, which keeps their locks.
+    /// Stages one page of a key. The other partitions receive an empty page, which keeps their
+    /// locks alive.
     async fn send_page(&self, attempt: &Attempt, page: Option<(&Bytes, Page)>) -> Result<()> {
         let locked: Vec<_> = attempt.locked.iter().copied().collect();
         let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
@@ -72,18 +76,19 @@ impl<R: Requests> Coordinator<R> {
         Ok(())
     }
 
-    /// Lets the transaction pass the fences that were raised since it has read its keys.
+    /// Lets the transaction pass the fences that were raised since it read its keys.
     ///
-    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush
-    /// after it, before it has sent a `Prepare`. What they have changed is found by its marks.
-    /// Those of messages are sure only in the partitions that were `locked_first`.
+    /// Those fences are meant for other transactions: nothing inquires about a transaction, or
+    /// orders a flush after it, until it has sent a `Prepare`. Any changes made in the meantime are
+    /// detected through the versions that the transaction read. The versions of messages are
+    /// reliable only in the partitions in `locked_first`.
     async fn pass_fences(
         &self,
         locked_first: &BTreeSet<PartitionId>,
         commit: &mut Commit,
     ) -> Result<()> {
         let is_sure =
-            |it: &PartitionId| locked_first.contains(it) || !commit.with_messages.contains(it);
+            |id: &PartitionId| locked_first.contains(id) || !commit.with_messages.contains(id);
         let partitions: Vec<_> = commit.prepares.keys().copied().filter(is_sure).collect();
         let indexes = self.applied_indexes(&partitions).await.map_err(not_done)?;
         for (partition, index) in partitions.into_iter().zip(indexes) {

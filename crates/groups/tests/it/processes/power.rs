@@ -1,5 +1,5 @@
-//! A node's log and engine, on real files, when the power fails: nothing that was acknowledged is
-//! lost.
+//! Tests that a node's log and engine, stored in real files, lose no acknowledged write when the
+//! power fails.
 
 use std::fs;
 use std::path::Path;
@@ -21,11 +21,11 @@ use flin_storage::log::Log;
 use crate::test_cluster::PARTITION;
 use crate::test_cluster::node::{TestNode, poll};
 
-/// Writes of the process that is recorded, to so many keys in turn.
+/// The recorded process performs `WRITES` writes, cycling through `KEYS` keys.
 const WRITES: usize = 400;
 const KEYS: usize = 20;
 
-/// Small, so that what takes a node days happens within a second.
+/// These sizes are small, so that events that take days on a real node happen within a second.
 const LOG_SEGMENT_BYTES: u64 = 16 << 10;
 const LOG_BUDGET_BYTES: u64 = 4 * LOG_SEGMENT_BYTES;
 const MEMTABLE_BYTES: usize = 64 << 10;
@@ -36,7 +36,8 @@ struct Node {
 }
 
 impl Node {
-    /// Opens what is in `folder`, as a node does when it starts, and lets the node become leader.
+    /// Opens the data in `folder` as a node does at startup, and runs the node until it is the
+    /// leader.
     fn open(folder: &Path) -> Node {
         let options = LogOptions {
             segment_bytes: LOG_SEGMENT_BYTES,
@@ -44,11 +45,13 @@ impl Node {
             ..LogOptions::default()
         };
         let log = SharedLog::open(RealDisk, &folder.join("log"), options).expect("open the log");
+
         let options =
             RocksOptions { write_buffer_bytes: MEMTABLE_BYTES, ..RocksOptions::default() };
         let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
         let options = TableOptions { dirty_bytes: MEMTABLE_BYTES / 8, cache_bytes: 1 << 20 };
         let engine = Table::new(engine, options);
+
         let log: Arc<dyn Log> = Arc::new(log);
         let engine: Arc<dyn Engine> = Arc::new(engine);
         let mut node = TestNode::with(NodeId(1), 1, log, engine);
@@ -57,7 +60,7 @@ impl Node {
         Node { node }
     }
 
-    /// The reply to one request.
+    /// Sends one request and returns its reply.
     fn ask(&mut self, input: impl FnOnce(ReplySender) -> Input) -> Reply {
         let (sender, mut result) = tokio::sync::oneshot::channel();
         self.node.tell(input(sender));
@@ -67,7 +70,7 @@ impl Node {
         replies.expect("it leads").remove(0)
     }
 
-    /// Has write `number` acknowledged.
+    /// Performs write `number` and waits until it is acknowledged.
     fn write(&mut self, number: usize) {
         let pairs = vec![(key(number), Bytes::from(format!("{number:0>900}")))];
         let write = Write::SetMany { pairs };
@@ -76,7 +79,8 @@ impl Node {
         assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
     }
 
-    /// After which write the keys are as they are.
+    /// Returns the number of the last write that the keys reflect, or an error if they do not match
+    /// the state after any write.
     fn last_write(&mut self) -> Result<usize, String> {
         let reads = vec![Read::GetMany { keys: (0..KEYS).map(key).collect() }];
         let found = self.ask(|answer| Input::Read { partition: PARTITION, reads, answer });
@@ -120,7 +124,8 @@ fn recorded_process_writes_to_a_node() {
 
 fn check(crashes: CrashPoints) {
     let folder = scratch_dir();
-    // Its groups are there already: a crash while they are founded has tests of its own.
+    // Create the groups before recording starts. Crashes during group creation are tested
+    // separately.
     drop(Node::open(folder.path()));
     let trial =
         CrashTest::record("processes::power::recorded_process_writes_to_a_node", folder.path());
@@ -146,7 +151,8 @@ fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
     let mut node = Node::open(folder.path());
     node.write(1);
     node.node.compact_log();
-    // The engine is closed, so that no compaction replaces files while they are copied.
+
+    // Close the engine, so that no compaction replaces files while they are being copied.
     drop(node);
     let db = folder.path().join("state/db");
     let earlier = folder.path().join("earlier");
@@ -154,11 +160,13 @@ fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
     for file in fs::read_dir(&db).expect("list").flatten() {
         fs::copy(file.path(), earlier.join(file.file_name())).expect("copy");
     }
+
     let mut node = Node::open(folder.path());
     node.write(2);
     node.node.compact_log();
     drop(node);
-    // RocksDB loses the second flush.
+
+    // Simulate RocksDB losing the second flush.
     fs::remove_dir_all(&db).and_then(|()| fs::rename(earlier, db)).expect("replace");
     Node::open(folder.path());
 }

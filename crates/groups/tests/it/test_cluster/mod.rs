@@ -1,4 +1,4 @@
-//! Three nodes in memory, of which one may be isolated.
+//! An in-memory cluster of three nodes, one of which may be isolated.
 
 pub mod node;
 pub mod regrouping;
@@ -16,38 +16,40 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
 use self::node::TestNode;
 
-/// The first partition, and the group that it begins in.
+/// The first partition, and the group that initially owns it.
 pub const PARTITION: PartitionId = PartitionId(0);
 pub const GROUP: GroupId = GroupId(1);
 
 pub const TICK: Duration = Duration::from_millis(100);
-/// Far more than any test needs.
+/// A limit on ticks that is far higher than any test needs.
 pub const TICKS_MAX: usize = 100;
 
 pub struct TestCluster {
     pub nodes: Vec<TestNode>,
-    /// The node whose messages are lost, to it and from it.
+    /// The node whose incoming and outgoing messages are dropped.
     pub isolated: Option<usize>,
-    /// The node that gets no entries of a group, only its heartbeats.
+    /// A node that receives only heartbeats, and no entries, from the given group.
     pub starved: Option<(usize, GroupId)>,
-    /// The most bytes that one node has sent to another at once.
+    /// The largest number of bytes that one node has sent to another in a single burst.
     pub burst_bytes: usize,
-    /// The time since the start.
+    /// The time since the cluster started.
     pub elapsed: Duration,
 }
 
 impl TestCluster {
-    /// Starts three nodes; returns the indexes of the partition's leader and of a follower.
+    /// Starts three nodes. Returns the cluster and the indexes of the partition's leader and of a
+    /// follower.
     pub fn start() -> (TestCluster, usize, usize) {
         Self::with_partitions(1)
     }
 
-    /// The same with more partitions than that of [`GROUP`].
+    /// Works like `start`, but with `count` partitions. The returned leader is the leader of
+    /// [`GROUP`].
     pub fn with_partitions(count: u16) -> (TestCluster, usize, usize) {
         Self::of((1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect(), count)
     }
 
-    /// The same with these three nodes.
+    /// Works like `with_partitions`, but uses the given nodes.
     pub fn of(mut nodes: Vec<TestNode>, count: u16) -> (TestCluster, usize, usize) {
         nodes.iter_mut().for_each(|node| node.genesis.partitions = count);
         nodes.iter().for_each(|node| node.tell(Input::Cluster(node.state().into())));
@@ -58,6 +60,7 @@ impl TestCluster {
             burst_bytes: 0,
             elapsed: Duration::ZERO,
         };
+
         for _ in 0..TICKS_MAX {
             cluster.run_tick();
             if let Some(leader) = cluster.nodes.iter().position(|node| node.leads(GROUP)) {
@@ -67,11 +70,12 @@ impl TestCluster {
         panic!("no leader was elected");
     }
 
-    /// Lets a node step down, or lead again. The others learn of it, as from its transport.
+    /// Makes a node step down, or allows it to lead again if `undo` is true. The other nodes are
+    /// notified, as they would be by the transport.
     pub fn step_down(&self, at: usize, undo: bool) {
         let node = NodeId(at as u64 + 1);
-        for (index, told) in self.nodes.iter().enumerate() {
-            told.tell(match index == at {
+        for (index, receiver) in self.nodes.iter().enumerate() {
+            receiver.tell(match index == at {
                 true => Input::StepDown { undo },
                 false => Input::Leaving { node, leaving: !undo },
             });
@@ -85,18 +89,20 @@ impl TestCluster {
         self.settle();
     }
 
-    /// Runs four seconds in which the nodes exchange their reports, and returns the leader of
-    /// [`GROUP`].
+    /// Runs the cluster for four seconds while the nodes exchange reports, and returns the leader
+    /// of [`GROUP`].
     pub fn run_with_reports(&mut self) -> usize {
         for _ in 0..40 {
             self.run_tick();
             let reports: Vec<_> = self.nodes.iter().map(TestNode::report).collect();
-            reports.iter().for_each(|it| self.nodes.iter().for_each(|to| to.apply_report(it)));
+            reports
+                .iter()
+                .for_each(|report| self.nodes.iter().for_each(|to| to.apply_report(report)));
         }
         self.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader")
     }
 
-    /// Delivers messages until there are none, and no node has anything to do.
+    /// Delivers messages until none are left and all nodes are idle.
     pub fn settle(&mut self) {
         loop {
             let mut busy = false;
@@ -105,7 +111,8 @@ impl TestCluster {
                 self.nodes[at].turn();
                 for (to, mut messages) in self.nodes[at].take_messages() {
                     let to = usize::try_from(to.0 - 1).expect("one of three");
-                    messages.retain(|it| !it.is_append() || self.starved != Some((to, it.group)));
+                    messages
+                        .retain(|sent| !sent.is_append() || self.starved != Some((to, sent.group)));
                     let bytes = messages.iter().map(|message| message.bytes.len()).sum();
                     self.burst_bytes = self.burst_bytes.max(bytes);
                     if ![Some(at), Some(to)].contains(&self.isolated) {
@@ -120,7 +127,7 @@ impl TestCluster {
         }
     }
 
-    /// Lets time pass until `work` is done.
+    /// Runs the cluster until `work` completes.
     pub fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         for _ in 0..TICKS_MAX {
@@ -147,7 +154,7 @@ impl TestCluster {
         assert_eq!(replies.expect("the leader has a majority"), [Reply::Ok]);
     }
 
-    /// Reads a key from a follower; `None` if it leaves that to the leader.
+    /// Reads a key from a follower. Returns `None` if the follower defers to the leader.
     pub fn read(&mut self, node: usize, key: &'static str) -> Option<Reply> {
         let router = self.nodes[node].router();
         let reads = Operations::Reads(vec![Read::Get { key: Bytes::from_static(key.as_bytes()) }]);

@@ -1,4 +1,4 @@
-//! The raft store of a node in memory, with a clock and a network that tests control.
+//! An in-memory Raft store for one node, with a clock and a network that the tests control.
 
 use std::path::Path;
 use std::pin::{Pin, pin};
@@ -39,7 +39,7 @@ use super::PARTITION;
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
-/// The window for followers that catch up, and the backlog of the executor.
+/// The size of both the catch-up window for followers and the executor's backlog.
 pub const FLOW_CONTROL_BYTES: u64 = 1 << 20;
 pub const LOG_BUDGET_BYTES: u64 = 8 << 20;
 
@@ -68,10 +68,10 @@ impl Clock for ManualClock {
 
 const ALONE: &str = "one thread alone drives the nodes";
 
-/// Messages, with the nodes that they are for.
+/// Messages grouped by destination node.
 pub type Outgoing = Vec<(NodeId, Vec<Message>)>;
 
-/// Keeps messages until a test takes them.
+/// Buffers messages until a test takes them.
 #[derive(Clone, Default)]
 struct MemoryOutbox {
     messages: Arc<Mutex<Outgoing>>,
@@ -95,10 +95,10 @@ impl Forward for MemoryOutbox {
     }
 }
 
-/// The future reply to one write.
+/// The pending reply to one write.
 pub type PendingWrite = Pin<Box<dyn Future<Output = Result<Reply, RequestError>>>>;
 
-/// Returns the reply if it is there.
+/// Polls a future once and returns its result if it is ready.
 pub fn poll<T>(answer: &mut Pin<Box<impl Future<Output = T> + ?Sized>>) -> Option<T> {
     match answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => Some(answer),
@@ -111,7 +111,8 @@ fn only(replies: Vec<Reply>) -> Reply {
     reply
 }
 
-/// Those of a node with an empty log and engine in memory, whose messages go nowhere.
+/// Returns the dependencies of a node that has an empty in-memory log and engine, and whose
+/// messages are not delivered.
 pub fn dependencies(cluster_view: Arc<ClusterView>, clock: Arc<dyn Clock>) -> Dependencies {
     let options = LogOptions {
         segment_bytes: LOG_BUDGET_BYTES / 16,
@@ -156,17 +157,17 @@ pub struct TestNode {
     clock: Arc<ManualClock>,
     stepper: Stepper,
     pub genesis: Genesis,
-    /// The feature level of the first state.
+    /// The feature level of the initial cluster state.
     pub feature_level: FeatureLevel,
 }
 
 impl TestNode {
-    /// Node `node` of a cluster of `members` nodes with one partition.
+    /// Creates node `node` of a cluster with `members` nodes and one partition.
     pub fn member_of(node: NodeId, members: u64) -> Self {
         Self::configured(node, members, |_| {})
     }
 
-    /// The same, with other dependencies.
+    /// Works like `member_of`, but lets `configure` modify the dependencies.
     pub fn configured(
         node: NodeId,
         members: u64,
@@ -185,6 +186,7 @@ impl TestNode {
             replication_factor: if members < 3 { 1 } else { 3 },
             members: (1..=members).map(member).collect(),
         };
+
         let mailbox = Mailbox::new(1);
         let cluster_view = ClusterView::new(node);
         let clock = Arc::new(ManualClock::default());
@@ -193,6 +195,7 @@ impl TestNode {
         let mut deps = dependencies(cluster_view.clone(), clock.clone());
         deps.outbox = Box::new(outbox.clone());
         configure(&mut deps);
+
         let log = deps.log.clone();
         let engine = deps.engine.clone();
         let log_budget_bytes = deps.log_budget_bytes;
@@ -215,12 +218,13 @@ impl TestNode {
         }
     }
 
-    /// A single node that evicts keys when it has more than `bytes`.
+    /// Creates a single node that evicts keys when its data exceeds `bytes`.
     pub fn cache_of(policy: &str, bytes: u64) -> Self {
         Self::cache_with_last_uses(policy, bytes, 4 << 20)
     }
 
-    /// The same, with so many bytes for the last uses of keys.
+    /// Works like `cache_of`, but with `last_uses_bytes` of memory for tracking when keys were last
+    /// used.
     pub fn cache_with_last_uses(policy: &str, bytes: u64, last_uses_bytes: usize) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
             let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
@@ -230,15 +234,15 @@ impl TestNode {
         })
     }
 
-    /// A node that is restored from `log` and `engine`, and whose compactions keep nothing of the
-    /// log.
+    /// Creates a node that is restored from `log` and `engine`. Its log compactions keep no
+    /// entries.
     pub fn with(node: NodeId, members: u64, log: Arc<dyn Log>, engine: Arc<dyn Engine>) -> Self {
         Self::configured(node, members, |deps| {
             (deps.log, deps.engine, deps.log_budget_bytes) = (log, engine, 0)
         })
     }
 
-    /// What a node does every second to keep its log within its budget.
+    /// Flushes and compacts as a real node does every second to keep its log within budget.
     pub fn compact_log(&mut self) {
         if let Some(durable) =
             flush(&*self.engine, &*self.log, self.log_budget_bytes).expect("flush")
@@ -248,7 +252,7 @@ impl TestNode {
         }
     }
 
-    /// The first state of the cluster.
+    /// Returns the initial cluster state.
     pub fn state(&self) -> ClusterState {
         let mut state = self.genesis.begin().expect("a valid genesis");
         state.formed = true;
@@ -256,31 +260,32 @@ impl TestNode {
         state
     }
 
-    /// Learns of that state, also outside of the worker.
+    /// Publishes the initial cluster state to the node's view, where components other than the
+    /// worker see it.
     pub fn learn_state(&self) {
         self.cluster_view.set_cluster(self.state().into());
     }
 
-    /// The router of the node. It reaches no other node.
+    /// Returns a router for this node that cannot reach any other node.
     pub fn router(&self) -> Router {
         self.learn_state();
         self.router_with(Arc::new(self.outbox.clone()))
     }
 
-    /// A router that sends to `peers`.
+    /// Returns a router that forwards requests to `peers`.
     pub fn router_with(&self, peers: Arc<dyn Forward>) -> Router {
         Router::new(self.groups.clone(), self.cluster_view.clone(), peers, self.clock.clone())
     }
 
-    /// Learns that the cluster has reached a feature level.
+    /// Tells the node that the cluster has reached a feature level.
     pub fn set_feature_level(&self, feature_level: FeatureLevel) {
         let state = self.state();
         let raised = ClusterState { feature_level, revision: state.revision + 1, ..state };
         assert!(self.cluster_view.set_cluster(raised.into()));
     }
 
-    /// Sends an input to the worker. A meta state also goes to the view, from which the executor
-    /// takes the feature level.
+    /// Sends an input to the worker. A meta state is also published to the view, from which the
+    /// executor reads the feature level.
     pub fn tell(&self, input: Input) {
         if let Input::Cluster(state) = &input {
             self.cluster_view.set_cluster(state.clone());
@@ -288,44 +293,45 @@ impl TestNode {
         assert!(self.groups.tell(input), "the mailbox has room");
     }
 
-    /// Receives the report of another node.
+    /// Applies a report from another node.
     pub fn apply_report(&self, report: &LeaderReport) {
         self.cluster_view.apply_report(report, self.clock.monotonic_ms());
     }
 
-    /// The last report of this node.
+    /// Returns this node's latest report.
     pub fn report(&self) -> LeaderReport {
         self.cluster_view.reports().borrow().clone()
     }
 
-    /// Learns of a meta state, in the worker too.
+    /// Publishes a meta state to both the view and the worker.
     pub fn set_cluster(&self, state: &ClusterState) {
         self.tell(Input::Cluster(state.clone().into()));
     }
 
-    /// Flushes the engine as a node does every second, without dropping entries.
+    /// Flushes the engine as a real node does every second, but without dropping log entries.
     pub fn flush_if_needed(&self) {
         flush(&*self.engine, &*self.log, u64::MAX).expect("flush");
     }
 
-    /// What the node's replica of `group` owns, if it has one.
+    /// Returns the ownership state of the node's replica of `group`, if it has one.
     pub fn ownership(&self, group: GroupId) -> Option<Ownership> {
         self.stepper.ownership().remove(&group)
     }
 
-    /// Learns of a term without a leader.
+    /// Tells the node about a term that has no leader.
     pub fn update_leader(&self, group: GroupId, term: Term) {
         self.cluster_view.update_leader(group, term, None);
     }
 
-    /// One turn of the worker. The executor runs its requests before it, and its tasks after it.
+    /// Runs one turn of the worker. The executor runs its requests before the turn and its tasks
+    /// after it.
     pub fn turn(&mut self) {
         self.execute();
         self.stepper.turn().expect("nothing fails in memory");
         self.execute();
     }
 
-    /// One turn of the executor, and one of the installer.
+    /// Runs one turn of the executor and one turn of the installer.
     pub fn execute(&mut self) {
         if !self.is_executor_paused {
             self.stepper.execute(0, usize::MAX).expect("nothing fails in memory");
@@ -335,7 +341,7 @@ impl TestNode {
         }
     }
 
-    /// Whether there is something to do before the next tick.
+    /// Returns whether the node has work to do before the next tick.
     pub fn is_busy(&mut self) -> bool {
         self.stepper.has_inputs()
             || self.stepper.due_ms() == 0
@@ -343,27 +349,27 @@ impl TestNode {
             || (self.stepper.is_installer_busy() && !self.is_installer_paused)
     }
 
-    /// Takes the messages to other nodes.
+    /// Takes the node's outgoing messages.
     pub fn take_messages(&self) -> Outgoing {
         std::mem::take(&mut self.outbox.messages.lock().expect(ALONE))
     }
 
-    /// Takes the last transfer that the node began.
+    /// Takes the most recent transfer that the node started.
     pub fn take_snapshot(&self) -> Option<Transfer> {
         self.outbox.snapshots.lock().expect(ALONE).pop()
     }
 
-    /// Whether it reports itself as ready.
+    /// Returns whether the node reports itself as ready.
     pub fn is_ready(&self) -> bool {
         self.cluster_view.ready().is_ok()
     }
 
-    /// Whether it leads a group.
+    /// Returns whether the node leads `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         self.stepper.replicas().any(|(led, _, _, leads)| led == group && leads)
     }
 
-    /// Runs the node for some seconds, one tick at a time.
+    /// Runs the node for the given number of seconds, one tick at a time.
     pub fn run_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds * 10 {
             self.clock.0.fetch_add(100_000, Ordering::Relaxed);
@@ -371,13 +377,13 @@ impl TestNode {
         }
     }
 
-    /// Lets time pass without running the worker.
+    /// Advances the clock without running the worker.
     pub fn advance_clock(&self, duration: Duration) {
         let us = u64::try_from(duration.as_micros()).expect("a short time");
         self.clock.0.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// Reads a key; `None` if the reply is not there at once.
+    /// Reads a key. Returns `None` if the reply is not available immediately.
     pub fn read_now(&self, key: &'static str) -> Option<Vec<Reply>> {
         let reads = vec![Read::Get { key: Bytes::from_static(key.as_bytes()) }];
         let read = pin!(self.groups.read(PARTITION, reads));
@@ -387,27 +393,27 @@ impl TestNode {
         }
     }
 
-    /// Sends a write; the reply comes when it is committed and applied.
+    /// Sends a write. The reply arrives once the write is committed and applied.
     pub fn write(&self, write: Write) -> PendingWrite {
         self.write_to(PARTITION, write)
     }
 
-    /// The same in another partition than the first.
+    /// Works like `write`, but sends the write to the given partition.
     pub fn write_to(&self, partition: PartitionId, write: Write) -> PendingWrite {
         let groups = self.groups.clone();
         let mut answer: PendingWrite =
             Box::pin(async move { groups.write(partition, vec![write]).await.map(only) });
-        // It is in the mailbox from now on.
+        // Poll once to put the write into the mailbox.
         assert!(poll(&mut answer).is_none(), "a write waits for the worker");
         answer
     }
 
-    /// Sets the space of this node's disk.
+    /// Sets the node's disk space.
     pub fn set_disk(&self, disk: DiskSpace) {
         self.cluster_view.set_own_disk(disk);
     }
 
-    /// The replicas that the node hosts.
+    /// Returns the replicas that the node hosts.
     pub fn replicas(&self) -> Vec<(GroupId, ReplicaId)> {
         self.stepper.replicas().map(|(group, replica, ..)| (group, replica)).collect()
     }

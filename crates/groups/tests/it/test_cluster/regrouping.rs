@@ -1,4 +1,4 @@
-//! A cluster whose groups hand a partition over. The test plays the meta group.
+//! A cluster whose groups hand over a partition. The test acts as the meta group.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use super::node::TestNode;
 use super::transfers::{await_transfer, deliver};
 use super::{GROUP, PARTITION, TICKS_MAX, TestCluster};
 
-/// The second partition, and the group that it begins in.
+/// The second partition, and the group that initially owns it.
 pub const OTHER: PartitionId = PartitionId(1);
 pub const OTHER_GROUP: GroupId = GroupId(2);
-/// Longer than a node keeps the log of a dissolved group.
+/// A number of ticks that exceeds the time for which a node keeps the log of a dissolved group.
 pub const RETIRED_TICKS: usize = 1_300;
 
 pub struct Regrouping {
@@ -27,7 +27,7 @@ pub struct Regrouping {
 }
 
 impl Regrouping {
-    /// Two partitions, each in a group of its own and with a counter at 1.
+    /// Starts a cluster with two partitions, each in its own group and with a counter set to 1.
     pub fn start() -> Self {
         let engines: Vec<_> = (0..3).map(|_| Arc::new(MemoryEngine::new())).collect();
         let node = |(id, engine): (u64, &Arc<MemoryEngine>)| {
@@ -42,7 +42,7 @@ impl Regrouping {
         this
     }
 
-    /// The same in one group.
+    /// Works like `start`, but merges the two partitions into one group.
     pub fn merged() -> Self {
         let mut this = Regrouping::start();
         let id = this.begin(Some(GROUP));
@@ -61,7 +61,7 @@ impl Regrouping {
         self.connected().into_iter().for_each(|at| self.cluster.nodes[at].set_cluster(&self.state));
     }
 
-    /// Begins to hand [`OTHER`] over, to a new group if there is no `target`.
+    /// Starts a handover of [`OTHER`] to `target`, or to a new group if `target` is `None`.
     pub fn begin(&mut self, target: Option<GroupId>) -> HandoverId {
         let id = self.state.next_handover_id;
         let source = self.state.group_of(OTHER);
@@ -70,8 +70,8 @@ impl Regrouping {
         id
     }
 
-    /// Waits until the source has resolved the hand-over, and finishes it. Returns whether the
-    /// target has the partition.
+    /// Waits until the source has resolved the handover, and then finishes it. Returns whether the
+    /// target took the partition.
     pub fn finish(&mut self, id: HandoverId) -> bool {
         let source = self.state.handovers[&id].source;
         let resolved = |this: &Self| {
@@ -87,10 +87,10 @@ impl Regrouping {
         (0..3).find(|at| self.cluster.isolated != Some(*at) && self.cluster.nodes[*at].leads(group))
     }
 
-    /// The node that leads neither of the first groups.
+    /// Returns a node that leads neither of the initial groups.
     fn follower(&self) -> usize {
         (0..3)
-            .find(|at| [GROUP, OTHER_GROUP].iter().all(|it| self.leader(*it) != Some(*at)))
+            .find(|at| [GROUP, OTHER_GROUP].iter().all(|group| self.leader(*group) != Some(*at)))
             .expect("there are three")
     }
 
@@ -117,8 +117,8 @@ impl Regrouping {
         }
     }
 
-    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for
-    /// the freeze. Returns that node.
+    /// Starts a merge while the leaders still consider an isolated follower healthy, and waits for
+    /// the freeze. Returns the handover id and the isolated node.
     pub fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
         self.learn_health();
         let node = self.follower();
@@ -126,13 +126,15 @@ impl Regrouping {
         self.cluster.isolated = Some(node);
         let id = self.begin(Some(GROUP));
         self.run_until(|this| {
-            this.cluster.nodes[source].ownership(OTHER_GROUP).is_some_and(|it| it.frozen.is_some())
+            this.cluster.nodes[source]
+                .ownership(OTHER_GROUP)
+                .is_some_and(|owned| owned.frozen.is_some())
         });
         (id, node)
     }
 
-    /// Merges the groups while a follower hears of the freeze, and not of the take-over. Returns
-    /// that node.
+    /// Merges the groups while one follower receives the freeze but not the takeover. Returns that
+    /// follower's node.
     pub fn merge_ahead_of_a_follower(&mut self) -> usize {
         let node = self.follower();
         self.cluster.starved = Some((node, GROUP));
@@ -142,7 +144,8 @@ impl Regrouping {
         node
     }
 
-    /// Ends all faults, and waits until `node` has [`OTHER`] as the leader of [`GROUP`] has it.
+    /// Clears all faults, and waits until the state of [`OTHER`] on `node` matches its state on the
+    /// leader of [`GROUP`].
     pub fn catch_up(&mut self, node: usize) {
         (self.cluster.starved, self.cluster.isolated) = (None, None);
         self.cluster.nodes[node].set_cluster(&self.state);
@@ -151,7 +154,8 @@ impl Regrouping {
         self.run_until(|this| this.record(node) == this.record(leader));
     }
 
-    /// Drops the log of [`GROUP`] on its leader, and delivers the snapshot that `node` then needs.
+    /// Compacts away the leader's log of [`GROUP`], and delivers the snapshot that `node` needs as
+    /// a result.
     pub fn send_snapshot(&mut self, node: usize) {
         let leader = self.leader(GROUP).expect("a leader");
         self.compact_log(leader);
@@ -188,7 +192,7 @@ impl Regrouping {
         PartitionState::load(&*self.engines[node], OTHER).expect("memory does not fail")
     }
 
-    /// Starts a node again, without what its engine has not flushed.
+    /// Restarts a node, discarding everything that its engine has not flushed.
     pub fn crash(&mut self, at: usize) {
         let engine = self.engines[at].clone();
         let log = self.cluster.nodes[at].log.clone();

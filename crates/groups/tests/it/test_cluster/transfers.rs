@@ -1,4 +1,4 @@
-//! The network's part in the transfer of a snapshot.
+//! Helpers that play the network's role in a snapshot transfer.
 
 use flin_groups::Input;
 use flin_groups::snapshot::{
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::node::TestNode;
 use super::{TICKS_MAX, TestCluster};
 
-/// Lets time pass until `leader` begins a transfer.
+/// Runs the cluster until `leader` starts a transfer.
 pub fn await_transfer(cluster: &mut TestCluster, leader: usize) -> Transfer {
     let transfer = (0..3 * TICKS_MAX).find_map(|_| {
         cluster.run_tick();
@@ -19,7 +19,7 @@ pub fn await_transfer(cluster: &mut TestCluster, leader: usize) -> Transfer {
     transfer.expect("a follower needs a snapshot")
 }
 
-/// Stages the snapshot of a transfer at `receiver`, and returns its message.
+/// Stages a transfer's snapshot on `receiver`, and returns its message and content.
 pub fn stage(
     transfer: &Transfer,
     sender: &TestNode,
@@ -31,6 +31,7 @@ pub fn stage(
         true
     };
     read_frames(&*sender.engine, transfer, &mut keep).expect("the state is read");
+
     let mut frames = frames.into_iter();
     let handshake = read_handshake(sender.cluster_view.node(), frames.next()).expect("the head");
     let mut incoming = Incoming::begin(&*receiver.engine, handshake.identity).expect("a stage");
@@ -43,7 +44,7 @@ pub fn stage(
     panic!("the snapshot has no end")
 }
 
-/// Brings a snapshot to `follower`, and reports that.
+/// Delivers a snapshot to `follower` and reports the success to `leader`.
 pub fn deliver(cluster: &mut TestCluster, transfer: &Transfer, leader: usize, follower: usize) {
     let (message, content) = stage(transfer, &cluster.nodes[leader], &cluster.nodes[follower]);
     cluster.nodes[follower].tell(Input::Staged { message, content, done: oneshot::channel().0 });
@@ -51,7 +52,7 @@ pub fn deliver(cluster: &mut TestCluster, transfer: &Transfer, leader: usize, fo
     report(cluster, leader, transfer, Ok(()));
 }
 
-/// Tells `leader` how a transfer has ended.
+/// Reports the outcome of a transfer to `leader`.
 pub fn report(
     cluster: &mut TestCluster,
     leader: usize,

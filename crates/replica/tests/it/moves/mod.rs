@@ -1,17 +1,19 @@
-//! A simulation of moves with random faults, from a seed.
+//! A seeded simulation of replica moves under random faults.
 //!
-//! There are five nodes and one group, with jobs that add, remove and exchange replicas, some of
-//! which are undone. Meanwhile messages are dropped, duplicated and reordered, replicas crash and
-//! lose what was not synced or flushed, the network is partitioned, leaderships are transferred,
-//! and a disk is lost for good. At every moment there must be one leader per term, no lost
-//! committed entry, no vote from an empty log, and no message about something that its sender could
-//! forget. After the faults the last job must finish, and all replicas must be equal.
+//! Five nodes host one Raft group. Jobs add, remove and exchange its replicas, and some jobs are
+//! rolled back. Meanwhile, the simulation drops, duplicates and reorders messages, partitions the
+//! network, transfers leadership, and permanently destroys one disk. It also crashes replicas,
+//! which loses whatever they have not synced or flushed.
 //!
-//! The meta group is a list of states. A node may know an old one, but a new leader reads the
-//! latest before it acts, and only the leader of the latest term can finish a job.
+//! At all times there must be at most one leader per term, no committed entry may be lost, no
+//! replica with an empty log may vote, and no message may depend on state that its sender could
+//! forget. Once the faults stop, the last job must finish and all replicas must converge.
 //!
-//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
-//! moves` runs it alone, `FLIN_REPLICA_SEEDS=count` runs more of them.
+//! The meta group is modeled as a list of states. A node's copy may be stale, but a new leader
+//! reads the latest state before it acts, and only the leader of the latest term can finish a job.
+//!
+//! A failing run prints its seed. Use `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
+//! moves` to run only that seed, and `FLIN_REPLICA_SEEDS=count` to run more seeds.
 
 mod plan;
 mod recovery;
@@ -27,7 +29,8 @@ fn moves_finish_under_random_faults() {
     let seeds = Seeds::from_environment(SEEDS);
     let mut totals = Totals::default();
     seeds.run("moves", |seed| totals.add(&Simulation::run(seed).totals));
-    // The test is useless if nothing happens.
+
+    // Check that the runs had enough activity, since an idle group would pass trivially.
     if !seeds.chosen {
         let count = seeds.count();
         println!("{count} seeds: {totals:?}");

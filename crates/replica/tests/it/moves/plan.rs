@@ -1,4 +1,4 @@
-//! The part of the meta state that concerns one group: its placement and its job.
+//! Models the part of the meta state that concerns one Raft group: its placement and its move job.
 
 use flin_meta::{Job, Placement};
 use flin_storage::ids::{NodeId, ReplicaId};
@@ -26,24 +26,25 @@ impl MetaState {
         MetaState { placement, job: None, next_replica, next_job: 1 }
     }
 
-    /// The replicas of the placement and of the job.
+    /// Returns the replicas in the placement, plus the replica that the job adds.
     pub fn named(&self) -> impl Iterator<Item = Placement> + '_ {
         let added = self.job.iter().filter_map(|job| job.add);
         self.placement.iter().copied().chain(added)
     }
 
-    /// The replicas after the job is finished.
+    /// Returns the replicas that the group will have once the job finishes.
     pub fn goal(&self) -> Vec<Placement> {
         let removed = self.job.and_then(|job| job.remove);
         self.named().filter(|placement| Some(*placement) != removed).collect()
     }
 
-    /// The state after a random move has begun; `None` if there is a job already, or nothing to
-    /// move.
+    /// Returns the state that results from starting a random move, or `None` if a job is already
+    /// running or there is nothing to move.
     pub fn begin(&self, rng: &mut Rng, dead_node: Option<NodeId>) -> Option<MetaState> {
         if self.job.is_some() {
             return None;
         }
+
         let used = |node| self.placement.iter().any(|placement| placement.node == node);
         let free: Vec<NodeId> = (1..=NODES)
             .map(NodeId)
@@ -53,6 +54,7 @@ impl MetaState {
             self.placement.iter().copied().find(|placement| Some(placement.node) == dead_node);
         let source = lost.or_else(|| rng.one_of(&self.placement));
         let target = rng.one_of(&free);
+
         let (add, remove) = match rng.below(10) {
             _ if lost.is_some() => (target, source),
             0..6 => (target, source),
@@ -60,10 +62,11 @@ impl MetaState {
             _ if self.placement.len() > 1 => (None, source),
             _ => (None, None),
         };
-        let exchange = add.is_none() && remove.is_some() && self.placement.len() == 1;
-        if exchange || (add.is_none() && remove.is_none()) {
+        let removes_last_replica = add.is_none() && remove.is_some() && self.placement.len() == 1;
+        if removes_last_replica || (add.is_none() && remove.is_none()) {
             return None;
         }
+
         let mut next = self.clone();
         let add = add.map(|node| Placement { replica: ReplicaId(next.next_replica), node });
         next.job = Some(Job { id: next.next_job, add, remove, undo: false });
@@ -72,13 +75,14 @@ impl MetaState {
         Some(next)
     }
 
-    /// The state after the job was requested to be undone.
+    /// Returns the state that results from requesting a rollback of the job.
     pub fn undo(&self) -> Option<MetaState> {
         let job = self.job.filter(|job| !job.undo)?;
         Some(MetaState { job: Some(Job { undo: true, ..job }), ..self.clone() })
     }
 
-    /// The state after the job has ended.
+    /// Returns the state that results from completing the job, or from rolling it back if `undone`
+    /// is set.
     pub fn finish(&self, undone: bool) -> MetaState {
         let placement = if undone { self.placement.clone() } else { self.goal() };
         MetaState { placement, job: None, ..self.clone() }

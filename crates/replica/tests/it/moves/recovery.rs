@@ -1,4 +1,5 @@
-//! The end of a run: without further faults the last job finishes, and all replicas become equal.
+//! The final phase of a run. The faults stop, and then the last job must finish and all replicas
+//! must converge.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::simulation::Simulation;
 const ROUNDS: usize = 800;
 
 impl Simulation {
-    /// Ends all faults, and checks that the group recovers.
+    /// Stops all faults, and checks that the group recovers.
     pub fn recover(&mut self) {
         self.side.clear();
         let last = Bytes::from_static(b"the last");
@@ -20,6 +21,7 @@ impl Simulation {
             for node in 1..=NODES {
                 self.learn(NodeId(node), true);
             }
+
             for id in self.ids() {
                 if self.dead_node == Some(self.replica_nodes[&id]) {
                     continue;
@@ -31,6 +33,7 @@ impl Simulation {
                 self.run_until(id, None);
                 self.drive(id);
             }
+
             for _ in 0..50 {
                 for in_flight in std::mem::take(&mut self.cluster.network) {
                     let to = in_flight.message.to;
@@ -38,18 +41,21 @@ impl Simulation {
                     self.run_until(to, None);
                 }
             }
+
             if self.safety.index_of(&last).is_none()
                 && round % 40 == 0
                 && let Some(leader) = self.cluster.leader()
             {
-                // A deposed leader may propose the first of these.
+                // Propose repeatedly, because the first attempt may go to a deposed leader.
                 self.cluster.replica(leader).propose(last.clone()).ok();
                 self.run_until(leader, None);
             }
+
             if self.has_recovered(&last) {
                 return self.check_recovered();
             }
         }
+
         let status = |id: &ReplicaId| {
             let replica = self.cluster.members[id].replica.as_ref()?;
             Some((replica.status(), replica.configuration().clone()))
@@ -58,8 +64,8 @@ impl Simulation {
         panic!("the group did not recover: {:#?} {:?} {all:#?}", self.meta(), self.dead_node);
     }
 
-    /// Does what the balancer does about a dead node: undoes moves to it, and replaces its
-    /// replicas.
+    /// Handles a dead node as the balancer would, by rolling back moves to the node and replacing
+    /// its replicas.
     fn handle_dead_node(&mut self) {
         let job = self.meta().job;
         let added = job.and_then(|job| job.add).map(|placement| placement.node);
@@ -80,16 +86,17 @@ impl Simulation {
         let Some(index) = self.safety.index_of(last) else { return false };
         let Some(leader) = self.cluster.leader() else { return false };
         let meta = self.meta();
-        let leads = self.cluster.members[&leader].replica.as_ref().unwrap();
+        let leader_replica = self.cluster.members[&leader].replica.as_ref().unwrap();
         let living = meta.placement.iter().all(|placement| Some(placement.node) != self.dead_node);
-        let alike = meta.placement.iter().all(|placement| {
+        let caught_up = meta.placement.iter().all(|placement| {
             self.cluster.members.get(&placement.replica).is_some_and(|m| m.state.index >= index)
         });
+
         meta.job.is_none()
             && self.all_up_to_date()
             && living
-            && alike
-            && leads.status().configuration_settled
+            && caught_up
+            && leader_replica.status().configuration_settled
     }
 
     fn check_recovered(&mut self) {
@@ -101,6 +108,7 @@ impl Simulation {
             .filter(|id| Some(self.replica_nodes[id]) != self.dead_node)
             .collect();
         assert_eq!(placed, living, "the replicas are those that the meta group names");
+
         for id in placed.iter().copied() {
             let state = &self.cluster.members[&id].state;
             assert_eq!(state.configuration.voters, placed, "the voters, as {id} knows them");

@@ -1,4 +1,4 @@
-//! Five nodes, and the random events of a run.
+//! Simulates five nodes and generates the random events of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ impl Totals {
     }
 }
 
-/// The result of a run, to compare two.
+/// The outcome of a run, used to compare runs with each other.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Run {
     pub totals: Totals,
@@ -53,15 +53,15 @@ pub struct Simulation {
     pub rng: Rng,
     pub cluster: Cluster,
     pub safety: SafetyChecker,
-    /// All states of the meta group, the latest last.
+    /// Every state that the meta group has had, oldest first.
     meta_states: Vec<MetaState>,
-    /// Which of them each node knows.
+    /// The position in `meta_states` of the newest state that each node has seen.
     known_meta: BTreeMap<NodeId, usize>,
-    /// The node of each replica, also of removed ones.
+    /// The node of each replica, including removed replicas.
     pub replica_nodes: BTreeMap<ReplicaId, NodeId>,
-    /// The partition of the network that each node is in.
+    /// The side of the network partition that each node is on.
     pub side: BTreeMap<NodeId, usize>,
-    /// A node whose disk is lost.
+    /// The node that has lost its disk, if any.
     pub dead_node: Option<NodeId>,
     counter: u64,
     pub totals: Totals,
@@ -85,20 +85,23 @@ impl Simulation {
             counter: 0,
             totals: Totals::default(),
         };
+
         for step in 0..STEPS {
             simulation.step();
             if step % 50 == 0 {
                 check_logs(&simulation.cluster);
             }
         }
+
         simulation.recover();
         check_logs(&simulation.cluster);
+
         let meta = simulation.meta().clone();
         let SafetyChecker { committed, leaders, .. } = simulation.safety;
         Run { totals: simulation.totals, committed, leaders, meta }
     }
 
-    /// The latest state of the meta group.
+    /// Returns the latest state of the meta group.
     pub fn meta(&self) -> &MetaState {
         self.meta_states.last().unwrap()
     }
@@ -107,7 +110,7 @@ impl Simulation {
         self.meta_states.extend(next);
     }
 
-    /// Whether every living node knows the latest state.
+    /// Returns whether every live node has seen the latest meta state.
     pub fn all_up_to_date(&self) -> bool {
         let mut living = self.known_meta.iter().filter(|(node, _)| Some(**node) != self.dead_node);
         living.all(|(_, known_meta)| *known_meta == self.meta_states.len() - 1)
@@ -157,7 +160,8 @@ impl Simulation {
         }
     }
 
-    /// Most replicas tick, some do not, as clocks drift. Leaders take the next step of their job.
+    /// Ticks most replicas but skips some, to simulate clock drift. A leader that ticks also takes
+    /// the next step of its job.
     fn tick(&mut self) {
         for id in self.ids() {
             if self.is_up(id) && self.rng.percent(75) {
@@ -168,13 +172,14 @@ impl Simulation {
         }
     }
 
-    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the
-    /// group make progress.
+    /// Delivers, drops or duplicates a few messages, usually the oldest ones. Handling several
+    /// messages per step lets the group make progress.
     fn deliver(&mut self) {
         for _ in 0..=self.rng.below(8) {
             if self.cluster.network.is_empty() {
                 return;
             }
+
             let at = match self.rng.percent(70) {
                 true => 0,
                 false => self.rng.below(self.cluster.network.len()),
@@ -183,6 +188,7 @@ impl Simulation {
             if self.rng.percent(4) {
                 self.cluster.network.push(in_flight.clone());
             }
+
             let lost = self.rng.percent(4) || !self.connected(&in_flight);
             let to = in_flight.message.to;
             let snapshot = in_flight.message.is_snapshot();
@@ -190,6 +196,7 @@ impl Simulation {
                 self.cluster.drop_message(in_flight);
                 continue;
             }
+
             self.deliver_one(in_flight);
             if snapshot {
                 self.run_ready_loop(to);
@@ -261,13 +268,15 @@ impl Simulation {
         }
     }
 
-    /// Loses a disk for good, if the group keeps a quorum without it, now and after its job.
+    /// Permanently destroys the disk of `node`, provided that the group keeps a quorum without it,
+    /// both now and after the current job.
     fn lose_disk(&mut self, node: NodeId) {
         let keeps_quorum = |replicas: &BTreeSet<ReplicaId>| {
             let left =
                 replicas.iter().filter(|id| self.replica_nodes.get(id) != Some(&node)).count();
             replicas.is_empty() || left * 2 > replicas.len()
         };
+
         let goal = self.meta().goal().iter().map(|placement| placement.replica).collect();
         let known = self.cluster.members.values();
         let has_quorum = known
@@ -276,6 +285,7 @@ impl Simulation {
         if self.dead_node.is_some() || !has_quorum || !keeps_quorum(&goal) {
             return;
         }
+
         self.dead_node = Some(node);
         self.totals.deaths += 1;
         for id in self.ids() {
@@ -286,16 +296,18 @@ impl Simulation {
         }
     }
 
-    /// A node learns a newer state of the meta group, the latest if `all`. It removes the replicas
-    /// that this no longer has, and creates new ones.
+    /// Advances `node` to a newer meta state, or to the latest one if `all` is set. The node then
+    /// destroys the replicas that are missing from that state, and creates the ones that are new.
     pub fn learn(&mut self, node: NodeId, all: bool) {
         if self.dead_node == Some(node) {
             return;
         }
+
         let latest = self.meta_states.len() - 1;
         let known_meta = self.known_meta[&node];
         let next = if all { latest } else { known_meta + self.rng.below(latest - known_meta + 1) };
         self.known_meta.insert(node, next);
+
         let meta = self.meta_states[next].clone();
         let here: Vec<_> = meta.named().filter(|placement| placement.node == node).collect();
         for id in self.ids() {
@@ -304,6 +316,7 @@ impl Simulation {
                 self.cluster.destroy(id);
             }
         }
+
         for placement in here {
             let known = self.replica_nodes.insert(placement.replica, node);
             if known.is_none() {
@@ -314,15 +327,17 @@ impl Simulation {
         }
     }
 
-    /// Does what a node does for a group that it leads.
+    /// Takes the next step of the move job, as a real node does for each group that it leads.
     pub fn drive(&mut self, id: ReplicaId) {
         if !self.is_up(id) {
             return;
         }
+
         let meta = self.meta_states[self.known_meta[&self.replica_nodes[&id]]].clone();
         let replica = self.cluster.replica(id);
         let status = replica.status();
         let configuration = replica.configuration().clone();
+
         match next_move_step(&status, &configuration, id, meta.job.as_ref()) {
             MoveStep::Wait => {}
             MoveStep::Propose(change) => match replica.propose_configuration(&change) {
@@ -352,14 +367,14 @@ impl Simulation {
         meta: &MetaState,
     ) {
         let removed = meta.job.and_then(|job| job.remove).map(|placement| placement.replica);
-        let able: Vec<ReplicaId> = status
+        let candidates: Vec<ReplicaId> = status
             .peers
             .iter()
             .filter(|peer| of.voters.contains(&peer.replica) && Some(peer.replica) != removed)
             .filter(|peer| peer.active && peer.caught_up)
             .map(|peer| peer.replica)
             .collect();
-        if let Some(to) = self.rng.one_of(&able)
+        if let Some(to) = self.rng.one_of(&candidates)
             && self.cluster.replica(id).transfer_leader(to)
         {
             self.totals.transferred += 1;
@@ -367,7 +382,8 @@ impl Simulation {
         }
     }
 
-    /// Runs the ready loop now, or later so that several inputs share a round.
+    /// Usually runs the ready loop, but sometimes defers it so that one round handles several
+    /// inputs.
     fn maybe_run(&mut self, id: ReplicaId) {
         if self.rng.percent(80) {
             self.run_ready_loop(id);
@@ -389,6 +405,7 @@ impl Simulation {
         if !self.is_up(id) {
             return;
         }
+
         let events = self.cluster.run_ready_loop(id, crash_point);
         if !self.is_up(id) {
             self.crashed(id);
@@ -396,6 +413,7 @@ impl Simulation {
         for event in events {
             self.check(id, event);
         }
+
         if let Some(replica) = self.cluster.members.get(&id).and_then(|m| m.replica.as_ref())
             && replica.status().role != Role::Follower
         {

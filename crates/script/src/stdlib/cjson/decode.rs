@@ -1,4 +1,4 @@
-//! `cjson.decode`.
+//! Implements `cjson.decode`.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::errors::{Error, Result, message};
 use crate::limits::Meter;
 use crate::lua::{Lua, Value};
 
-/// Pushes the value of `text`.
+/// Parses the JSON `text` and pushes the resulting value.
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(message("JSON parser does not support UTF-16 or UTF-32"));
@@ -34,7 +34,7 @@ enum Token<'a> {
 }
 
 impl Token<'_> {
-    /// Its name in the errors of Redis.
+    /// Returns the token's name as it appears in Redis's error messages.
     fn name(&self) -> &'static str {
         match self {
             Token::Punctuation(b'{') => "T_OBJ_BEGIN",
@@ -56,7 +56,7 @@ impl Token<'_> {
 struct Parser<'a> {
     lua: &'a Lua,
     lexer: Lexer<'a>,
-    /// The first token that is not parsed yet.
+    /// The next token to be parsed.
     token: Token<'a>,
     depth_max: i64,
     meter: Meter<'a>,
@@ -139,7 +139,7 @@ impl Parser<'_> {
 struct Lexer<'a> {
     text: &'a [u8],
     at: usize,
-    /// Where the last token begins.
+    /// The offset at which the most recent token starts.
     start: usize,
     /// Whether to accept numbers that JSON forbids, such as `+1`, `01`, `0x1` and `nan`.
     lenient: bool,
@@ -150,6 +150,7 @@ impl<'a> Lexer<'a> {
         self.at += span(&self.text[self.at..], |byte| b" \t\r\n".contains(byte));
         self.start = self.at;
         let rest = &self.text[self.at..];
+
         let (token, len) = match rest.first() {
             None | Some(0) => (Token::End, 0),
             Some(byte @ (b'{' | b'}' | b'[' | b']' | b':' | b',')) => {
@@ -167,11 +168,12 @@ impl<'a> Lexer<'a> {
                 None => (Token::Invalid("invalid token"), 0),
             },
         };
+
         self.at += len;
         token
     }
 
-    /// Only a string with escapes is copied.
+    /// Reads a string token. The string is only copied if it contains escapes.
     fn string(&mut self) -> Result<Cow<'a, [u8]>, &'static str> {
         let mut bytes = Cow::Borrowed(&[][..]);
         self.at += 1;
@@ -185,6 +187,7 @@ impl<'a> Lexer<'a> {
                 bytes.to_mut().extend_from_slice(plain);
             }
             self.at += plain.len();
+
             let (character, len) = match rest {
                 [b'"', ..] => break,
                 [b'\\', b'u', ..] => unicode_escape(rest).ok_or("invalid unicode escape code")?,
@@ -213,8 +216,8 @@ fn escape(code: u8) -> Option<char> {
     })
 }
 
-/// The character of the `\uXXXX` or the surrogate pair that `text` begins with, and the length of
-/// that.
+/// Decodes the `\uXXXX` escape or surrogate pair at the start of `text`. Returns the character and
+/// the number of bytes consumed.
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
     let units = text.chunks_exact(6).map_while(|escape| {
         let digits = escape.strip_prefix(b"\\u")?;
@@ -231,7 +234,7 @@ fn is_strict_number(text: &[u8]) -> bool {
     }
 }
 
-/// The number that `text` begins with, and its length.
+/// Parses the number at the start of `text`. Returns the number and its length in bytes.
 fn number(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(matches!(text, [b'+' | b'-', ..]));
     let len = match &text[sign..] {

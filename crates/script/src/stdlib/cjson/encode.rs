@@ -1,11 +1,11 @@
-//! `cjson.encode`.
+//! Implements `cjson.encode`.
 
 use super::{DEPTH_MAX, Setting};
 use crate::errors::{Error, Result, message};
 use crate::limits::Buffer;
 use crate::lua::{self, Lua, Table, Value};
 
-/// Pushes the text of `value`.
+/// Encodes `value` as JSON and pushes the resulting string.
 pub(super) fn encode(lua: &Lua, value: Value) -> Result<()> {
     let mut encoder = Encoder {
         lua,
@@ -33,7 +33,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// The length of `table` as an array; 0 if it is an object.
+    /// Returns the length of `table` as an array, or 0 if it should be encoded as an object.
     fn array_len(&mut self, table: Table, depth: i64) -> Result<i64> {
         if depth > self.depth_max {
             return Err(message(format!("Cannot serialise, excessive nesting ({depth})")));
@@ -143,7 +143,8 @@ fn refused(kind: &str, reason: &str) -> Error {
     message(format!("Cannot serialise {kind}: {reason}"))
 }
 
-/// A finite `number` with at most 14 significant `digits`, like `%g` of C.
+/// Formats a finite `number` like C's `%g`, with the given number of significant `digits` (at most
+/// 14).
 fn significant(number: f64, digits: i64) -> String {
     let scientific = format!("{number:.*e}", digits as usize - 1);
     let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");

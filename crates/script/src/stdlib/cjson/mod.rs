@@ -1,5 +1,5 @@
-//! The library `cjson`. Strings are bytes, which need not be UTF-8, so no JSON library of Rust
-//! fits.
+//! The `cjson` library. No Rust JSON library can be used here, because Lua strings are arbitrary
+//! bytes and need not be valid UTF-8.
 
 mod decode;
 mod encode;
@@ -9,12 +9,13 @@ use std::ops::RangeInclusive;
 use crate::errors::Result;
 use crate::lua::{Lua, Native, Value};
 
-/// Whatever a script sets: both directions are recursive, and must fit into a stack of 2 MiB
-/// without optimization.
+/// The hard limit on nesting depth, regardless of what a script configures. Encoding and decoding
+/// are both recursive, and must fit in a 2 MiB stack in unoptimized builds.
 const DEPTH_MAX: i64 = 500;
 const SETTING_MAX: i64 = i32::MAX as i64;
 
-/// Each function after `decode` changes a setting if it gets an argument, and returns the setting.
+/// The library's functions. Each function after `decode` returns a setting, and first changes it if
+/// an argument is given.
 pub(super) const FUNCTIONS: &[Native] = &[
     Native("new", new),
     Native("encode", |lua| {
@@ -38,14 +39,14 @@ pub(super) const FUNCTIONS: &[Native] = &[
     Native("encode_invalid_numbers", encode_invalid_numbers),
 ];
 
-/// The functions of one instance of the library share a table with the settings that were changed.
-/// A switch is 0 or 1 there.
+/// A `cjson` setting. The functions of one library instance share a table that holds the modified
+/// settings. Boolean settings are stored as 0 or 1.
 #[derive(Clone, Copy)]
 enum Setting {
-    /// Whether an array that is too sparse becomes an object rather than an error.
+    /// Whether an overly sparse array is encoded as an object instead of causing an error.
     SparseConvert = 1,
-    /// An array is too sparse if it is longer than this many times its items, and longer than
-    /// `SparseSafe`.
+    /// An array is too sparse if its length exceeds both `SparseSafe` and its item count multiplied
+    /// by this ratio.
     SparseRatio,
     SparseSafe,
     EncodeDepth,
@@ -88,7 +89,7 @@ pub(super) fn set_constants(lua: &Lua) -> Result<()> {
     lua.set_field("null", Value::Null)
 }
 
-/// Returns an instance with settings of its own.
+/// Creates a library instance with its own settings.
 fn new(lua: &Lua) -> Result<()> {
     lua.push_table(0, 0)?;
     let settings = lua.hold();

@@ -1,10 +1,10 @@
-//! The data types, how a key of each is filled, and the commands that name one of its elements.
+//! The data types, how to fill a key of each type, and their single-element commands.
 
 use std::ops::Range;
 
 use redis::{Cmd, Connection, Pipeline, RedisResult};
 
-/// So many elements are added or removed at a time.
+/// The number of elements that are added or removed at a time.
 const BATCH: u64 = 1_000;
 
 /// A data type. The elements of its keys are consecutive numbers.
@@ -12,14 +12,15 @@ pub(crate) struct Collection {
     pub(crate) name: &'static str,
     /// The command that counts the elements.
     pub(crate) length: &'static str,
-    /// Adds the elements with these numbers after the others.
+    /// Appends the elements with the given numbers.
     pub(crate) add: fn(&mut Pipeline, &Key, Range<u64>),
-    /// Removes the oldest elements, which have these numbers.
+    /// Removes the oldest elements, which have the given numbers.
     pub(crate) remove: fn(&mut Pipeline, &Key, Range<u64>),
-    /// What the commands need besides the elements. It is sent once, to the full key.
+    /// A command that prepares any other state that the commands need. It is sent once, after the
+    /// key has been filled.
     pub(crate) setup: Option<&'static str>,
-    /// Each of these sequences leaves the key with the elements that it had. See [`Key::command`]
-    /// for the words in lower case.
+    /// The command sequences to time. Each sequence leaves the key with the same elements as
+    /// before. See [`Key::command`] for the lowercase placeholders.
     pub(crate) sequences: &'static [&'static [&'static str]],
 }
 
@@ -137,7 +138,7 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
     Collection {
         name: "string",
         length: "STRLEN",
-        // Its elements are bytes. They cannot be removed, so new ones overwrite the oldest.
+        // A string's elements are bytes. They cannot be removed, so new bytes overwrite the oldest.
         add: |out, key, numbers| {
             let offset = (numbers.start - 1) % key.len();
             let bytes = numbers.count().min((key.len() - offset) as usize);
@@ -156,14 +157,14 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
 ];
 
 impl Collection {
-    /// Makes a key with so many elements.
+    /// Creates a key with `size` elements.
     pub(crate) fn fill(
         &self,
         connection: &mut Connection,
         name: String,
         size: u64,
     ) -> RedisResult<Key> {
-        // No entry of a stream has the id 0.
+        // Start at 1, because a stream entry cannot have the id 0.
         let key = Key { name, elements: 1..size + 1 };
         for numbers in batches(key.elements.clone()) {
             let mut requests = redis::pipe();
@@ -184,14 +185,14 @@ impl Key {
         self.elements.end - self.elements.start
     }
 
-    /// The command that `template` stands for, on the element at `index`. `reply` is the reply to
-    /// the command before it.
+    /// Expands `template` into a command on the element at `index`. `reply` is the previous
+    /// command's reply.
     pub(crate) fn command(&self, template: &str, index: u64, reply: &str) -> Cmd {
         let mut command = Cmd::new();
         for word in template.split(' ') {
             match word {
                 "key" => command.arg(&self.name),
-                // The hash tag puts it into the partition of the key.
+                // The hash tag puts the other key in the same partition as this key.
                 "other" => command.arg(format!("{{{}}}", self.name)),
                 "element" => command.arg(self.elements.start + index),
                 "previous" => command.arg(self.elements.start + index - 1),
@@ -206,7 +207,7 @@ impl Key {
     }
 }
 
-/// Each number twice: as field and value, or as score and member.
+/// Pairs each number with itself, as field and value or as score and member.
 fn pairs(numbers: Range<u64>) -> Vec<(u64, u64)> {
     numbers.map(|number| (number, number)).collect()
 }

@@ -1,9 +1,9 @@
-//! Whether a command costs what it touches: every command that names one element runs on a small
-//! and a large key, in one node of Flin and in Redis. Then elements come and go, and the commands
-//! run again.
+//! Measures whether a command's cost is independent of the key's size. Every single-element command
+//! runs on a small and a large key, on a single Flin node and on Redis. The commands then run again
+//! after many elements have been added and removed.
 //!
-//! One connection sends one request at a time. It takes turns between the stores and the sizes for
-//! each sample, so a machine that changes its speed slows all of them.
+//! One connection sends one request at a time. Each sample alternates between the stores and the
+//! sizes, so a change in the host's speed affects all of them equally.
 
 pub(super) mod collection;
 mod table;
@@ -24,9 +24,9 @@ use crate::bench::environment::Host;
 use crate::bench::spread::Spread;
 use crate::bench::write;
 
-/// The elements of the small key.
+/// The number of elements in the small key.
 const SMALL: u64 = 1_000;
-/// How often a command is timed on each key, for each round that is asked for.
+/// How many times a command is timed on each key per requested round.
 const SAMPLES_PER_ROUND: u32 = 15;
 
 /// Options of `bench-elements`.
@@ -34,18 +34,18 @@ const SAMPLES_PER_ROUND: u32 = 15;
 pub(crate) struct Options {
     #[command(flatten)]
     local: super::Options,
-    /// The elements of the large key.
+    /// The number of elements in the large key.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(SMALL..))]
     large: u64,
-    /// How many elements come and go in each key.
+    /// The number of elements that are added to and removed from each key.
     #[arg(long, default_value_t = 1_000_000)]
     churn: u64,
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When a command is refused, or does not find its element.
+/// Fails if a command is rejected or does not find its element.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
@@ -87,11 +87,13 @@ fn measure(collection: &Collection, stores: &[Store; 2], report: &Report) -> Res
     let fill = |store, size| Subject::fill(collection, store, size);
     let mut subjects =
         [fill(flin, small)?, fill(flin, large)?, fill(redis, small)?, fill(redis, large)?];
+
     let fresh = time_all(collection, &mut subjects, report.samples)?;
     for subject in &mut subjects {
         subject.churn(report.churn)?;
     }
     let churned = time_all(collection, &mut subjects, report.samples)?;
+
     let row = |((command, fresh), (_, churned)): ((&str, _), _)| Row {
         command: command.to_owned(),
         fresh,
@@ -100,7 +102,8 @@ fn measure(collection: &Collection, stores: &[Store; 2], report: &Report) -> Res
     Ok(fresh.into_iter().zip(churned).map(row).collect())
 }
 
-/// The median times of each command. One that is in several sequences has the samples of all.
+/// Returns the median times of each command. If a command appears in several sequences, its samples
+/// are pooled.
 fn time_all(
     collection: &Collection,
     subjects: &mut [Subject<'_>; 4],
@@ -109,18 +112,19 @@ fn time_all(
     let mut commands: Vec<(&str, [Vec<f64>; 4])> = Vec::new();
     for sequence in collection.sequences {
         for _ in 0..samples {
-            // A store that has just answered is faster than one that has to wake up, so the order
-            // must not be fixed.
+            // Shuffle the order, because a store that has just replied is faster than one that has
+            // to wake up.
             let mut columns = [0, 1, 2, 3];
             columns.shuffle(&mut rand::rng());
             for column in columns {
                 for (template, us) in sequence.iter().zip(subjects[column].time(sequence)?) {
                     let name = template.split(' ').next().unwrap_or_default();
-                    let row =
-                        commands.iter().position(|(it, _)| *it == name).unwrap_or_else(|| {
+                    let row = commands.iter().position(|(known, _)| *known == name).unwrap_or_else(
+                        || {
                             commands.push((name, Default::default()));
                             commands.len() - 1
-                        });
+                        },
+                    );
                     commands[row].1[column].push(us);
                 }
             }
@@ -129,7 +133,8 @@ fn time_all(
     subjects.iter_mut().try_for_each(Subject::ensure_full)?;
 
     let times = |samples: [Vec<f64>; 4]| {
-        let [a, b, c, d] = samples.map(|us| Spread::of(us).map_or(0.0, |it| it.median.round()));
+        let [a, b, c, d] =
+            samples.map(|us| Spread::of(us).map_or(0.0, |spread| spread.median.round()));
         Times { flin_us: [a, b], redis_us: [c, d] }
     };
     Ok(commands.into_iter().map(|(name, samples)| (name, times(samples))).collect())
@@ -154,7 +159,7 @@ impl<'a> Subject<'a> {
         Ok(Subject { collection, system: store.system, connection, key })
     }
 
-    /// Adds `count` new elements, and removes as many of the oldest.
+    /// Adds `count` new elements and removes the `count` oldest.
     fn churn(&mut self, count: u64) -> Result<()> {
         let Range { start, end } = self.key.elements;
         for (old, new) in batches(start..start + count).zip(batches(end..end + count)) {
@@ -167,7 +172,7 @@ impl<'a> Subject<'a> {
         Ok(())
     }
 
-    /// Runs a sequence on a random element, and returns the microseconds of each command.
+    /// Runs a sequence on a random element, and returns each command's latency in microseconds.
     fn time(&mut self, sequence: &[&str]) -> Result<Vec<f64>> {
         let index = rand::random_range(0..self.key.len());
         let mut times = Vec::new();
@@ -189,7 +194,8 @@ impl<'a> Subject<'a> {
         Ok(times)
     }
 
-    /// The times are those of a key of this size only if no sequence has lost elements.
+    /// Checks that no sequence has lost elements. Otherwise the times would not be valid for a key
+    /// of this size.
     fn ensure_full(&mut self) -> Result<()> {
         let Subject { collection, connection, key, .. } = self;
         let length: u64 = redis::cmd(collection.length).arg(&key.name).query(connection)?;

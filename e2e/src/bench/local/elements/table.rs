@@ -1,4 +1,4 @@
-//! The figures, and their table.
+//! The results of the element benchmark, and their table.
 
 use std::fmt::Write as _;
 
@@ -7,31 +7,31 @@ use serde::{Deserialize, Serialize};
 use crate::bench::document::{Part, STRINGS};
 use crate::bench::environment::Host;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --elements");
 
-/// How many times as long as on the small key a command may take on the large one.
+/// The maximum acceptable ratio of a command's time on the large key to its time on the small key.
 const RATIO_MAX: f64 = 3.0;
 
-/// How many commands the page shows. The JSON has all.
+/// The number of commands that the page shows. The JSON file has all of them.
 const ROWS_SHOWN: usize = 10;
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(flatten)]
     pub(super) host: Host,
     pub(super) flin: String,
     pub(super) redis: String,
-    /// The elements of the small and of the large key.
+    /// The number of elements in the small and in the large key.
     pub(super) sizes: [u64; 2],
-    /// How many elements came and went in each.
+    /// The number of elements that were added to and removed from each key.
     pub(super) churn: u64,
     pub(super) samples: u32,
     pub(super) rows: Vec<Row>,
 }
 
-/// One command.
+/// The results of one command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Row {
     pub(super) command: String,
@@ -40,7 +40,8 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// How much more the large key costs in Flin than it does in Redis, at worst.
+    /// Returns Flin's slowdown on the large key relative to Redis's slowdown, before or after the
+    /// churn, whichever is worse.
     fn excess(&self) -> f64 {
         let excess = |times: &Times| ratio(times.flin_us) / ratio(times.redis_us);
         excess(&self.fresh).max(excess(&self.churned))
@@ -55,7 +56,7 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Whether the large key is slow in Flin, and not in Redis.
+    /// Returns whether the large key is slow in Flin but not in Redis.
     fn is_marked(&self) -> bool {
         ratio(self.flin_us) > RATIO_MAX && ratio(self.redis_us) <= RATIO_MAX
     }
@@ -79,6 +80,7 @@ pub(super) fn figures(report: &Report) -> String {
         none if none.is_empty() => "none takes".to_owned(),
         some => format!("{some} take"),
     };
+
     let mut text = format!(
         "{}; Flin {flin}, Redis {redis}.\n\nOf {} commands, {verdict} over {RATIO_MAX} times as \
          long on the large key, unless Redis does too.\n\nMicroseconds on a key of {small} \
@@ -89,6 +91,7 @@ pub(super) fn figures(report: &Report) -> String {
         host.summary(),
         rows.len(),
     );
+
     let mut rows: Vec<_> = rows.into_iter().collect();
     rows.sort_by(|one, other| other.excess().total_cmp(&one.excess()));
     for Row { command, fresh, churned } in rows.into_iter().take(ROWS_SHOWN) {

@@ -1,5 +1,5 @@
-//! What programs written for Redis send: single commands, pipelines, scripts and BullMQ jobs. One
-//! node and three are measured beside a Redis that syncs every write, and beside the
+//! Benchmarks what Redis applications send: single commands, pipelines, scripts and BullMQ jobs.
+//! One and three Flin nodes are compared with a Redis that syncs every write, and with the
 //! [floor](super::floor). BullMQ is also measured on [PostgreSQL](super::postgres).
 
 mod table;
@@ -40,15 +40,15 @@ pub(crate) struct Options {
     local: super::Options,
     #[command(flatten)]
     bullmq: BullMq,
-    /// The load generator that comes with Redis.
+    /// The load generator that ships with Redis.
     #[arg(long, default_value = "redis-benchmark")]
     redis_benchmark: PathBuf,
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When something could not be measured.
+/// Fails if a measurement fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
@@ -86,7 +86,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     write(&report, local.out.as_deref(), (&*local.page, table::PART), &figures)
 }
 
-/// Returns the library that makes syncs slow.
+/// Compiles the library that slows down syncs, and returns its path.
 fn compile_slow_sync(folder: &Path) -> Result<PathBuf> {
     let source = std::path::absolute(folder.join("slow_sync.c"))?;
     std::fs::write(&source, include_str!("../../../../peers/slow_sync.c"))?;
@@ -97,7 +97,7 @@ fn compile_slow_sync(folder: &Path) -> Result<PathBuf> {
     Ok(library)
 }
 
-/// Runs the workloads on all stores. Each round begins with another store.
+/// Runs the workloads on all stores. Each round starts with a different store.
 fn measure_rows(
     workloads: &[&Workload],
     programs: &Programs,
@@ -120,7 +120,8 @@ fn measure_rows(
         stores.push(store);
     }
 
-    let mut rows: Vec<_> = workloads.iter().map(|it| Row::new(it.name, it.title)).collect();
+    let mut rows: Vec<_> =
+        workloads.iter().map(|workload| Row::new(workload.name, workload.title)).collect();
     for round in 1..=options.local.rounds {
         for (workload, row) in workloads.iter().zip(&mut rows) {
             for store in stores.iter().filter(|store| workload.suits(store.system)) {
@@ -137,7 +138,8 @@ fn measure_rows(
     Ok(rows)
 }
 
-/// The library delays only the syncs that go through libc. A store that had others would look fast.
+/// Checks that the store's syncs are really slowed down. The library only delays syncs that go
+/// through libc, so a store that synced in another way would look fast.
 fn ensure_slow(store: &Store) -> Result<()> {
     if let Some(postgres) = &store.postgres {
         return postgres.ensure_slow(store.leader_port()?, SLOW_SYNC_US);
@@ -182,10 +184,11 @@ fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
     }
 }
 
-/// Sends requests for at least `seconds`, and returns their rate and their number.
+/// Sends requests for at least `seconds`, and returns their rate and count.
 ///
-/// `redis-benchmark` takes a number of requests and no time. So `send`, which returns its rate,
-/// first gets `least` of them, and then as many as should fill the remaining time.
+/// `redis-benchmark` accepts a request count but no duration. `send`, which returns the rate that
+/// it achieved, is therefore first called with `least` requests, and then with as many as should
+/// fill the remaining time.
 fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Result<(f64, u64)> {
     let mut sent = 0;
     let mut elapsed = 0.0;
@@ -199,7 +202,8 @@ fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Resu
     Ok((sent as f64 / elapsed, sent))
 }
 
-/// Runs a load, which returns its rate and how many requests it has sent in all.
+/// Runs `load` and measures its CPU cost. `load` returns its rate and the total number of requests
+/// that it sent.
 fn sample(store: &Store, load: impl FnOnce() -> Result<(f64, u64)>) -> Result<Sample> {
     let leader = store.leader_process()?;
     let all_before = store.usage()?;
@@ -213,7 +217,7 @@ fn sample(store: &Store, load: impl FnOnce() -> Result<(f64, u64)>) -> Result<Sa
     Ok(Sample { per_second, cpu_us, leader_cpu_us })
 }
 
-/// The second column in the last line of `redis-benchmark --csv`.
+/// Parses the rate, which is the second column of the last line of `redis-benchmark --csv` output.
 fn rate(table: &str) -> Option<f64> {
     let rate: f64 = table.lines().last()?.split("\",\"").nth(1)?.parse().ok()?;
     rate.is_finite().then_some(rate)
@@ -226,7 +230,8 @@ mod tests {
     #[test]
     fn round_lasts_its_time_although_the_first_requests_were_slow() {
         let send = |requests: u64| anyhow::Ok(if requests == 100 { 100.0 } else { 400.0 });
-        // 100 requests take 1 s, 400 another, and 1,200 the remaining three.
+        // 100 requests take 1 s, the next 400 take another second, and 1,200 fill the remaining 3
+        // s.
         assert_eq!(send_for(5.0, 100, send).unwrap(), (340.0, 1_700));
     }
 

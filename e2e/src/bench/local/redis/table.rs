@@ -1,4 +1,4 @@
-//! The figures, and their tables.
+//! The results of the Redis comparison, and their tables.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,41 +12,41 @@ use crate::bench::local::system::System;
 use crate::bench::local::workload::KEYS;
 use crate::bench::spread::Spread;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --redis");
 
-/// Everything that one run found: the JSON of `--out`.
+/// The complete results of one run, as written to the `--out` JSON file.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(flatten)]
     pub(super) host: Host,
     pub(super) flin: String,
     pub(super) redis: String,
-    /// The version of PostgreSQL, if it was measured.
+    /// The PostgreSQL version, if PostgreSQL was measured.
     pub(super) postgres: Option<String>,
-    /// What writing one page and syncing it takes on this disk.
+    /// The time to write and sync one page on this disk.
     pub(super) sync_us: u64,
     pub(super) seconds: u32,
     pub(super) rounds: u32,
     pub(super) rows: Vec<Row>,
 }
 
-/// One workload.
+/// The results of one workload.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Row {
     name: String,
     title: String,
-    /// One for each round.
+    /// Each store's samples, one per round.
     pub(super) samples: BTreeMap<System, Vec<Sample>>,
 }
 
-/// One workload on one store in one round.
+/// The result of one workload on one store in one round.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Sample {
     pub(super) per_second: f64,
-    /// Processor time of all servers for each request or job.
+    /// The CPU time per request or job, summed over all servers.
     pub(super) cpu_us: f64,
-    /// The leader's part of that. A file of figures may lack it.
+    /// The leader's share of `cpu_us`. A results file may lack this field.
     pub(super) leader_cpu_us: Option<f64>,
 }
 
@@ -55,25 +55,25 @@ impl Row {
         Row { name: name.to_owned(), title: title.to_owned(), samples: BTreeMap::new() }
     }
 
-    /// The median of a figure over the rounds.
+    /// Returns the median of a measurement across rounds.
     fn median(&self, system: System, figure: fn(&Sample) -> Option<f64>) -> Option<f64> {
         Some(Spread::of(self.samples.get(&system)?.iter().filter_map(figure))?.median)
     }
 
-    /// The rate, and its ratio to the rate in the column of Redis.
+    /// Formats the rate and its ratio to Redis's rate.
     fn rate(&self, system: System) -> Option<String> {
-        let rate = self.median(system, |it| Some(it.per_second))?;
+        let rate = self.median(system, |sample| Some(sample.per_second))?;
         if system == System::RedisAlways {
             return Some(format!("{rate:.0}"));
         }
-        let redis = self.median(System::RedisAlways, |it| Some(it.per_second))?;
+        let redis = self.median(System::RedisAlways, |sample| Some(sample.per_second))?;
         Some(format!("{rate:.0} ({:.2}x)", rate / redis))
     }
 
-    /// The processor time of all servers, and that of the leader where there are several.
+    /// Formats the CPU time of all servers and, if there are several, the leader's share.
     fn cpu(&self, system: System) -> Option<String> {
-        let all = self.median(system, |it| Some(it.cpu_us))?;
-        match self.median(system, |it| it.leader_cpu_us) {
+        let all = self.median(system, |sample| Some(sample.cpu_us))?;
+        match self.median(system, |sample| sample.leader_cpu_us) {
             Some(leader) if system.nodes() > 1 => Some(format!("{all:.1} ({leader:.1})")),
             _ => Some(format!("{all:.1}")),
         }
@@ -82,7 +82,8 @@ impl Row {
 
 pub(super) fn figures(report: &Report) -> String {
     let Report { host, flin, redis, postgres, sync_us, seconds, rounds, rows } = report;
-    let postgres = postgres.as_ref().map(|it| format!(", PostgreSQL {it}")).unwrap_or_default();
+    let postgres =
+        postgres.as_ref().map(|version| format!(", PostgreSQL {version}")).unwrap_or_default();
     format!(
         "{}; Flin {flin}, Redis {redis}{postgres}.\n\n{KEYS} keys, values of {VALUE_BYTES} bytes; \
          medians of {rounds} rounds of {seconds} s. A page is written and synced in {}; on the \

@@ -1,11 +1,11 @@
-//! What is measured.
+//! The workloads of the Redis comparison.
 
 use crate::bench::local::system::System;
 
-/// The prefix of the keys, and the length of their values.
+/// The key prefix and the value size.
 pub(super) const PREFIX: &str = "k:";
 pub(super) const VALUE_BYTES: usize = 256;
-/// How much longer each sync of a slow disk takes.
+/// The extra latency of each sync on the slow disk.
 pub(super) const SLOW_SYNC_US: u64 = 2_000;
 
 /// A row of the table.
@@ -14,20 +14,20 @@ pub(super) struct Workload {
     pub(super) title: &'static str,
     pub(super) load: Load,
     pub(super) has_slow_disk: bool,
-    /// Whether it runs without `--only`. The page shows each workload in one table only.
+    /// Whether the workload runs without `--only`. The page shows each workload in only one table.
     pub(super) is_published: bool,
 }
 
-/// What the clients do.
+/// The load that the clients generate.
 #[derive(Clone, Copy)]
 pub(super) enum Load {
-    /// Each connection of `redis-benchmark` sends this command again and again.
+    /// Each `redis-benchmark` connection sends this command repeatedly.
     Requests { connections: u32, pipeline: u32, command: &'static [&'static str] },
-    /// One BullMQ worker completes jobs, and for each another one is added.
+    /// One BullMQ worker completes jobs, and a new job is added for each completed one.
     Jobs { unfinished: u32 },
 }
 
-/// `redis-benchmark` puts a random number in place of `__rand_int__`.
+/// The key pattern. `redis-benchmark` replaces `__rand_int__` with a random number.
 const KEY: &str = "k:__rand_int__";
 const VALUE: &str = match str::from_utf8(&[b'x'; VALUE_BYTES]) {
     Ok(value) => value,
@@ -40,7 +40,7 @@ const FORTY_CALLS: &str =
 
 pub(super) const WORKLOADS: [Workload; 12] = [
     row("get", "`GET`", requests(&["GET", KEY])),
-    // C1 has this workload, with its latency and beside the peers.
+    // C1 already covers this workload, including its latency and a comparison with the peers.
     Workload {
         is_published: false,
         ..row(
@@ -72,7 +72,7 @@ pub(super) const WORKLOADS: [Workload; 12] = [
     },
 ];
 
-/// Earlier names of rows, which `--only` still takes.
+/// Alternative row names that `--only` accepts.
 const ALIASES: [(&str, &str); 6] = [
     ("R1", "set"),
     ("R2", "script"),
@@ -88,8 +88,9 @@ impl Workload {
         aliases.chain([self.name]).any(|own| own.eq_ignore_ascii_case(name))
     }
 
-    /// The floor replies `OK` to everything, so it stands only for the commands that do so.
-    /// PostgreSQL takes no commands of Redis, but BullMQ has a backend for it.
+    /// Returns whether the workload can run on `system`. The floor replies `OK` to everything, so
+    /// it can only stand in for commands with that reply. PostgreSQL accepts no Redis commands, but
+    /// BullMQ has a backend for it.
     pub(super) fn suits(&self, system: System) -> bool {
         match system {
             System::FloorOne | System::FloorThree => {

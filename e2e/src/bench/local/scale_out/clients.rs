@@ -1,4 +1,4 @@
-//! Runs the load of a row against a cluster.
+//! Runs a row's workload against a cluster.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::bench::local::nodes::Nodes;
 use crate::bench::output;
 use crate::load::report;
 
-/// The connections for each node, with shared cores and with a quota.
+/// The number of connections per node, with shared cores and with a CPU quota.
 pub(super) const SHARED_CONNECTIONS: usize = 24;
 pub(super) const QUOTA_CONNECTIONS: usize = 48;
 
@@ -25,10 +25,10 @@ pub(super) struct Clients<'a> {
     generator: Option<Generator>,
 }
 
-/// What a run has achieved.
+/// The result of a run.
 pub(super) struct Outcome {
     pub(super) per_second: f64,
-    /// The requests or jobs that have succeeded, warm-up included.
+    /// The number of successful requests or jobs, including the warm-up.
     pub(super) completed: u64,
     pub(super) failed: u64,
 }
@@ -42,8 +42,8 @@ impl<'a> Clients<'a> {
         Clients { row, options, generator }
     }
 
-    /// Runs the load through the first `connected` nodes. A framework connects to one of them,
-    /// which depends on the `round`.
+    /// Runs the workload through the first `connected` nodes. A framework connects to just one of
+    /// them, which is chosen by `round`.
     pub(super) fn run(
         &self,
         nodes: &Nodes,
@@ -76,7 +76,7 @@ impl<'a> Clients<'a> {
             }
             Load::Framework(words) => framework(words, port, seconds),
             Load::JobsBesideCache => std::thread::scope(|scope| {
-                // The cache is also read while the worker starts.
+                // Read the cache for 2 s longer, to cover the worker's startup.
                 let address = nodes.resp_address(0);
                 let flags = "--reads 100 --rate 2500 --connections 16";
                 let cache = scope.spawn(move || flin_bench(&address, flags, seconds + 2));
@@ -119,7 +119,7 @@ fn framework(words: &[&str], port: u16, seconds: u32) -> Result<Outcome> {
         program.env(variable, port.to_string());
     }
 
-    // Sidekiq prints a line of its own first.
+    // Parse only the last line, because Sidekiq prints a line of its own first.
     let printed = output(&mut program)?;
     let last_line = printed.lines().last().unwrap_or_default();
     let jobs: Jobs =

@@ -1,4 +1,4 @@
-//! Brings a new cluster into its shape, and measures it.
+//! Builds a fresh cluster of a given shape and measures it.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -18,16 +18,16 @@ use crate::bench::local::process::{Usage, await_idle};
 
 /// How long the load runs before nodes are added.
 const LOAD_BEFORE_SCALING_SECONDS: u32 = 30;
-/// How long it runs between two checks of the layout.
+/// How long the load runs between checks of the cluster's layout.
 const LOAD_STEP_SECONDS: u32 = 5;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A cluster that runs until this is dropped.
+/// A cluster that runs until this value is dropped.
 pub(super) struct MeasuredCluster {
     pub(super) shape: Shape,
     /// For [`History::Gathered`], how long the load ran until the cluster had adapted to it.
     pub(super) gather_seconds: Option<u64>,
-    // The nodes must end before their control groups are removed.
+    // Field order matters: the nodes must exit before their cgroups are removed.
     nodes: Nodes,
     quotas: Vec<Quota>,
     admin: Admin,
@@ -72,7 +72,7 @@ impl MeasuredCluster {
         Ok(cluster)
     }
 
-    /// Limits each node to a part of a core.
+    /// Limits each node to a fraction of a core.
     pub(super) fn limit(&mut self) -> Result<()> {
         self.quotas = self.nodes.processes().into_iter().map(Quota::new).collect::<Result<_>>()?;
         Ok(())
@@ -120,7 +120,7 @@ impl MeasuredCluster {
         Ok(())
     }
 
-    /// Waits for a `condition`, under a `load` if there is one.
+    /// Waits until `condition` holds, running `load` meanwhile if it is given.
     fn wait_until(
         &mut self,
         load: Option<&Clients>,
@@ -142,7 +142,7 @@ impl MeasuredCluster {
     }
 }
 
-/// Whether partitions are tied, and all of them are in one Raft group.
+/// Returns whether there are tied partitions and all of them are in one Raft group.
 fn has_one_home(state: &Cluster) -> bool {
     let tied = &state.tied_partitions;
     let has_all = |partitions: &[u32]| tied.iter().all(|partition| partitions.contains(partition));

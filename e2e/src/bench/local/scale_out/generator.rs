@@ -1,8 +1,9 @@
-//! Sends requests of any shape over connections that are spread over the nodes, as by a Service.
+//! Sends arbitrary requests over connections that are spread across the nodes, as a Kubernetes
+//! Service would spread them.
 //!
-//! A template consists of commands separated by `;`. In its words, `#` is a random key number, `%`
-//! one that is the same in the whole request, `^` a number below 8 that is the same in the whole
-//! request, `@` a value, and `~` a space.
+//! A template consists of commands separated by `;`. Within a word, `#` is a random key number, `%`
+//! is a random key number that is fixed for the whole request, `^` is a number below 8 that is
+//! fixed for the whole request, `@` is a value, and `~` is a space.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -12,11 +13,12 @@ use anyhow::{Context, Result, ensure};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// The number of keys, and the length of their values.
+/// The number of keys and the value size.
 pub(super) const KEYS: u32 = 100_000;
 pub(super) const VALUE_BYTES: usize = 256;
 
-/// Requests are encoded in advance, so that the generator takes little CPU time from the nodes.
+/// The number of requests that are encoded in advance, so that the generator takes little CPU time
+/// away from the nodes.
 const ENCODED_REQUESTS: usize = 64_000;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -27,7 +29,7 @@ pub(super) struct Generator {
     commands_per_request: usize,
 }
 
-/// What a run has achieved.
+/// The request counts of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) succeeded: u64,
@@ -46,7 +48,8 @@ impl Generator {
         }
     }
 
-    /// Keeps one pipeline in flight on a connection to each of `addresses`, for `duration`.
+    /// Opens a connection to each of `addresses`, and keeps one pipeline in flight on each for
+    /// `duration`.
     pub(super) fn run(&self, addresses: &[String], duration: Duration) -> Result<Counts> {
         let end = Instant::now() + duration;
         std::thread::scope(|scope| {
@@ -91,8 +94,8 @@ impl Generator {
 }
 
 fn encode(template: &str, random: &mut SmallRng) -> String {
-    let own = random.random_range(0..KEYS).to_string();
-    let few = random.random_range(0..8).to_string();
+    let fixed_key = random.random_range(0..KEYS).to_string();
+    let small_number = random.random_range(0..8).to_string();
     let mut request = String::new();
 
     for command in template.split(';') {
@@ -100,8 +103,8 @@ fn encode(template: &str, random: &mut SmallRng) -> String {
         for word in command.split_whitespace() {
             let word = match word.find(['#', '%', '^', '@', '~']).map(|at| word.as_bytes()[at]) {
                 Some(b'#') => word.replace('#', &random.random_range(0..KEYS).to_string()),
-                Some(b'%') => word.replace('%', &own),
-                Some(b'^') => word.replace('^', &few),
+                Some(b'%') => word.replace('%', &fixed_key),
+                Some(b'^') => word.replace('^', &small_number),
                 Some(b'@') => "x".repeat(VALUE_BYTES),
                 _ => word.replace('~', " "),
             };
@@ -111,7 +114,8 @@ fn encode(template: &str, random: &mut SmallRng) -> String {
     request
 }
 
-/// Reads a batch of replies, whose values have no line breaks. Returns whether none is an error.
+/// Reads `count` replies, whose values must not contain line breaks. Returns whether all of them
+/// are free of errors.
 fn read_replies(
     input: &mut BufReader<impl std::io::Read>,
     mut count: usize,

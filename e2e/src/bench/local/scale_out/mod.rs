@@ -1,8 +1,8 @@
-//! What more nodes buy: each load runs on new clusters of several sizes in alternation, and on
-//! three nodes of the last release.
+//! Measures the gain from adding nodes. Each workload runs in turn on fresh clusters of several
+//! sizes, and on three nodes of the last release.
 //!
-//! On shared cores, more nodes cannot be faster, so those rows show that a scale-up does no harm.
-//! The rows with a CPU quota for each node show what it gains.
+//! When nodes share the same cores, adding nodes cannot make the cluster faster, so those rows show
+//! that scaling out does no harm. The rows with a per-node CPU quota show the gain.
 
 mod clients;
 mod cluster;
@@ -28,35 +28,37 @@ use crate::bench::write;
 /// Options of `bench-scale-out`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only these rows, separated by commas. The page and the file then stay as they are.
+    /// Run only these rows, separated by commas. The page and the JSON file are then left
+    /// unchanged.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// How long each round is measured.
+    /// The measured duration of each round.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
-    /// How often each cluster is measured.
+    /// How many times each cluster is measured.
     #[arg(long, default_value_t = 7, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
-    /// The directory with the programs of the last release.
+    /// The directory that contains the binaries of the last release.
     #[arg(long)]
     released: PathBuf,
-    /// The directory for the data of the nodes. Their logs stay in it.
+    /// The data directory for the nodes. Their logs are kept there after the run.
     #[arg(long)]
     data: PathBuf,
     #[command(flatten)]
     bullmq: BullMq,
-    /// Where the figures go, as JSON.
+    /// The JSON file to write the results to.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The page whose marked part shows the figures; left alone when it is not there.
+    /// The Markdown page whose marked section shows the results. Skipped if the file does not
+    /// exist.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
     page: PathBuf,
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When something could not be measured.
+/// Fails if a measurement fails.
 pub(crate) async fn run(options: Options) -> Result<()> {
     tokio::task::spawn_blocking(move || run_all(&options)).await?
 }
@@ -109,7 +111,7 @@ fn measure(row: &Row, released: &Path, options: &Options) -> Result<RowReport> {
         clusters.push((cluster, Vec::new()));
     }
 
-    // Each round begins with another cluster.
+    // Each round starts with a different cluster.
     let count = clusters.len();
     for round in 0..options.rounds {
         for turn in 0..count {

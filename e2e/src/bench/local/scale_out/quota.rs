@@ -1,21 +1,22 @@
-//! Limits the CPU time of a process with a control group, which needs root.
+//! Limits a process's CPU time with a cgroup. This requires root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// The part of a core that a node gets in the rows with a quota.
+/// The percentage of a core that each node gets in the rows with a quota.
 pub(super) const QUOTA_PERCENT: u32 = 13;
 
-/// A short period keeps the pauses of a throttled node far below any timeout.
+/// The cgroup's scheduling period. A short period keeps a throttled node's pauses far below any
+/// timeout.
 const PERIOD_US: u32 = 20_000;
 
-/// A control group with one process. It must be dropped after that process has ended.
+/// A cgroup that contains one process. It must only be dropped after that process has exited.
 pub(super) struct Quota(PathBuf);
 
 impl Quota {
-    /// Gives `process` [`QUOTA_PERCENT`] of one core.
+    /// Limits `process` to [`QUOTA_PERCENT`] of one core.
     pub(super) fn new(process: u32) -> Result<Self> {
         let quota_us = PERIOD_US * QUOTA_PERCENT / 100;
         let version_1 = Path::new("/sys/fs/cgroup/cpu");

@@ -1,4 +1,4 @@
-//! The figures of the benchmark, as JSON and as Markdown.
+//! The benchmark's results, as JSON and as Markdown.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use crate::bench::document::{Part, STRINGS};
 use crate::bench::environment::Host;
 use crate::bench::spread::Spread;
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 pub(super) const PART: Part = Part("cargo xtask bench --scale-out");
 
-/// One run of the benchmark.
+/// The results of one benchmark run.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     #[serde(flatten)]
@@ -25,7 +25,7 @@ pub(super) struct Report {
     pub(super) rows: Vec<RowReport>,
 }
 
-/// The figures of one load. The first cluster is the baseline.
+/// The results of one workload. The first cluster is the baseline.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RowReport {
     pub(super) name: String,
@@ -34,7 +34,7 @@ pub(super) struct RowReport {
     pub(super) clusters: Vec<ClusterReport>,
 }
 
-/// The figures of one cluster, with a sample for each round.
+/// The results of one cluster, with one sample per round.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ClusterReport {
     pub(super) title: String,
@@ -45,12 +45,12 @@ pub(super) struct ClusterReport {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Sample {
     pub(super) per_second: f64,
-    /// The CPU time of all nodes for each request.
+    /// The CPU time per request, summed over all nodes.
     pub(super) cpu_us: f64,
     pub(super) failed: u64,
 }
 
-/// All figures.
+/// Formats all results as Markdown.
 pub(super) fn figures(report: &Report) -> String {
     let Report { host, flin, released, seconds, rounds, .. } = report;
     let mut text = format!(
@@ -77,7 +77,7 @@ pub(super) fn figures(report: &Report) -> String {
     text
 }
 
-/// A line of the table for each cluster but the baseline.
+/// Formats a table line for each cluster except the baseline.
 pub(super) fn lines(row: &RowReport) -> String {
     let [baseline, clusters @ ..] = &row.clusters[..] else { return String::new() };
     let median = |cluster: &ClusterReport, figure: fn(&Sample) -> f64| {
@@ -85,7 +85,8 @@ pub(super) fn lines(row: &RowReport) -> String {
     };
 
     let line = |cluster: &ClusterReport| {
-        // Each round is compared with the baseline's in the same round, which shares its noise.
+        // Compare each sample with the baseline's sample from the same round, which had the same
+        // noise.
         let pairs = cluster.samples.iter().zip(&baseline.samples);
         let ratio = Spread::of(pairs.map(|(own, base)| own.per_second / base.per_second))?;
 

@@ -1,54 +1,59 @@
-//! What is measured, and on which clusters.
+//! The workloads, and the clusters that they run on.
 
-/// A row of the table: one load on several new clusters, and on three nodes of the last release.
+/// A row of the table: one workload on several fresh clusters, and on three nodes of the last
+/// release.
 pub(super) struct Row {
     pub(super) name: &'static str,
     pub(super) title: &'static str,
     pub(super) load: Load,
-    /// Whether each node is limited to a part of a core, as if it had a small host of its own.
+    /// Whether each node is limited to a fraction of a core, as if it ran on a small host of its
+    /// own.
     pub(super) has_quota: bool,
     pub(super) clusters: &'static [Shape],
 }
 
-/// What the clients do.
+/// The load that the clients generate.
 #[derive(Clone, Copy)]
 pub(super) enum Load {
-    /// Connections to all nodes repeat a [request](super::generator), in pipelines of this length.
+    /// Connections to all nodes send a [request](super::generator) repeatedly, `pipeline` requests
+    /// at a time.
     Requests { template: &'static str, pipeline: usize },
     /// A cluster-aware client sends `GET` and `SET`, with this percentage of reads.
     Routed { reads: u32 },
-    /// A worker of BullMQ completes jobs, and another one is added for each.
+    /// A BullMQ worker completes jobs, and a new job is added for each completed one.
     BullMq,
-    /// The same for the framework that this command runs.
+    /// Like `BullMq`, but with the job framework that this command runs.
     Framework(&'static [&'static str]),
-    /// RQ runs up to 50 jobs per second beside 2,500 reads. The figure is the inverse of a job's
-    /// duration.
+    /// RQ runs up to 50 jobs per second alongside 2,500 cache reads per second. The result is the
+    /// reciprocal of a job's duration.
     JobsBesideCache,
 }
 
-/// A cluster, and how it got its size.
+/// A cluster's size, and how the cluster reached it.
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
     pub(super) title: &'static str,
     pub(super) nodes: u16,
     pub(super) raft_groups: Option<u32>,
     pub(super) history: History,
-    /// The number of nodes that have connections.
+    /// The number of nodes that clients connect to.
     pub(super) connected_nodes: u16,
 }
 
 /// What happens to a cluster before it is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum History {
-    /// It runs the last release.
+    /// The cluster runs the last release.
     Released,
-    /// It has its size before the load begins.
+    /// The cluster reaches its final size before the load starts.
     Sized,
-    /// Like `Sized`, but the load runs until the cluster has gathered the keys that it uses.
+    /// Like `Sized`, but the load then runs until the cluster has gathered the workload's keys into
+    /// one Raft group.
     Gathered,
-    /// It grows from three nodes while the load runs.
+    /// The cluster grows from three nodes while the load runs.
     Scaled,
-    /// The last release forms it. It is upgraded, and then grows while the load runs.
+    /// The cluster is formed with the last release, is upgraded, and then grows while the load
+    /// runs.
     Upgraded,
 }
 
@@ -69,7 +74,8 @@ const OLD_CONNECTIONS: Shape = Shape { title: "6, connected to 3", connected_nod
 const THREE_GROUPS: Shape = Shape { title: "3, `raftGroups: 3`", raft_groups: Some(3), ..THREE };
 const SIX_GROUPS: Shape = Shape { title: "6, `raftGroups: 6`", raft_groups: Some(6), ..SIX };
 
-/// Adds a job and finishes one, with keys that the script derives from a prefix.
+/// Builds a workload whose script adds one job and finishes another, using keys that it derives
+/// from a prefix.
 macro_rules! job {
     ($prefix:literal) => {
         requests(concat!(

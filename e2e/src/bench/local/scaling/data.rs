@@ -1,4 +1,4 @@
-//! The kinds of data that are moved.
+//! The kinds of data that the scaling benchmark moves.
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -11,16 +11,16 @@ const GIB: u64 = 1 << 30;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Data {
-    /// 6 GiB in values of 4,000 bytes.
+    /// 6 GiB of 4,000-byte values.
     Values,
-    /// 20 million keys with values of 32 bytes.
+    /// 20 million keys with 32-byte values.
     Keys,
-    /// A queue and a sorted set of 1 GiB each, in elements of 1 KiB.
+    /// A queue and a sorted set of 1 GiB each, with 1 KiB elements.
     Collections,
 }
 
 impl Data {
-    /// Its name as an option, and in tables.
+    /// Returns the name that is used on the command line and in tables.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Values => "values",
@@ -29,7 +29,7 @@ impl Data {
         }
     }
 
-    /// So many percent of it.
+    /// Returns the series that make up `percent` percent of the data set.
     pub(super) fn series(self, percent: u32) -> Vec<Series> {
         let series = |kind, name: &str, count: u64, value_bytes| Series {
             kind,

@@ -1,9 +1,9 @@
-//! Scaling and repair with gigabytes: three nodes on loopback are filled, one is replaced, and they
-//! become five and three again. Clients write all the time, and at the end every value is read from
-//! the node that was replaced.
+//! Benchmarks scaling and repair with gigabytes of data. Three loopback nodes are filled, one is
+//! replaced, and the cluster grows to five nodes and shrinks back to three. Clients write
+//! throughout, and at the end every value is read back from the replaced node.
 //!
-//! The steps block a thread of their own. The thread of the runtime is left to the clients, so that
-//! nothing else adds to their waits.
+//! The steps run on their own blocking thread. The runtime's thread is left to the clients, so that
+//! nothing else adds to their latency.
 
 mod data;
 mod report;
@@ -29,46 +29,50 @@ use crate::bench::write;
 use crate::client::Mode;
 use crate::load::bulk::{Bulk, Failures, Series};
 
-/// Its part of the page.
+/// This benchmark's section of the page.
 const PART: Part = Part("cargo xtask bench --scaling");
-/// The sizes that the page shows.
+/// The data sizes that the page shows, in percent.
 const PUBLISHED_PERCENTS: [u32; 2] = [100, 10];
 
 /// Options of `bench-scaling`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only these kinds of data, separated by commas.
+    /// Use only these kinds of data, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Data>,
-    /// The size of the data, in percent. Only runs with 100 and 10 go to the file and the page.
+    /// The data size, in percent of the full size. Only runs with 100 or 10 are written to the JSON
+    /// file and the page.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000))]
     percent: u32,
-    /// The folder with the programs of the last release: measures its nodes, and does not wait for
-    /// their space.
+    /// The directory that contains the binaries of the last release. If set, that release is
+    /// measured instead, without waiting for its nodes to free disk space.
     #[arg(long)]
     released: Option<PathBuf>,
-    /// How long a step may take. One that takes longer is reported, and the later ones are left
-    /// out.
+    /// How long a step may take. If a step takes longer, it is reported and the remaining steps are
+    /// skipped.
     #[arg(long, default_value_t = 600)]
     step_seconds: u64,
-    /// The clients that write meanwhile.
+    /// The number of clients that write during the steps.
     #[arg(long, default_value_t = 16, value_parser = value_parser!(u32).range(1..=256))]
     connections: u32,
-    /// The folder for the data of the nodes, which need up to 40 GiB. Their logs stay in it.
+    /// The data directory for the nodes, which need up to 40 GiB. Their logs are kept there after
+    /// the run.
     #[arg(long)]
     data: PathBuf,
-    /// The JSON file to which the figures are added. Without it they are only printed.
+    /// The JSON file to add the results to. If not set, the results are only printed.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The page whose marked part shows that file; left alone when it is not there.
+    /// The Markdown page whose marked section shows the JSON file's results. Skipped if the page
+    /// does not exist.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
     page: PathBuf,
 }
 
-/// Measures, prints the table and writes the files.
+/// Runs the benchmark, prints the table and writes the result files.
 ///
 /// # Errors
-/// When a value is lost or wrong, a node ends, or a step does not end with today's nodes.
+/// Fails if a value is lost or wrong, if a node exits, or if a step does not finish on the current
+/// build.
 pub(crate) async fn run(options: Options) -> Result<()> {
     tokio::task::spawn_blocking(move || run_all(&options)).await?
 }
@@ -78,6 +82,7 @@ fn run_all(options: &Options) -> Result<()> {
         Some(folder) => folder.join("flin-node"),
         None => beside("flin-node")?,
     };
+
     let kinds = if options.only.is_empty() { Data::value_variants() } else { &options.only };
     let mut unfinished = Vec::new();
     for data in kinds {
@@ -144,11 +149,12 @@ fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
     })
 }
 
-/// Returns the seconds that it took, and the attempts that failed.
+/// Loads the data. Returns the time taken in seconds, and the failed attempts.
 fn fill(cluster: &mut WatchedCluster, series: &[Series]) -> Result<(f64, Failures)> {
     cluster.await_rest()?;
-    // The nodes have elected their leaders after their start.
+    // Discard the elections that followed the nodes' startup.
     cluster.nodes.take_elections()?;
+
     let began = Instant::now();
     let progress = |percent| println!("    {:.0?}: {percent}% loaded", began.elapsed());
     let bulk = Bulk::new(target(&cluster.nodes.resp_address(0), Mode::Cluster), series, &progress);
@@ -174,7 +180,7 @@ fn verify(address: &str, series: &[Series], load_failures: &Failures) -> Result<
     Handle::current().block_on(bulk.verify(load_failures.unknown)).context("verify the data")
 }
 
-/// Prints a run, and adds it to the earlier ones in the file and on the page.
+/// Prints a run, and adds it to the earlier runs in the JSON file and on the page.
 fn publish(run: Run, options: &Options) -> Result<()> {
     let out = options.out.as_deref().filter(|_| PUBLISHED_PERCENTS.contains(&run.percent));
     let mut report = match out.filter(|out| out.exists()) {

@@ -1,4 +1,5 @@
-//! The figures of the runs, and their tables. Figures that miss their goal are bold.
+//! The results of the scaling runs, and their tables. Results that miss their goal are shown in
+//! bold.
 
 use std::fmt::Write as _;
 
@@ -10,58 +11,58 @@ use crate::bench::document::{STRINGS, latency};
 use crate::bench::environment::Host;
 use crate::bench::local::nodes::MEMORY_MIB;
 
-/// The goals.
+/// The goals that the results are judged against.
 const WAIT_US_MAX: u64 = 1_000_000;
 const RATE_RATIO_MIN: f64 = 0.5;
 const SPACE_SECONDS_MAX: f64 = 120.0;
 const TO_TENTH_MAX: f64 = 1.5;
 const TO_RELEASE_MAX: f64 = 2.0;
 
-/// The last run of each kind, size and program: the JSON of `--out`.
+/// The latest run for each data kind, size and binary, as written to the `--out` JSON file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Report {
     runs: Vec<Run>,
 }
 
-/// All steps with one kind of data.
+/// The results of all steps with one kind of data.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Run {
     #[serde(flatten)]
     pub(super) host: Host,
     pub(super) flin: String,
-    /// Whether the nodes were those of the last release.
+    /// Whether the nodes ran the last release.
     pub(super) is_release: bool,
     pub(super) data: Data,
     pub(super) percent: u32,
     pub(super) connections: u32,
     pub(super) load_seconds: f64,
-    /// The writers while nothing moves.
+    /// The writers' performance while no replicas are moving.
     pub(super) rest_on_three: Writes,
     pub(super) rest_on_five: Option<Writes>,
-    /// The first one that does not end is the last.
+    /// The steps. If a step does not finish, it is the last one.
     pub(super) steps: Vec<Step>,
-    /// The writes that were acknowledged, and read back.
+    /// The number of writes that were acknowledged and read back.
     pub(super) acknowledged: u64,
 }
 
-/// One change of the nodes.
+/// The results of one membership change.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Step {
     pub(super) name: String,
-    /// Whether it begins or ends with five nodes.
+    /// Whether the step starts or ends with five nodes.
     pub(super) has_five_nodes: bool,
     pub(super) time: Wait,
-    /// Live data.
+    /// The amount of live data that was moved.
     pub(super) bytes_moved: u64,
     pub(super) writes: Writes,
     pub(super) elections: usize,
     pub(super) peak_mib: u64,
-    /// From the end of the step until the space of the moved replicas is free; none if that was not
-    /// waited for.
+    /// The time from the end of the step until the moved replicas' disk space was freed, or `None`
+    /// if the benchmark did not wait for that.
     pub(super) space: Option<Wait>,
 }
 
-/// The time until something came about, or until the wait was given up.
+/// The time until a condition was met or the wait timed out.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Wait {
     pub(super) seconds: f64,
@@ -69,7 +70,7 @@ pub(super) struct Wait {
 }
 
 impl Report {
-    /// Adds a run in place of an earlier one like it.
+    /// Adds a run, replacing any earlier run with the same data, size and binary.
     pub(super) fn insert(&mut self, run: Run) {
         let order = |run: &Run| (run.data, run.is_release, std::cmp::Reverse(run.percent));
         self.runs.retain(|other| order(other) != order(&run));
@@ -85,6 +86,7 @@ impl Report {
              |\n|---|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n",
             first.host.summary(),
         );
+
         for run in &self.runs {
             for step in &run.steps {
                 let on_five = run.rest_on_five.as_ref().filter(|_| step.has_five_nodes);
@@ -93,22 +95,24 @@ impl Report {
                     .expect(STRINGS);
             }
         }
+
         text += &self.comparison();
         text.push('\n');
         text.extend(self.runs.iter().map(Run::note));
         text
     }
 
-    /// The times with all data compared with a tenth of it, and those with a tenth compared with
-    /// the last release.
+    /// Builds the table that compares the times for the full data set with those for 10% of it, and
+    /// the times for 10% with the last release.
     fn comparison(&self) -> String {
         let mut rows = String::new();
         for run in self.runs.iter().filter(|run| run.percent == 100 && !run.is_release) {
             for step in run.steps.iter().filter(|step| step.time.has_ended) {
                 let other = |percent, is_release| {
                     let wanted = (run.data, percent, is_release);
-                    let run =
-                        self.runs.iter().find(|it| (it.data, it.percent, it.is_release) == wanted);
+                    let run = self.runs.iter().find(|other_run| {
+                        (other_run.data, other_run.percent, other_run.is_release) == wanted
+                    });
                     run?.steps.iter().find(|other| other.name == step.name)
                 };
                 let to_tenth = other(10, false).and_then(|tenth| step.to_tenth(tenth));
@@ -121,6 +125,7 @@ impl Report {
                 }
             }
         }
+
         if rows.is_empty() {
             return rows;
         }
@@ -140,8 +145,10 @@ impl Run {
     }
 
     fn note(&self) -> String {
-        let on_five =
-            self.rest_on_five.as_ref().map(|it| format!(" and {:.0} on five", it.per_second));
+        let on_five = self
+            .rest_on_five
+            .as_ref()
+            .map(|writes| format!(" and {:.0} on five", writes.per_second));
         format!(
             "- {}, Flin {}: loaded in {:.0} s. At rest {} connections made {:.0} writes a second \
              on three nodes{}. All {} acknowledged writes were read back.\n",
@@ -157,7 +164,7 @@ impl Run {
 }
 
 impl Step {
-    /// The step in one line, for the console.
+    /// Formats the step as one line for the console.
     pub(super) fn line(&self, rest: &Writes) -> String {
         let [gib, time, per_gib, failed, longest, p99, rate, elections, peak, space] =
             self.cells(rest, None);
@@ -171,8 +178,8 @@ impl Step {
         )
     }
 
-    /// A step from or to five nodes is also compared with these at rest, which share the same
-    /// cores.
+    /// Formats the step's table cells. A step from or to five nodes is also compared with five idle
+    /// nodes, because they share the same cores.
     fn cells(&self, rest: &Writes, on_five: Option<&Writes>) -> [String; 10] {
         let Self { time, writes, elections, peak_mib, space, .. } = self;
         let rate = |rest: &Writes| {

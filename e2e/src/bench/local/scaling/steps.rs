@@ -1,4 +1,5 @@
-//! The changes of a cluster with data, each measured beside the writers.
+//! The membership changes of a cluster that holds data. Each change is measured while the writers
+//! run.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -13,16 +14,17 @@ use crate::bench::local::nodes::Nodes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PRINT_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the writers are measured at rest.
+/// How long the writers are measured on an idle cluster.
 const REST: Duration = Duration::from_secs(6);
-/// How long a cluster may take to settle when no replica moves.
+/// How long a cluster may take to settle when no replicas are moving.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(120);
-/// How long the space of moved replicas is waited for: a little longer than the goal.
+/// How long to wait for the disk space of moved replicas to be freed. This is slightly longer than
+/// the goal.
 const SPACE_TIME_MAX: Duration = Duration::from_secs(130);
-/// The files of a node without data, such as the manifest and the log of RocksDB.
+/// The size of an empty node's files, such as RocksDB's manifest and log.
 const EMPTY_STATE_BYTES: u64 = 8 << 20;
 
-/// The nodes, and the one of them that is asked about the cluster.
+/// The nodes, and a connection to the node that is queried for the cluster's state.
 pub(super) struct WatchedCluster {
     pub(super) nodes: Nodes,
     admin: Admin,
@@ -32,14 +34,14 @@ pub(super) struct WatchedCluster {
 pub(super) struct Steps {
     pub(super) cluster: WatchedCluster,
     pub(super) writers: Writers,
-    /// The node that is replaced. No client is connected to it, and it leads nothing, so no write
-    /// or election has an excuse.
+    /// The node that is replaced. It has no clients and leads nothing, so losing it should cause no
+    /// failed write and no election.
     follower: u16,
     step_time_max: Duration,
     awaits_space: bool,
 }
 
-/// What a node stores.
+/// The amount of data that a node stores.
 #[derive(Debug, Clone, Copy)]
 struct Stored {
     live_bytes: u64,
@@ -62,7 +64,7 @@ impl WatchedCluster {
         Ok(cluster)
     }
 
-    /// Waits until the cluster `holds` or the time is over, and returns its last state.
+    /// Waits until `holds` is true or `time_max` has passed, and returns the cluster's last state.
     fn wait(
         &mut self,
         time_max: Duration,
@@ -78,8 +80,10 @@ impl WatchedCluster {
             if has_ended || waited > time_max {
                 return Ok((Wait { seconds: waited.as_secs_f64(), has_ended }, cluster?));
             }
+
             if waited > print_at {
-                let state = cluster.map_or_else(|error| format!("{error:#}"), |it| summary(&it));
+                let state =
+                    cluster.map_or_else(|error| format!("{error:#}"), |current| summary(&current));
                 let disks = self.nodes.all().map(|node| self.nodes.state_bytes(node) >> 20);
                 println!(
                     "    {waited:.0?}: {state}; MiB on disk {:?}",
@@ -97,7 +101,7 @@ impl WatchedCluster {
 }
 
 impl Steps {
-    /// Waits until the cluster is at rest, and connects the writers.
+    /// Waits until the cluster has settled, and connects the writers.
     pub(super) fn new(
         mut cluster: WatchedCluster,
         connections: u32,
@@ -114,24 +118,27 @@ impl Steps {
         Ok(Self { cluster, writers, follower, step_time_max, awaits_space })
     }
 
-    /// Measures the writers while nothing moves or is compacted.
+    /// Measures the writers while no replica moves or compactions are running.
     pub(super) fn rest(&mut self) -> Result<Writes> {
         self.cluster.nodes.await_compactions()?;
         Ok(self.writers.during(|| pause(REST))?.1)
     }
 
-    /// Kills a follower, and starts it again without its data.
+    /// Kills a follower and restarts it without its data.
     pub(super) fn replace(&mut self) -> Result<Step> {
         let node = self.follower;
         let before = self.cluster.admin.cluster()?;
         if !only_follows(&before, node) {
             self.cluster.step_down(node)?;
         }
+
         let old_id = member(&before, node)?.node_id;
         let is_done = |cluster: &Cluster| {
-            let is_new = member(cluster, node).is_ok_and(|it| it.node_id != old_id && it.holds > 0);
+            let is_new = member(cluster, node)
+                .is_ok_and(|current| current.node_id != old_id && current.holds > 0);
             is_new && is_settled(cluster, 3)
         };
+
         let step = self.measure("replace", &[], is_done, |cluster, _| {
             cluster.nodes.lose(node)?;
             cluster.nodes.start(node)
@@ -148,7 +155,7 @@ impl Steps {
         })
     }
 
-    /// Drains these two. They go on running, so that their disks can be watched.
+    /// Drains the two added nodes. They keep running, so that their disk usage can be observed.
     pub(super) fn shrink(&mut self) -> Result<Step> {
         let is_done = |cluster: &Cluster| is_settled(cluster, 3);
         self.measure("5 to 3", &[3, 4], is_done, |cluster, state| {
@@ -156,8 +163,8 @@ impl Steps {
         })
     }
 
-    /// Makes the replaced node the leader of all partitions, so that reads see data that came in
-    /// snapshots.
+    /// Makes the replaced node the leader of all partitions, so that reads see the data that it
+    /// received in snapshots.
     pub(super) fn lead_on_replaced_node(&mut self) -> Result<()> {
         let node = self.follower;
         (0..3)
@@ -167,13 +174,13 @@ impl Steps {
         self.cluster.expect("the replaced node leads", leads).map(drop)
     }
 
-    /// The address of a node that has run all the time.
+    /// Returns the address of a node that has been running throughout.
     pub(super) fn entry_address(&self) -> String {
         self.cluster.nodes.resp_address((self.follower + 1) % 3)
     }
 
-    /// Measures from `change` until `is_done`, and then until the nodes that give replicas away
-    /// have freed their space.
+    /// Measures from `change` until `is_done`, and then until the nodes that gave up replicas have
+    /// freed their disk space.
     fn measure(
         &mut self,
         name: &str,
@@ -240,10 +247,11 @@ fn stored(cluster: &Cluster, nodes: &Nodes, node: u16) -> Result<Stored> {
 }
 
 impl Stored {
-    /// Whether the files have shrunk like the live data, apart from a tenth of their former size.
+    /// Returns whether the files have shrunk in proportion to the live data, with a tolerance of
+    /// 10% of their former size.
     fn has_freed_space_since(self, before: Stored) -> bool {
         let kept = self.live_bytes as f64 / before.live_bytes.max(1) as f64;
-        // Recent writes may not have been in any file yet.
+        // Recent writes may not have reached any file yet.
         let former_bytes = before.disk_bytes.max(before.live_bytes);
         self.disk_bytes <= (former_bytes as f64 * (kept + 0.1)) as u64 + EMPTY_STATE_BYTES
     }

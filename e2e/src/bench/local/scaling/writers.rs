@@ -1,5 +1,5 @@
-//! The clients beside the moves. Each write has a new key, so that no later write can hide its
-//! loss.
+//! The clients that write while replicas move. Every write uses a new key, so that a later write
+//! cannot hide a lost one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,22 +15,24 @@ use crate::load::bulk::{Failures, Kind, RetryingClient, Series};
 use crate::load::closed_loop::{ClosedLoop, Requester, Response};
 
 const VALUE_BYTES: usize = 16;
-/// Longer than a node waits for a write, so that its own error is seen.
+/// The client's timeout. It is longer than a node's write timeout, so that the client sees the
+/// node's own error.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longer waits are printed with their time, to be looked up in the logs of the nodes.
+/// Waits longer than this are printed with a timestamp, so that they can be looked up in the nodes'
+/// logs.
 const NOTABLE_WAIT: Duration = Duration::from_millis(400);
 
-/// Clients that write without a pause while they are measured.
+/// Clients that write continuously while they are being measured.
 pub(super) struct Writers(Vec<Writer>);
 
-/// What the writers noticed in some time.
+/// What the writers observed during a period.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Writes {
     pub(super) per_second: f64,
-    /// The latencies include the retries of a write.
+    /// The 99th percentile latency. Latencies include a write's retries.
     pub(super) p99_us: u64,
     pub(super) longest_us: u64,
-    /// Attempts that failed, and the error of one of them.
+    /// The number of failed attempts. `error` holds an example.
     pub(super) failed: u64,
     pub(super) error: Option<String>,
 }
@@ -40,15 +42,15 @@ struct Writer {
     acknowledged: Series,
 }
 
-/// The way to a cluster without passwords.
+/// Returns the target for a cluster without passwords.
 pub(super) fn target(address: &str, mode: Mode) -> Arc<Target> {
     let address = address.to_owned();
     Arc::new(Target { address, login: Login::default(), mode, timeout: REQUEST_TIMEOUT })
 }
 
 impl Writers {
-    /// Every other client sends each write to the leader of its key, and the rest send all to
-    /// `address`.
+    /// Creates the writers. Half of them send each write to its key's leader, and the other half
+    /// send all writes to `address`.
     pub(super) fn new(address: &str, connections: u32) -> Self {
         let targets = [Mode::Cluster, Mode::Plain].map(|mode| target(address, mode));
         let topology = Arc::default();
@@ -64,10 +66,10 @@ impl Writers {
         Self((0..connections).map(writer).collect())
     }
 
-    /// Writes while `work` blocks this thread. The clients run on the thread of the runtime.
+    /// Writes while `work` blocks this thread. The clients run on the runtime's thread.
     ///
     /// # Errors
-    /// Those of `work`, and when a write is refused or fails for minutes.
+    /// Fails if `work` fails, or if a write is rejected or keeps failing for minutes.
     pub(super) fn during<T>(&mut self, work: impl FnOnce() -> Result<T>) -> Result<(T, Writes)> {
         let runtime = Handle::current();
         let (running, ended) = oneshot::channel::<()>();
@@ -80,7 +82,9 @@ impl Writers {
         self.0 = clients;
 
         let mut failures = Failures::default();
-        self.0.iter_mut().for_each(|it| failures.add(std::mem::take(&mut it.client.failures)));
+        self.0
+            .iter_mut()
+            .for_each(|writer| failures.add(std::mem::take(&mut writer.client.failures)));
         let latency_ns = &outcome.measurements.writes.latency_ns;
         let writes = Writes {
             per_second: outcome.per_second(),
@@ -92,14 +96,15 @@ impl Writers {
         Ok((value, writes))
     }
 
-    /// Every write that was acknowledged.
+    /// Returns all acknowledged writes.
     pub(super) fn acknowledged(self) -> Vec<Series> {
         self.0.into_iter().map(|writer| writer.acknowledged).collect()
     }
 }
 
 impl Writes {
-    /// Adds the failures and the longest wait of a later time. Rate and percentile stay.
+    /// Merges in the failures and the longest wait of a later period. The rate and the percentile
+    /// are unchanged.
     pub(super) fn add_worst(&mut self, later: Writes) {
         self.longest_us = self.longest_us.max(later.longest_us);
         self.failed += later.failed;
@@ -116,6 +121,7 @@ impl Requester for Writer {
         let words = [b"SET".to_vec(), series.key(number), series.value(number)];
         let began = Instant::now();
         self.client.call(series.tag(number), &words).await?;
+
         if began.elapsed() > NOTABLE_WAIT {
             println!(
                 "    {} waited {:.0?} until {}",

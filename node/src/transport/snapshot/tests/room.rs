@@ -1,4 +1,4 @@
-//! Receivers whose disk has little room.
+//! Tests receivers that are low on disk space.
 
 use flin_data::keys::GroupState;
 use flin_storage::ids::{LogIndex, Term};
@@ -16,7 +16,7 @@ async fn snapshot_is_refused_and_discarded_when_the_disk_runs_out_of_room() {
 
 #[tokio::test]
 async fn old_data_are_discarded_only_if_the_snapshot_fits_without_them_and_not_beside_them() {
-    // A sender that announces too little is found out on the way.
+    // If the sender underestimates the size, the shortage is detected during the transfer.
     for (room, announced, discards) in [(30, 16, false), (4, 16, true), (4, 2, true)] {
         let network = Network::with_old_data(room, announced);
         network.send(GroupId(1), 1, 16).await.0.unwrap();

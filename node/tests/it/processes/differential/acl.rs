@@ -1,4 +1,4 @@
-//! Users with random rules have the same rights in Flin and in Redis.
+//! Tests that users with random ACL rules have the same permissions in Flin and in Redis.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c
     resetkeys &a* &b &?1 allchannels resetchannels";
 const OTHER_RULES: &str =
     "+@all allcommands -@all +select|a -debug +nonsense -@nonsense +client|nonsense %X~a";
-/// Unlike in Redis, a flush needs the right to write all keys, and claiming entries the right to
-/// read them.
+/// The commands for which Flin is stricter than Redis. A flush requires permission to write all
+/// keys, and claiming entries requires permission to read them.
 const STRICTER: [&str; 4] = ["flushall", "flushdb", "xautoclaim", "xclaim"];
 
 fn words(line: &str) -> Request {
@@ -36,7 +36,8 @@ async fn names(server: &mut Connection, request: &str) -> BTreeSet<String> {
     }
 }
 
-/// Random rules and requests about what both servers have.
+/// A generator of random rules and requests, limited to the commands and categories that both
+/// servers have.
 struct Generator {
     random: StdRng,
     commands: Vec<&'static CommandInfo>,
@@ -79,42 +80,43 @@ impl Generator {
         let mut request = words(&info.name.replace('|', " "));
         let count = info.command.arity.unsigned_abs() as usize;
         request.resize_with(count, || self.pick(NAMES).into());
-        let one = self.pick(NAMES);
-        let other = self.pick(NAMES);
+        let first = self.pick(NAMES);
+        let second = self.pick(NAMES);
+
         let more = match (info.name.as_str(), info.command.keys) {
             (name, Keys::BehindStreams) => {
                 request.truncate(1);
                 let group = if name == "xreadgroup" { "GROUP g c" } else { "" };
-                format!("{group} STREAMS {one} {other} 0 0")
+                format!("{group} STREAMS {first} {second} 0 0")
             }
             (_, Keys::Counted { at, .. }) => {
                 request[at] = self.pick("1 2").into();
-                format!("{one} {other}")
+                format!("{first} {second}")
             }
             (_, Keys::CountedPairs) => {
                 request[1] = self.pick("1 2").into();
-                format!("{one} {other}")
+                format!("{first} {second}")
             }
-            // With a condition Flin also wants the right to read.
+            // With a condition, Flin also requires read permission.
             ("delex", _) => String::new(),
-            // Redis 7.0 wants other numbers of arguments, and checks no key of a PFMERGE without
-            // sources.
+            // Redis 7.0 expects different numbers of arguments for these commands, and does not
+            // check any key of a `PFMERGE` without sources.
             ("zrank" | "zrevrank", _) => String::new(),
-            ("command|getkeys" | "command|getkeysandflags" | "pfmerge", _) => one.to_owned(),
+            ("command|getkeys" | "command|getkeysandflags" | "pfmerge", _) => first.to_owned(),
             _ if info.command.arity > 0 || self.random.random_bool(0.4) => String::new(),
             ("bitfield", _) => {
                 ["GET u8 0", "SET u8 0 1"].choose(&mut self.random).unwrap().to_string()
             }
             ("set", _) => self.pick("GET NX").to_owned(),
-            ("sort" | "georadius" | "georadiusbymember", _) => format!("STORE {one}"),
-            _ => format!("{one} {other}"),
+            ("sort" | "georadius" | "georadiusbymember", _) => format!("STORE {first}"),
+            _ => format!("{first} {second}"),
         };
         [words("ACL DRYRUN u"), request, words(&more)].concat()
     }
 }
 
-/// `OK`, `error`, or what is denied: `command`, `key` or `channel`. The other words depend on the
-/// version of Redis.
+/// Reduces a reply to `OK`, `error`, or the kind of thing that was denied: `command`, `key` or
+/// `channel`. The rest of the message depends on the Redis version.
 fn verdict(reply: &Value) -> &str {
     match reply {
         Value::Simple(ok) => ok,
@@ -126,8 +128,8 @@ fn verdict(reply: &Value) -> &str {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
 async fn users_have_the_rights_that_redis_gives_them() {
-    // Redis 8 has added these to `@blocking`. In Flin they never block, and users keep their rights
-    // to them.
+    // Redis 8 puts these commands in `@blocking`. In Flin they never block, so users keep their
+    // permission to run them.
     compare_rights(RedisServer::start().await, &["wait", "waitaof"]).await;
 }
 
@@ -146,14 +148,16 @@ async fn compare_rights(server: RedisServer, left_out: &[&str]) {
         .filter(|info| known.contains(&info.name) && !left_out.contains(&info.name.as_str()))
         .collect();
     let mut categories = names(&mut redis, "ACL CAT").await;
-    // Flin does not have this type.
+    // Flin does not have the array type.
     categories.remove("array");
+
     let mut differences = Vec::new();
     for request in categories.iter().map(|category| format!("ACL CAT {category}")) {
         let different = &names(&mut redis, &request).await ^ &names(&mut flin, &request).await;
         let different = commands.iter().filter(|info| different.contains(&info.name));
         differences.extend(different.map(|info| format!("{request}: {}", info.name)));
     }
+
     let random = StdRng::seed_from_u64(seed());
     let mut generator = Generator { random, commands: commands.clone(), categories };
     let mut verdicts = BTreeSet::new();
@@ -173,6 +177,7 @@ async fn compare_rights(server: RedisServer, left_out: &[&str]) {
             }
         }
     }
+
     differences.truncate(20);
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Random requests about hashes, sets and lists.
+//! Generates random requests for hashes, sets and lists.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -8,7 +8,8 @@ use super::Request;
 use super::requests::Requests;
 
 impl Requests {
-    /// Commands that pick random members are asked for all of them.
+    /// Returns a random request for a hash, set or list. Commands that pick random members request
+    /// all members, so that their replies are comparable.
     pub(super) fn about_collections(&mut self) -> Request {
         let key = self.key();
         let member = self.key();
@@ -16,6 +17,7 @@ impl Requests {
         let two = vec![key.clone(), member.clone()];
         let one = vec![key.clone()];
         let three = [&two[..], std::slice::from_ref(&value)].concat();
+
         let (name, rest) = match self.rng.random_range(0..44) {
             0..4 => ("HSET", three),
             4 => ("HSET", [&three[..], &[self.key(), self.value()]].concat()),
@@ -59,7 +61,7 @@ impl Requests {
                 ("LINSERT", vec![key, self.choice(&["BEFORE", "after", "beside"]), member, value])
             }
             _ => {
-                // Of one slot, as they have to be.
+                // Both keys must be in the same slot.
                 let keys = ["{tag}a", "{tag}b"];
                 let from = self.choice(&keys);
                 let to = self.choice(&keys);

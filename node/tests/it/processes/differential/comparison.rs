@@ -1,4 +1,4 @@
-//! Both servers through the same requests, side by side.
+//! Sends the same requests to both servers and compares their replies.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,14 +16,16 @@ use super::streams::{blurred, consumer_creation};
 use super::{Request, integer, name, shown};
 use crate::processes::cluster::TIMEOUT;
 
-/// How far apart two answers about a life may be: the servers are asked one after the other.
+/// The maximum difference between two replies about a key's expiry. They can differ because the
+/// servers are queried at different moments.
 const MS_APART_MAX: i64 = 10_000;
-/// More differences say nothing new.
+/// The maximum number of undeclared differences to collect. Further differences would add no
+/// information.
 const UNDECLARED_MAX: usize = 20;
-/// Lives beyond this do not end during a comparison.
+/// The upper bound for a short TTL. Keys with a longer TTL do not expire during a comparison.
 const SHORT_LIFE_MS: i64 = 60_000;
 
-/// One connection to each, in one protocol.
+/// A connection to each server, both using the same protocol version.
 struct Pair {
     redis: Connection,
     flin: Connection,
@@ -32,8 +34,8 @@ struct Pair {
 pub struct Comparison {
     requests: Requests,
     pairs: [Pair; 2],
-    /// Whether consumers are created before their first use, which Redis 8 does also if they get no
-    /// entry.
+    /// Whether to create consumers explicitly before their first use. Redis 8 creates a consumer
+    /// even if it receives no entry.
     creates_consumers: bool,
     compared: usize,
     declared: BTreeMap<&'static str, usize>,
@@ -69,7 +71,7 @@ impl Comparison {
         }
     }
 
-    /// What was seen, in a few lines.
+    /// Returns a short summary of the compared replies and the declared differences that occurred.
     pub fn summary(&self) -> String {
         let mut lines = vec![format!("{} replies compared", self.compared)];
         for Difference { what, .. } in REQUESTS {
@@ -83,19 +85,20 @@ impl Comparison {
         self.undeclared
     }
 
-    /// Sends requests at once. What is known to be done differently goes alone, and its keys are
-    /// removed.
+    /// Sends requests as a pipeline. A request whose effect is known to differ is sent on its own,
+    /// and its keys are deleted afterwards.
     async fn batch(&mut self, requests: Vec<Request>) {
         let mut together = Vec::new();
         for request in requests {
-            // Redis 8 leaves out the error of a login if earlier replies wait to be sent.
+            // Redis 8 omits the error for a failed login if earlier replies are still waiting to be
+            // sent.
             if matches!(name(&request).as_str(), "auth" | "hello") {
                 self.compare(std::mem::take(&mut together)).await;
             }
             if self.creates_consumers {
                 together.extend(consumer_creation(&request));
             }
-            if !REQUESTS.iter().any(|it| it.parts && (it.request)(&request)) {
+            if !REQUESTS.iter().any(|known| known.parts && (known.request)(&request)) {
                 together.push(request);
                 continue;
             }
@@ -117,6 +120,7 @@ impl Comparison {
         let pair = &mut self.pairs[which];
         let (expected, answers) =
             tokio::join!(pair.redis.ask_all(&requests), pair.flin.ask_all(&requests));
+
         let mut differ = false;
         for ((request, expected), answer) in requests.iter().zip(expected).zip(answers) {
             self.compared += 1;
@@ -139,24 +143,31 @@ impl Comparison {
                 }
             }
         }
+
         if differ {
-            // What follows would differ because of it.
+            // Start over with no keys, because this difference would make later replies differ too.
             self.forget(&[]).await;
         }
     }
 
-    /// Removes keys, or all of them, without looking at the answers.
+    /// Deletes `keys` on both servers, or all keys if `keys` is empty, without comparing the
+    /// replies.
     async fn forget(&mut self, keys: &[Bytes]) {
         let forget = match keys {
             [] => request(&["FLUSHALL"]),
             keys => [&[Bytes::from("DEL")], keys].concat(),
         };
         let pair = &mut self.pairs[0];
-        let (one, other) = tokio::join!(pair.redis.ask(&forget), pair.flin.ask(&forget));
-        assert!(!one.is_error() && !other.is_error(), "{one:?} {other:?}");
+        let (redis_reply, flin_reply) =
+            tokio::join!(pair.redis.ask(&forget), pair.flin.ask(&forget));
+        assert!(
+            !redis_reply.is_error() && !flin_reply.is_error(),
+            "{redis_reply:?} {flin_reply:?}"
+        );
     }
 
-    /// Sends a request that gives a key a short life, and lets that life pass on both sides.
+    /// Sends a request that gives a key a short TTL, and waits until the key has expired on both
+    /// servers.
     async fn short_life(&mut self, request: Request) {
         let key = request[1].clone();
         self.compare(vec![request]).await;
@@ -171,7 +182,7 @@ impl Comparison {
         }
     }
 
-    /// Walks over all keys with SCAN, on both sides to the end: the same keys, in whatever order.
+    /// Runs a full `SCAN` on both servers and checks that they return the same keys, in any order.
     async fn walk(&mut self, options: &[Bytes]) {
         self.look_at_every_key().await;
         let which = self.requests.rng.random_range(0..self.pairs.len());
@@ -191,7 +202,7 @@ impl Comparison {
         self.compare(vec![request(&["DBSIZE"])]).await;
     }
 
-    /// Redis counts keys whose time has come until somebody looks at them.
+    /// Accesses every key, because Redis keeps counting expired keys until they are accessed.
     async fn look_at_every_key(&mut self) {
         let keys = KEYS.iter().map(|key| Bytes::from_static(key));
         let all = [Bytes::from("EXISTS")].into_iter().chain(keys).collect();
@@ -204,7 +215,8 @@ fn keys_of(request: &Request) -> Vec<Bytes> {
     command.map_or(Vec::new(), |command| command.keys(request).cloned().collect())
 }
 
-/// Whether two replies are the same, or as near as two clocks are.
+/// Returns whether two replies are equivalent, allowing for clock differences and unspecified
+/// ordering.
 fn alike(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
     let apart = match name(request).as_str() {
         "ttl" | "expiretime" => MS_APART_MAX / 1_000,
@@ -214,12 +226,12 @@ fn alike(request: &[Bytes], redis: &Value, flin: &Value) -> bool {
         _ => return redis == flin,
     };
     match (integer(redis), integer(flin)) {
-        (Some(one @ 0..), Some(other @ 0..)) => (one - other).abs() <= apart,
+        (Some(expected @ 0..), Some(actual @ 0..)) => (expected - actual).abs() <= apart,
         _ => redis == flin,
     }
 }
 
-/// Commands whose answers have no particular order.
+/// Commands whose replies have no defined order.
 const WITHOUT_ORDER: &[&str] = &[
     "hgetall",
     "hkeys",
@@ -232,7 +244,7 @@ const WITHOUT_ORDER: &[&str] = &[
     "sscan",
 ];
 
-/// A reply whose parts have a certain order.
+/// Returns a reply with its elements sorted into a canonical order.
 fn sorted(value: &Value) -> Value {
     let by_words = |values: &[Value]| {
         let mut values: Vec<_> = values.iter().map(sorted).collect();
@@ -261,7 +273,7 @@ async fn walked(connection: &mut Connection, options: &[Bytes]) -> Vec<Value> {
                 Ok([Value::Bulk(next), Value::Array(keys)]) => (next, keys),
                 other => panic!("no page of a walk: {other:?}"),
             },
-            // The same words are as good as the same keys.
+            // Return the error, so that identical errors count as a match.
             error => return vec![error],
         };
         found.extend(keys);

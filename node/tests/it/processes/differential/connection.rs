@@ -1,4 +1,4 @@
-//! A [`Wire`] to Redis or to Flin, for requests that are lists of words.
+//! A [`Wire`] to Redis or Flin that sends requests given as lists of words.
 
 use std::io;
 use std::path::Path;
@@ -26,7 +26,7 @@ impl Connection {
         Connection { wire: Wire::new(Either::Right(stream)) }
     }
 
-    /// Chooses the protocol.
+    /// Selects the protocol version.
     pub async fn speak(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
         let greeting = self.ask(&[Bytes::from("HELLO"), Bytes::from(version)]).await;
@@ -38,7 +38,7 @@ impl Connection {
         self.wire.send(encoded.concat()).await;
     }
 
-    /// Everything that the server sends before its reply to a PING.
+    /// Sends a `PING` and returns everything that the server sends before replying to it.
     pub async fn drain(&mut self) -> Vec<Value> {
         let ping = super::words("PING drained");
         let end = Value::text("drained");
@@ -53,7 +53,7 @@ impl Connection {
         }
     }
 
-    /// Sends requests at once and returns their replies.
+    /// Sends requests as a pipeline and returns their replies.
     pub async fn ask_all(&mut self, requests: &[Request]) -> Vec<Value> {
         self.send(requests).await;
         let mut replies = Vec::with_capacity(requests.len());
@@ -67,7 +67,7 @@ impl Connection {
         self.ask_all(&[request.to_vec()]).await.remove(0)
     }
 
-    /// The next reply or message; a failure names `request`.
+    /// Reads the next reply or message. `request` is only used in the panic message if that fails.
     pub async fn reply(&mut self, request: &[Bytes]) -> Value {
         let reply = self.wire.try_reply().await;
         reply.unwrap_or_else(|error| panic!("no reply to {}: {error}", shown(request)))

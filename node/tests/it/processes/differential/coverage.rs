@@ -1,4 +1,5 @@
-//! Flin has every command and option of Redis, or docs/reference/commands.md says why not.
+//! Checks that Flin supports every Redis command and option, or that docs/reference/commands.md
+//! explains why it does not.
 
 use std::collections::BTreeSet;
 
@@ -20,14 +21,15 @@ fn upper_case(name: &Value) -> String {
 }
 
 fn options(docs: &Value) -> Vec<String> {
-    let mut found: Vec<_> = field(docs, "token").map(upper_case).collect();
+    let mut found: Vec<_> = field(docs, "token").map(upper_case).into_iter().collect();
     if let Some(Value::Array(arguments)) = field(docs, "arguments") {
         found.extend(arguments.iter().flat_map(options));
     }
     found
 }
 
-/// Such as `SET`, `SET NX`, `CLIENT KILL` and `CLIENT KILL ID`.
+/// Returns the names of all commands, subcommands and options, such as `SET`, `SET NX`,
+/// `CLIENT KILL` and `CLIENT KILL ID`.
 fn names(commands: &Value) -> BTreeSet<String> {
     let Value::Map(commands) = commands else { panic!("{commands:?} is no map") };
     let mut found = BTreeSet::new();
@@ -57,7 +59,7 @@ async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
     let cells = rows.filter_map(|row| row.split('|').nth(1));
     let listed: Vec<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     let is_listed =
-        |name: &str| listed.iter().any(|it| format!("{name} ").starts_with(&format!("{it} ")));
+        |name: &str| listed.iter().any(|row| format!("{name} ").starts_with(&format!("{row} ")));
 
     let unlisted: Vec<_> = lacking.iter().filter(|name| !is_listed(name)).collect();
     assert!(unlisted.is_empty(), "neither supported nor listed: {unlisted:?}");

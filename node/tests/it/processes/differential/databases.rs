@@ -1,4 +1,4 @@
-//! Numbered databases, and commands on keys of any type.
+//! Compares numbered databases and the commands that work on keys of any type.
 
 use flin_resp::Value;
 
@@ -14,7 +14,7 @@ async fn compare(script: &str) {
     for line in script.split([';', '\n']) {
         let request = request(&line.split_whitespace().collect::<Vec<_>>());
         let expected = match redis.ask(&request).await {
-            // Flin does not count the hashes whose fields expire.
+            // Flin does not count hashes that have expiring fields.
             Value::Bulk(text) if request[0] == "INFO" => {
                 Value::bulk(String::from_utf8_lossy(&text).replace(",subexpiry=0", ""))
             }
@@ -55,13 +55,13 @@ async fn keys_are_renamed_copied_and_sorted_as_in_redis() {
     .await;
 }
 
-/// Copies a key with DUMP and RESTORE.
+/// Copies a key from one server to the other with `DUMP` and `RESTORE`.
 async fn transfer(from: &mut Connection, to: &mut Connection) {
     let Value::Bulk(payload) = from.ask(&request(&["DUMP", "k"])).await else { panic!("no dump") };
     let restore =
         |payload| [request(&["RESTORE", "k", "0"]), vec![payload, "REPLACE".into()]].concat();
-    let damaged = to.ask(&restore(payload.slice(1..))).await;
-    assert!(damaged.is_error());
+    let corrupted = to.ask(&restore(payload.slice(1..))).await;
+    assert!(corrupted.is_error());
     assert_eq!(to.ask(&restore(payload)).await, Value::OK);
 }
 

@@ -1,4 +1,5 @@
-//! Where Flin answers unlike Redis, and why. What is not here is a mistake of one of them.
+//! The cases in which Flin deliberately replies differently from Redis, and why. Any difference
+//! that is not listed here is a bug in one of the two servers.
 
 use bytes::Bytes;
 use flin_commands::Command;
@@ -6,18 +7,18 @@ use flin_resp::Value;
 
 use super::name;
 
-/// Requests that are answered differently.
+/// A class of requests to which Flin and Redis reply differently.
 pub struct Difference {
     pub what: &'static str,
     pub reason: &'static str,
-    /// Whether the two servers also do different things to the keys that are named.
+    /// Whether the request also has a different effect on its keys in the two servers.
     pub parts: bool,
     pub request: fn(&[Bytes]) -> bool,
-    /// Redis's reply and ours.
+    /// A predicate that matches the two replies, with Redis's reply first and Flin's second.
     pub replies: fn(&Value, &Value) -> bool,
 }
 
-/// Every declared difference of requests that are sound RESP.
+/// All declared differences for requests that are valid RESP.
 pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "GETEX of an absent key, or one of another type, with a time that cannot be",
@@ -183,11 +184,11 @@ fn is(request: &[Bytes], names: &[&str]) -> bool {
 }
 
 fn says(value: &Value, words: &str) -> bool {
-    matches!(value, Value::Error(said) if said == words)
+    matches!(value, Value::Error(message) if message == words)
 }
 
 fn begins(value: &Value, words: &str) -> bool {
-    matches!(value, Value::Error(said) if said.starts_with(words))
+    matches!(value, Value::Error(message) if message.starts_with(words))
 }
 
 fn is_about_the_key(value: &Value) -> bool {
@@ -202,7 +203,8 @@ fn about_a_number(value: &Value) -> bool {
 const ZERO_FIRST: &str =
     "Flin has always read 01 as 1; Redis reads only what it would write itself.";
 
-/// Bytes that are no sound requests, or inline ones; with a reason if the answers differ.
+/// Raw byte streams that contain malformed or inline requests, each with a reason if the two
+/// servers reply differently.
 pub const STREAMS: &[(&[u8], Option<&str>)] = &[
     (b"PING\r\n", None),
     (b"PING\n", None),

@@ -1,4 +1,4 @@
-//! HEXPIRE and its kin.
+//! Compares `HEXPIRE` and related commands.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -10,8 +10,8 @@ use super::{seed, words};
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::shown;
 
-/// `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and milliseconds, and
-/// `C` and `E` for a condition or nothing.
+/// Request templates. `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and
+/// in milliseconds, and `C` and `E` for an optional condition.
 const REQUESTS: [&str; 25] = [
     "HSET K F 1",
     "HSET K F 1 F 2",

@@ -1,4 +1,4 @@
-//! Searching lists, and taking values from lists of several partitions.
+//! Compares searching lists and popping values from lists in several partitions.
 
 use bytes::Bytes;
 use flin_resp::Protocol;
@@ -8,7 +8,8 @@ use super::connection::Connection;
 use super::server::RedisServer;
 use crate::processes::cluster::Cluster;
 
-/// Sends requests, which are separated by `|` or by lines, in both protocols.
+/// Compares the replies to the requests in `script` in both protocol versions. The requests are
+/// separated by `|` or by newlines.
 async fn compare(script: &str) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut redis = server.connect().await;

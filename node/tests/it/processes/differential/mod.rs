@@ -1,9 +1,9 @@
-//! Flin and a real Redis are sent the same requests and give the same replies: same types, same
-//! words.
+//! Differential tests that send the same requests to Flin and to a real Redis, and check that the
+//! replies have the same types and the same text.
 //!
-//! What differs is listed in [`differences`], with its reason; anything else fails. The seed is the
-//! same in every run, unless `DIFFERENTIAL_SEED` has another one. A long test tries new seeds, and
-//! prints them.
+//! Known differences are listed in [`differences`] with their reasons, and any other difference
+//! fails the test. Every run uses the same seed unless `DIFFERENTIAL_SEED` overrides it. A
+//! long-running test tries new seeds and prints them.
 
 mod acl;
 mod collections;
@@ -34,7 +34,7 @@ use comparison::Comparison;
 use connection::Connection;
 use server::RedisServer;
 
-/// A request: the command's name and its arguments.
+/// A request, which consists of the command name and its arguments.
 type Request = Vec<Bytes>;
 
 fn seed() -> u64 {
@@ -44,7 +44,8 @@ fn seed() -> u64 {
     seed
 }
 
-/// Sends about so many requests to a node of a cluster, and to Redis.
+/// Sends about `requests` requests to both Redis and one node of a cluster, and compares the
+/// replies.
 async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize, seed: u64) {
     let cluster = Cluster::start(nodes, 8, &[]).await;
     let mut comparison = Comparison::begin(&redis, &cluster.resp_address(node), seed).await;
@@ -106,22 +107,22 @@ fn every_declared_difference_has_a_reason() {
     }
 }
 
-/// The request whose words are separated by spaces in `line`.
+/// Parses a request from the space-separated words in `line`.
 fn words(line: &str) -> Request {
     requests::request(&line.split(' ').collect::<Vec<_>>())
 }
 
-/// A request on one line, as a person would read it; long words are cut.
+/// Formats a request as one readable line, truncating long words.
 fn shown(request: &[Bytes]) -> String {
     const WORD_BYTES_MAX: usize = 40;
     let word = |word: &Bytes| match word.get(..WORD_BYTES_MAX) {
-        Some(begin) => format!("\"{}\"...({})", begin.escape_ascii(), word.len()),
+        Some(prefix) => format!("\"{}\"...({})", prefix.escape_ascii(), word.len()),
         None => format!("\"{}\"", word.escape_ascii()),
     };
     request.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// The request without regard to letters: the name of its command.
+/// Returns the request's command name in lower case.
 fn name(request: &[Bytes]) -> String {
     String::from_utf8_lossy(&request[0]).to_ascii_lowercase()
 }

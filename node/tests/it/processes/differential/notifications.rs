@@ -1,4 +1,5 @@
-//! What other clients learn of a write: keyspace events, invalidations, and the lines of MONITOR.
+//! Compares how other clients are notified of a write: keyspace events, invalidations and `MONITOR`
+//! output.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use super::words;
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::shown;
 
-/// A key of each type. `#` stands for a prefix that each write has to itself; `#d` is absent.
+/// One key of each type. `#` stands for a prefix that is unique to each write, and `#d` does not
+/// exist.
 const KEYS: [&str; 8] = ["#s", "#t", "#l", "#h", "#x", "#z", "#y", "#d"];
 const SETUP: [&str; 8] = [
     "SET #s 5",
@@ -23,8 +25,8 @@ const SETUP: [&str; 8] = [
     "XADD #y 1-1 f v",
     "XGROUP CREATE #y g 0",
 ];
-/// Without those whose events differ, as docs/internals/compatibility.md says: `XADD` that trims,
-/// and `XREADGROUP`.
+/// The writes to compare. The list omits `XREADGROUP` and an `XADD` that trims, because their
+/// events differ (see docs/internals/compatibility.md).
 const WRITES: &str = "SET #s 1 | SET #d 1 EX 100 | SET #s 1 NX | SETEX #s 100 1 | SETNX #d 1 | \
     GETSET #s 1 | GETDEL #s | GETEX #s EX 100 | GETEX #t PERSIST | MSET #s 1 #d 1 | MSETNX #s 1 #d \
     1 | APPEND #s 1 | SETRANGE #s 1 x | INCR #s | DECRBY #d 2 | INCRBYFLOAT #s 0.5 | SETBIT #s 20 \
@@ -46,14 +48,14 @@ const WRITES: &str = "SET #s 1 | SET #d 1 EX 100 | SET #s 1 NX | SETEX #s 100 1 
     | XDELEX #y IDS 1 1-1 | XDELEX #y ACKED IDS 1 1-1 | XTRIM #y MAXLEN 0 DELREF | EVAL \
     redis.call('set',KEYS[1],1)redis.call('del',KEYS[2]) 2 #d #l";
 
-/// A server with a client that writes and one that listens.
+/// Two clients of one server: one that writes and one that listens.
 struct Clients {
     writer: Connection,
     listener: Connection,
 }
 
 impl Clients {
-    /// Those of Redis, then those of Flin.
+    /// Connects to both servers, and returns Redis's clients followed by Flin's.
     async fn connect(redis: &RedisServer, cluster: &Cluster) -> [Clients; 2] {
         cluster.ready().await;
         let address = cluster.resp_address(0);
@@ -72,7 +74,8 @@ impl Clients {
     }
 }
 
-/// Each write, with its prefix: once with all keys in one partition, and once spread.
+/// Returns each write twice with a key prefix: once with all keys in one partition, and once with
+/// the keys spread across partitions.
 fn writes() -> impl Iterator<Item = (String, &'static str)> {
     let both = |(number, write)| [(format!("{{{number}}}"), write), (format!("{number}:"), write)];
     WRITES.split(" | ").enumerate().flat_map(both)
@@ -87,6 +90,7 @@ async fn keyspace_events_are_those_of_redis() {
         clients.write("", &["CONFIG SET notify-keyspace-events KA"]).await;
         clients.listener.ask(&words("PSUBSCRIBE *")).await;
     }
+
     let mut wrong = Vec::new();
     for (prefix, write) in writes() {
         let mut events = Vec::new();
@@ -95,7 +99,7 @@ async fn keyspace_events_are_those_of_redis() {
             clients.listener.drain().await;
             clients.write(&prefix, &[write]).await;
             let mut received: Vec<_> = clients.listener.drain().await.iter().map(shown).collect();
-            // Only the events of one key have an order.
+            // Events are only ordered per key.
             received.sort_by_key(|event| event.split(' ').nth(2).map(str::to_owned));
             events.push(received);
         }
@@ -106,7 +110,7 @@ async fn keyspace_events_are_those_of_redis() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The keys of an invalidation.
+/// Returns the keys in an invalidation message.
 fn invalidated(message: &Value) -> Vec<String> {
     match message {
         Value::Push(parts) if let Value::Array(keys) = &parts[1] => {
@@ -116,7 +120,8 @@ fn invalidated(message: &Value) -> Vec<String> {
     }
 }
 
-/// Flin may invalidate more: it also names the keys of a write that has changed nothing.
+/// Flin may invalidate more keys than Redis, because it also reports the keys of a write that
+/// changed nothing.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
 async fn every_key_that_redis_invalidates_is_invalidated() {
@@ -126,10 +131,12 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
         clients.listener.speak(Protocol::Resp3).await;
         assert_eq!(clients.listener.ask(&words("CLIENT TRACKING ON")).await, Value::OK);
     }
+
     let mut invalidations = 0;
     for (prefix, write) in writes() {
         for clients in &mut servers {
-            // Only the invalidations of a client's own writes are sure to precede its next reply.
+            // Run the setup on the listener, because only the invalidations of a client's own
+            // writes are guaranteed to arrive before its next reply.
             clients.listener.send(&SETUP.map(|line| words(&line.replace('#', &prefix)))).await;
             clients.listener.drain().await;
             let reads = KEYS.map(|key| request(&["EXISTS", &key.replace('#', &prefix)]));
@@ -137,6 +144,7 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
             clients.listener.drain().await;
             clients.write(&prefix, &[write]).await;
         }
+
         let mut missing: BTreeSet<_> =
             servers[0].listener.drain().await.iter().flat_map(invalidated).collect();
         invalidations += missing.len();
@@ -168,6 +176,7 @@ async fn monitor_shows_what_that_of_redis_shows() {
         "BLPOP d 0.001",
         "EVAL return(redis.call('get','c')) 0",
     ];
+
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut lines = Vec::new();
     for mut clients in Clients::connect(&redis, &cluster).await {
@@ -191,6 +200,7 @@ async fn monitor_shows_what_that_of_redis_shows() {
                 .collect::<Vec<_>>(),
         );
     }
+
     assert!(lines[0].len() > 10, "{:?}", lines[0]);
     assert_eq!(lines[1], lines[0]);
 }

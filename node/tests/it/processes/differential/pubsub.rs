@@ -1,4 +1,4 @@
-//! Random subscriptions and messages of several clients.
+//! Compares random subscriptions and messages from several clients.
 
 use flin_resp::Protocol;
 use rand::rngs::StdRng;
@@ -13,8 +13,8 @@ use crate::resp::wire::shown;
 
 const CHANNELS: [&str; 5] = ["a", "b", "news", "news.1", "a*"];
 const PATTERNS: [&str; 5] = ["*", "news*", "[ab]", "a\\*", "n?ws.[^2]"];
-/// `C` stands for a channel and `P` for a pattern. To leave all channels has no row: their order is
-/// not defined.
+/// Request templates. `C` stands for a channel and `P` for a pattern. Unsubscribing from all
+/// channels is omitted, because the order of the replies is undefined.
 const REQUESTS: [&str; 20] = [
     "SUBSCRIBE C",
     "SUBSCRIBE C C",
@@ -48,12 +48,13 @@ fn random_request(rng: &mut StdRng) -> String {
     template.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Sends a request, and returns what each client has received since the last one. The order among
-/// patterns is not defined.
+/// Sends a request and returns what each client has received since the previous request. Messages
+/// are sorted, because the order among patterns is undefined.
 async fn step(clients: &mut [Connection], sender: usize, request: &str) -> Vec<Vec<String>> {
     clients[sender].send(&[words(request)]).await;
     let mut received = vec![Vec::new(); clients.len()];
-    // The sender twice: Flin sends a client its own messages after all replies of the pipeline.
+    // Drain the sender twice, because Flin sends a client its own messages after all the replies to
+    // its pipeline.
     for client in [sender].into_iter().chain(0..clients.len()) {
         received[client].extend(clients[client].drain().await.iter().map(shown));
     }
@@ -74,6 +75,7 @@ async fn subscribers_get_what_they_get_from_redis() {
         expected.push(redis.connect().await);
         actual.push(Connection::tcp(&cluster.resp_address(0)).await);
     }
+
     let mut rng = StdRng::seed_from_u64(seed());
     let mut messages = 0;
     for _ in 0..1_500 {
@@ -82,8 +84,8 @@ async fn subscribers_get_what_they_get_from_redis() {
         let received = step(&mut expected, sender, &request).await;
         let answer = step(&mut actual, sender, &request).await;
         assert_eq!(answer, received, "client {sender}: {request}");
-        messages += received.iter().flatten().filter(|it| it.contains("message")).count();
-        // With RESP3 a subscriber may send every command.
+        messages += received.iter().flatten().filter(|value| value.contains("message")).count();
+        // Switch to RESP3, in which a subscriber may send any command.
         if request == "RESET" && sender < 3 {
             expected[sender].speak(Protocol::Resp3).await;
             actual[sender].speak(Protocol::Resp3).await;

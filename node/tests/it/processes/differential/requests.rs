@@ -1,4 +1,5 @@
-//! Random requests: few keys, so that they meet, and every mistake that people make.
+//! Generates random requests. They use few keys, so that they interact, and include all the common
+//! mistakes.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -7,7 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use super::Request;
 
-/// Names of keys, among them such as patterns are made of.
+/// Key names, including some that contain glob pattern characters.
 pub const KEYS: &[&[u8]] = &[
     b"",
     b"a",
@@ -43,7 +44,7 @@ const VALUES: &[&[u8]] = &[
     b"\0\xFF\r\n$5\r\n",
 ];
 
-/// What people write where a number belongs.
+/// Valid and invalid values for numeric arguments.
 const NUMBERS: &[&str] = &[
     "0",
     "1",
@@ -85,7 +86,7 @@ const OFFSETS: &[&str] = &[
     "9223372036854775808",
 ];
 
-/// Times that are none, have passed, or are beyond all that can be counted.
+/// Times that are malformed, in the past, or too large to represent.
 const ODD_TIMES: &[&str] = &[
     "0",
     "-1",
@@ -100,8 +101,8 @@ const ODD_TIMES: &[&str] = &[
     "0100",
 ];
 
-/// Not `**`: Redis finds every key by it but the one without a name, which is a slip of its
-/// matcher.
+/// Glob patterns. `**` is omitted because, due to a bug in Redis's matcher, it matches every key
+/// except the empty one.
 const PATTERNS: &[&[u8]] = &[
     b"*",
     b"a*",
@@ -138,19 +139,19 @@ const PATTERNS: &[&[u8]] = &[
     b"[^a-z]*",
 ];
 
-/// What is done next.
+/// The next step of a comparison.
 pub enum Step {
-    /// These requests, sent at once.
+    /// Requests that are sent as one pipeline.
     Batch(Vec<Request>),
-    /// A request about its first argument, which may have a few milliseconds to live from then on.
+    /// A request that may give the key in its first argument a TTL of a few milliseconds.
     ShortLife(Request),
-    /// A walk with SCAN and these options.
+    /// A full `SCAN` with these options.
     Walk(Vec<Bytes>),
-    /// DBSIZE.
+    /// A `DBSIZE` request.
     Count,
 }
 
-/// Makes up requests.
+/// A generator of random requests.
 pub struct Requests {
     pub rng: StdRng,
     lives: i64,
@@ -178,7 +179,7 @@ impl Requests {
         }
     }
 
-    /// A request, sometimes with a mistake in it.
+    /// Returns a random request, which sometimes contains a mistake.
     fn any(&mut self) -> Request {
         let mut request = match self.rng.random_range(0..100) {
             0..30 => self.about_values(),
@@ -188,6 +189,7 @@ impl Requests {
             90 => return self.about_all_keys(),
             _ => return self.about_nothing(),
         };
+
         match self.rng.random_range(0..60) {
             0 if request.len() > 1 => drop(request.pop()),
             1 => request.push(self.value()),
@@ -264,7 +266,8 @@ impl Requests {
         }
     }
 
-    /// What answers every key is left to the walks.
+    /// Returns a request that applies to the whole keyspace. Scans that return keys are left to the
+    /// walk step.
     fn about_all_keys(&mut self) -> Request {
         const FIXED: &[&[&str]] = &[
             &["FLUSHALL"],
@@ -286,7 +289,7 @@ impl Requests {
     }
 
     fn about_nothing(&mut self) -> Request {
-        /// Longer than anything that is repeated in an error.
+        /// A word that is longer than the part of a request that an error message echoes.
         const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
         const FIXED: &[&[&str]] = &[
             &["PING"],
@@ -416,7 +419,7 @@ impl Requests {
         }
     }
 
-    /// How many options: mostly none or one.
+    /// Returns a random number of options, which is usually 0 or 1.
     fn options(&mut self) -> usize {
         [0, 0, 0, 1, 1, 1, 2, 3][self.rng.random_range(0..8)]
     }
@@ -440,12 +443,12 @@ impl Requests {
         Bytes::from_static(words.choose(&mut self.rng).expect("there are some").as_bytes())
     }
 
-    /// Seconds to live, far apart from all others of this comparison and from its end, so that the
-    /// two clocks order them alike.
+    /// Returns a TTL in seconds that is far from all other TTLs in this comparison and well beyond
+    /// its end, so that both servers order the TTLs the same way despite their clocks.
     fn far_s(&mut self) -> i64 {
         const STEPS: i64 = 10_007;
         self.lives += 1;
-        // The prime leads through all steps before one comes again.
+        // Multiplying by a prime visits every step before any step repeats.
         (1 + self.lives * 7_919 % STEPS) * 1_000
     }
 
@@ -461,14 +464,14 @@ impl Requests {
     }
 
     fn life_ms(&mut self) -> Bytes {
-        self.time(|it| it.far_s() * 1_000)
+        self.time(|this| this.far_s() * 1_000)
     }
 
     fn moment_s(&mut self) -> Bytes {
-        self.time(|it| 4_000_000_000 + it.far_s())
+        self.time(|this| 4_000_000_000 + this.far_s())
     }
 
     fn moment_ms(&mut self) -> Bytes {
-        self.time(|it| (4_000_000_000 + it.far_s()) * 1_000)
+        self.time(|this| (4_000_000_000 + this.far_s()) * 1_000)
     }
 }

@@ -1,4 +1,4 @@
-//! Scripts and functions: chosen requests, and random patterns.
+//! Compares scripts and functions, using hand-picked requests and random Lua patterns.
 
 use bytes::Bytes;
 use flin_resp::Protocol;
@@ -19,9 +19,9 @@ async fn compare(requests: Vec<Request>) {
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let mut wrong = Vec::new();
-    for (protocol, at_once) in [(Protocol::Resp2, 1), (Protocol::Resp3, 100)] {
+    for (protocol, pipeline_depth) in [(Protocol::Resp2, 1), (Protocol::Resp3, 100)] {
         tokio::join!(redis.speak(protocol), flin.speak(protocol));
-        for requests in requests.chunks(at_once) {
+        for requests in requests.chunks(pipeline_depth) {
             let (expected, replies) = tokio::join!(redis.ask_all(requests), flin.ask_all(requests));
             for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
                 if reply != expected {
@@ -56,8 +56,10 @@ async fn random_patterns_match_as_in_redis() {
     const PARTS: &str = "a a b . . %a %D %p [ab] [^a] []a-c] [%d-] * * + - ? ( ) (.) (a*) () ^ $ \
         %1 %b() %f[%w] % [";
     let mut rng = SmallRng::seed_from_u64(seed());
-    let mut text = |parts: &str, most| -> String {
-        (0..rng.random_range(0..=most)).filter_map(|_| parts.split(' ').choose(&mut rng)).collect()
+    let mut text = |parts: &str, max_parts| -> String {
+        (0..rng.random_range(0..=max_parts))
+            .filter_map(|_| parts.split(' ').choose(&mut rng))
+            .collect()
     };
     compare(
         (0..1_000)

@@ -1,4 +1,4 @@
-//! A Redis to compare with: it keeps nothing, and listens where nobody else comes.
+//! A Redis server to compare against. It persists nothing and listens on a private Unix socket.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -11,11 +11,13 @@ use tempfile::TempDir;
 use super::connection::Connection;
 use crate::processes::cluster::TIMEOUT;
 
-/// The names of the server's program. The second is how Debian's redis-tools call it, which is one
-/// program for all: it does what the name says that it is started by.
+/// The possible names of the server binary. Debian's redis-tools package installs it under the
+/// second name. It is a multi-call binary that chooses its behavior from the name that it is
+/// invoked with.
 const PROGRAMS: [&str; 2] = ["redis-server", "redis-check-rdb"];
 
-/// The longest value that Flin takes, so that Redis refuses the same ones.
+/// The size of the largest value that Flin accepts. Redis gets the same limit so that it rejects
+/// the same values.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
 pub struct RedisServer {
@@ -24,12 +26,12 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts Redis 8, and returns once it answers.
+    /// Starts Redis 8 and waits until it accepts connections.
     pub async fn start() -> Self {
         Self::start_recent("").await
     }
 
-    /// Starts the Redis 7 of Debian.
+    /// Starts Debian's Redis 7.
     pub async fn start_with(options: &str) -> Self {
         Self::start_program(program(), options).await
     }
@@ -47,16 +49,17 @@ impl RedisServer {
     async fn start_program(program: PathBuf, options: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new(program);
-        // The file of a Sentinel has to be the first argument.
+        // A Sentinel's configuration file must be the first argument.
         let (file, options) = options.split_at(options.find("--").unwrap_or(options.len()));
         command
             .arg0("redis-server")
             .args(file.split_whitespace())
-            // No port that somebody else could have.
+            // Disable TCP, so that the port cannot conflict with another process.
             .args(["--port", "0", "--unixsocket"])
             .arg(directory.path().join("socket"))
             .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
-            // `MAXLEN ~` then trims 100 entries at a time, as Flin does, also if they are large.
+            // Make `MAXLEN ~` trim 100 entries at a time like Flin does, even if the entries are
+            // large.
             .args(["--stream-node-max-bytes", "0"])
             .args(["--proto-max-bulk-len", &VALUE_BYTES_MAX.to_string(), "--dir"])
             .arg(directory.path())
@@ -65,13 +68,14 @@ impl RedisServer {
             .args(options.split_whitespace())
             .stdin(Stdio::null())
             .stdout(Stdio::null());
+
         let process = command.spawn().expect("redis-server starts");
         let server = RedisServer { directory, process };
         server.connect().await;
         server
     }
 
-    /// A new connection.
+    /// Opens a new connection.
     pub async fn connect(&self) -> Connection {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -83,7 +87,7 @@ impl RedisServer {
         }
     }
 
-    /// Whether it has the commands of Redis 8.
+    /// Returns whether the server supports the commands of Redis 8.
     pub async fn is_recent(&self) -> bool {
         !self.connect().await.ask(&["DIGEST".into(), "none".into()]).await.is_error()
     }
@@ -109,8 +113,8 @@ fn from_conda(name: &str, path: &str) -> PathBuf {
 
 fn program() -> PathBuf {
     let path = env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<PathBuf> = env::split_paths(&path).collect();
-    let places = PROGRAMS.iter().flat_map(|name| folders.iter().map(move |dir| dir.join(name)));
+    let directories: Vec<PathBuf> = env::split_paths(&path).collect();
+    let places = PROGRAMS.iter().flat_map(|name| directories.iter().map(move |dir| dir.join(name)));
     places.into_iter().find(|file| file.is_file()).expect(
         "a Redis to compare with is not installed: `cargo xtask test` installs it; by hand it is \
          Debian's package redis-tools, or any redis-server on PATH",

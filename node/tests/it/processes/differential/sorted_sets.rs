@@ -1,4 +1,4 @@
-//! Random requests about sorted sets and geospatial indexes.
+//! Compares random requests for sorted sets and geospatial indexes.
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value};
@@ -11,8 +11,8 @@ use super::server::RedisServer;
 use super::{Request, seed, shown};
 use crate::processes::cluster::Cluster;
 
-/// One request a line. `a|b` is one of these words, `a,b` both of them, and [`expand`] has the
-/// variables.
+/// Request templates, one per line. `a|b` picks one of the words, `a,b` uses both, and [`expand`]
+/// defines the variables.
 const SORTED_SETS: &str = "\
     zadd $key $score $member $score $member $score $member $score $member
     zadd a|b 1 $member 2 $member 2 $member 3 $member
@@ -70,7 +70,7 @@ fn expand(template: &str, rng: &mut StdRng) -> Request {
             "$area" => "byradius,150,km|byradius,500,km|bybox,900,300,km",
             "$member" => &format!("m{}", rng.random_range(0..12)),
             "$point" => {
-                // On both sides of the antimeridian.
+                // Generate points on both sides of the antimeridian.
                 let longitude = rng.random_range(350.0..370.0) % 360.0 - 180.0;
                 &format!("{longitude},{}", rng.random_range(35.0..50.0))
             }
@@ -85,7 +85,8 @@ fn request(line: &str, rng: &mut StdRng) -> Request {
     line.split_whitespace().flat_map(|word| expand(word, rng)).collect()
 }
 
-/// Versions of Redis write the same number with different digits.
+/// Normalizes the numbers in a reply, because different Redis versions format the same number with
+/// different digits.
 fn normalized(value: Value) -> Value {
     match value {
         Value::Array(values) => Value::Array(values.into_iter().map(normalized).collect()),
@@ -97,18 +98,21 @@ fn normalized(value: Value) -> Value {
     }
 }
 
-/// Sends `fill` with each of 300 members, then random `templates`.
+/// Sends `fill` once for each of 300 members, followed by random requests from `templates`, and
+/// compares the replies.
 async fn compare(fill: &str, templates: &str) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let rng = &mut StdRng::seed_from_u64(seed());
     let lines: Vec<&str> = templates.lines().collect();
+
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         tokio::join!(redis.speak(protocol), flin.speak(protocol));
         let mut requests = vec![request("sadd set m1", rng)];
         requests.extend((0..300).map(|member| request(&format!("{fill} m{member}"), rng)));
         requests.extend((0..30 * lines.len()).map(|_| request(lines.choose(rng).unwrap(), rng)));
+
         for batch in requests.chunks(20) {
             let (expected, replies) = tokio::join!(redis.ask_all(batch), flin.ask_all(batch));
             for ((request, expected), reply) in batch.iter().zip(expected).zip(replies) {

@@ -1,4 +1,4 @@
-//! Random requests about streams.
+//! Generates random requests for streams.
 
 use bytes::Bytes;
 use flin_resp::Value;
@@ -7,7 +7,8 @@ use rand::Rng;
 use super::Request;
 use super::requests::Requests;
 
-/// Names of entries, few enough to meet, and what people write in their place.
+/// Entry IDs, few enough that requests often use the same one, followed by special and malformed
+/// IDs.
 const IDS: &[&str] = &[
     "1-1",
     "1-2",
@@ -43,7 +44,7 @@ const COUNTS: &[&str] = &["1", "2", "10", "0", "-1", "abc"];
 
 impl Requests {
     fn entry(&mut self) -> Bytes {
-        // Mostly one that is right.
+        // Usually pick a well-formed ID.
         let known = if self.rng.random_bool(0.85) { 12 } else { IDS.len() };
         self.choice(&IDS[..known])
     }
@@ -55,12 +56,14 @@ impl Requests {
         }
     }
 
-    /// What a clock would decide is left out, or given.
+    /// Returns a random stream request. Anything that would depend on a clock is either omitted or
+    /// given explicitly.
     pub(super) fn about_streams(&mut self) -> Request {
         let key = self.choice(&["{tag}s", "{tag}t", "{tag}u", "a"]);
         let group = self.choice(GROUPS);
         let consumer = self.choice(CONSUMERS);
         let named = vec![key.clone(), group.clone()];
+
         let (name, rest) = match self.rng.random_range(0..44) {
             0..12 => {
                 let mut rest = vec![key];
@@ -74,7 +77,7 @@ impl Requests {
                 }
                 let id = match self.rng.random_range(0..4) {
                     0 => self.entry(),
-                    // Larger than most before.
+                    // This ID is higher than most earlier IDs.
                     1 => format!("{}-*", self.rng.random_range(5..60)).into(),
                     _ => format!("{}", self.rng.random_range(5..60)).into(),
                 };
@@ -112,7 +115,7 @@ impl Requests {
                 let mut rest = self.optional(COUNTS, "COUNT");
                 let other = self.choice(&["{tag}s", "{tag}t"]);
                 rest.extend(["STREAMS".into(), key, other, self.entry(), self.entry()]);
-                // Redis 7.0 does not know this id.
+                // Redis 7.0 does not support `+` as an ID here.
                 rest.iter_mut().filter(|id| **id == "+").for_each(|id| *id = "$".into());
                 ("XREAD", rest)
             }
@@ -170,7 +173,7 @@ impl Requests {
     }
 }
 
-/// The request that creates the consumer of `request`, if it has one.
+/// Returns a request that creates the consumer named in `request`, if there is one.
 pub fn consumer_creation(request: &[Bytes]) -> Option<Request> {
     let names = match (super::name(request).as_str(), request) {
         ("xreadgroup", [_, _, group, consumer, .., key, _])
@@ -180,22 +183,23 @@ pub fn consumer_creation(request: &[Bytes]) -> Option<Request> {
     Some([super::words("XGROUP CREATECONSUMER"), names.map(Bytes::clone).into()].concat())
 }
 
-/// Whether a field of XINFO STREAM is about `XADD IDMP`, which Flin lacks.
+/// Returns whether a field of `XINFO STREAM` relates to `XADD IDMP`, which Flin does not support.
 pub fn is_about_producers(name: &Value) -> bool {
-    matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|it| name.starts_with(*it)))
+    matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|prefix| name.starts_with(*prefix)))
 }
 
-/// What two servers cannot answer alike: how long ago something was, and what Redis knows of its
-/// own making or not at all.
+/// The fields in which the two servers cannot agree: elapsed times, Redis's internal data
+/// structures, and values that Redis does not always know.
 const BLURRED: &[&str] = &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
 
-/// A reply about streams without that.
+/// Returns a stream reply with the fields that cannot be compared masked out.
 pub fn blurred(value: &Value) -> Value {
     let is_blurred = |name: Option<&Value>| matches!(name, Some(Value::Bulk(name)) if BLURRED.iter().any(|word| name == word));
     let pair = |(name, value): &(Value, Value)| match is_blurred(Some(name)) {
         true => (name.clone(), Value::Null),
         false => (name.clone(), blurred(value)),
     };
+
     match value {
         // Redis 7.0 does not have `inactive`.
         Value::Array(items) if items.iter().nth_back(1) == Some(&Value::text("inactive")) => {
@@ -212,8 +216,8 @@ pub fn blurred(value: &Value) -> Value {
                 .map(pair)
                 .collect(),
         ),
-        // An entry that is pending: its name, its consumer, how long ago it was delivered, and how
-        // often.
+        // A pending entry consists of its ID, its consumer, the time since its last delivery, and
+        // its delivery count.
         Value::Array(items) => match &items[..] {
             [name, consumer, Value::Integer(_), deliveries @ Value::Integer(_)] => {
                 Value::Array(vec![name.clone(), consumer.clone(), deliveries.clone()])

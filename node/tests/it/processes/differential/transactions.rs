@@ -1,4 +1,4 @@
-//! Random transactions.
+//! Generates random transactions.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -6,7 +6,8 @@ use rand::Rng;
 use super::Request;
 use super::requests::Requests;
 
-/// What is done in them: requests whose replies depend on neither randomness nor clocks.
+/// The requests that transactions are built from. Their replies depend on neither randomness nor
+/// clocks.
 const REQUESTS: &[&str] = &[
     "SET {tag}a 1",
     "SET {tag}a x NX GET",
@@ -46,20 +47,23 @@ const REQUESTS: &[&str] = &[
 ];
 
 impl Requests {
-    /// A transaction, sometimes with a mistake in it, and what may stand around it.
+    /// Returns a random transaction along with the requests that may surround it. It sometimes
+    /// contains a mistake.
     pub(super) fn transaction(&mut self) -> Vec<Request> {
-        // Without the hash tag the keys are in several partitions.
+        // Without the hash tag, the keys are spread across several partitions.
         let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "spread:" };
         let words = |line: &str| super::words(&line.replace("{tag}", tag));
+
         let mut requests = Vec::new();
         if self.rng.random_bool(0.3) {
             requests.push(words("WATCH {tag}a {tag}l {tag}h"));
         }
         if self.rng.random_bool(0.2) {
-            // The connection itself changes what it watches.
+            // Modify the watched keys from the watching connection itself.
             requests.push(words("SET {tag}a changed"));
             requests.push(words("RPUSH {tag}l changed"));
         }
+
         let is_open = self.rng.random_bool(0.95);
         if is_open {
             requests.push(words("MULTI"));
@@ -67,13 +71,14 @@ impl Requests {
         for _ in 0..self.rng.random_range(0..8) {
             let usual = if self.rng.random_bool(0.9) { REQUESTS.len() - 3 } else { REQUESTS.len() };
             let line = self.choice(&REQUESTS[..usual]);
-            // By itself it would wait for ever.
+            // Outside a transaction, `BLPOP` would block forever.
             if is_open || !line.starts_with(b"BLPOP") {
                 requests.push(words(&String::from_utf8_lossy(&line)));
             }
         }
+
         let end = if self.rng.random_bool(0.9) { "EXEC" } else { "DISCARD" };
-        // A second one ends what a mistake may have left open.
+        // The extra `DISCARD` closes any transaction that a mistake left open.
         requests.extend([vec![Bytes::from(end)], vec!["DISCARD".into()], vec!["UNWATCH".into()]]);
         requests
     }

@@ -1,5 +1,5 @@
-//! Floats, bitmaps, HyperLogLogs, several sets and the last ids of streams, in random requests made
-//! of templates.
+//! Compares floats, bitmaps, HyperLogLogs, operations on multiple sets, and the last IDs of
+//! streams, using random requests built from templates.
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value};
@@ -13,7 +13,7 @@ use super::streams::is_about_producers;
 use super::{Request, seed, shown};
 use crate::resp::ports::proxy;
 
-/// The placeholders of templates, each with the words that it stands for.
+/// The placeholders that templates can use, each with the words that it can expand to.
 const WORDS: &[(&str, &str)] = &[
     ("%key", "a|b|c|d|a|b|c|d|list"),
     ("%member", "1|2|3|4|x|y|"),
@@ -37,10 +37,12 @@ struct Servers {
 }
 
 impl Servers {
-    /// Sends both the same request. A word such as `a|b` is one of its parts.
+    /// Sends the same request to both servers and compares the replies. A word such as `a|b`
+    /// expands to one of its alternatives.
     async fn compare(&mut self, template: &str) {
         let word = |word: &str| {
-            let choices = WORDS.iter().find(|(name, _)| *name == word).map_or(word, |it| it.1);
+            let choices =
+                WORDS.iter().find(|(name, _)| *name == word).map_or(word, |entry| entry.1);
             let choices: Vec<_> = choices.split('|').collect();
             Bytes::copy_from_slice(choices.choose(&mut self.rng).unwrap().as_bytes())
         };
@@ -50,7 +52,8 @@ impl Servers {
     }
 }
 
-/// A reply with ordered sets, and without the fields that depend on how Redis stores streams.
+/// Returns a reply with its sets sorted, and without the fields that depend on how Redis stores
+/// streams.
 fn comparable(value: Value) -> Value {
     match value {
         Value::Set(mut members) => {
@@ -76,7 +79,8 @@ async fn with_servers(test: impl AsyncFnOnce(&mut Servers)) {
     test(&mut servers).await;
 }
 
-/// Compares the replies to random ones of `templates`, which are separated by semicolons.
+/// Compares the replies to requests picked at random from `templates`, which are separated by
+/// semicolons.
 async fn compare(templates: &str) {
     let templates: Vec<_> = templates.split(';').collect();
     with_servers(async |servers| {
@@ -89,7 +93,7 @@ async fn compare(templates: &str) {
     .await;
 }
 
-// On other processors the `long double` of Redis has another precision.
+// On other CPU architectures, Redis's `long double` has a different precision.
 #[cfg(target_arch = "x86_64")]
 #[tokio::test]
 #[ignore = "needs a Redis server"]
@@ -230,7 +234,8 @@ async fn small_hyperloglogs_work_as_in_redis() {
 async fn growing_hyperloglogs_have_the_bytes_and_estimates_of_redis() {
     with_servers(async |servers| {
         for round in 0..40 {
-            let elements: Vec<_> = (0..500).map(|it| format!("visitor-{round}-{it}")).collect();
+            let elements: Vec<_> =
+                (0..500).map(|number| format!("visitor-{round}-{number}")).collect();
             servers.compare(&format!("PFADD a {}", elements.join(" "))).await;
             for request in ["GETRANGE a 0 7", "GETRANGE a 16 -1", "PFCOUNT a"] {
                 servers.compare(request).await;

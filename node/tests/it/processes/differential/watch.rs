@@ -1,4 +1,4 @@
-//! `WATCH` while a second client, on another node, writes at random.
+//! Compares `WATCH` while a second client makes random writes through another node.
 
 use flin_resp::Value;
 use rand::rngs::StdRng;
@@ -13,8 +13,8 @@ use crate::processes::cluster::Cluster;
 const ROUNDS: usize = 400;
 const KEYS: &[&str] = &["{tag}a", "{tag}b", "c", "d"];
 
-/// Writes of the keys `$1` and `$2`. Many leave the value as it was, and many are refused or do
-/// nothing.
+/// Writes to the keys `$1` and `$2`. Many of them leave the value unchanged, and many are rejected
+/// or have no effect.
 const WRITES: &[&str] = &[
     "SET $1 1",
     "SET $1 1 NX",
@@ -36,7 +36,7 @@ const WRITES: &[&str] = &[
     "MULTI; SET $1 1; DEL $1; SET $2 1; EXEC",
 ];
 
-/// Plays a round, and returns whether the transaction has run.
+/// Runs one round and returns whether the transaction committed.
 async fn commits(
     [watcher, writer]: &mut [Connection; 2],
     [watch, writes, transaction]: &[String; 3],
@@ -48,7 +48,7 @@ async fn commits(
     matches!(reply, Value::Array(_))
 }
 
-/// The reply to the last of some `requests`.
+/// Sends the semicolon-separated `requests` one at a time, and returns the reply to the last one.
 async fn send_all(connection: &mut Connection, requests: &str) -> Value {
     let mut last = Value::Null;
     for request in requests.split("; ") {

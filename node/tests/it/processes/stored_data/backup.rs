@@ -1,5 +1,5 @@
-//! The content of stored backups, and the test that writes one. `processes/backup.rs` restores
-//! them.
+//! The content of the stored backups, and the test that creates such a backup. The tests in
+//! `processes/backup.rs` restore them.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use tokio::task::block_in_place;
 use super::dev_cluster::DevCluster;
 use super::{FOLDER, fifo_groups, format_3, format_4, format_of, new_sample};
 
-/// One of everything. A `~` stands for a space.
+/// Writes that create one of every kind of data. A `~` stands for a space.
 pub const WRITES: [&str; 22] = [
     "SET text hello PXAT 4102444800000",
     "HSET hash a 1 b 2",
@@ -37,7 +37,7 @@ pub const WRITES: [&str; 22] = [
     "SET text seven",
     "SELECT 0",
 ];
-/// Requests that show all of it.
+/// Requests that read back all of that data.
 pub const READS: [&str; 21] = [
     "GET text",
     "PEXPIRETIME text",
@@ -61,26 +61,27 @@ pub const READS: [&str; 21] = [
     "KEYS *",
     "SELECT 0",
 ];
-/// So many of the writes are in the snapshots of a sample. The others are in its log.
+/// The number of writes that a sample's snapshots contain. The remaining writes are in its log.
 const WRITES_IN_SNAPSHOTS: usize = 11;
-/// Selects the database in which the log of a sample creates the keys of format 4 once more.
+/// A request that selects the database in which a sample's log creates a second copy of the format
+/// 4 keys.
 const SELECT_LOGGED: &str = "SELECT 6";
 
-/// A request that is written as those of [`WRITES`] are.
+/// Parses a request in the notation that [`WRITES`] uses.
 pub fn command(line: &str) -> Cmd {
     let mut command = Cmd::new();
     command.arg(line.split(' ').map(|word| word.replace('~', " ")).collect::<Vec<_>>());
     command
 }
 
-/// The backups in a folder, with the passphrase of the samples.
+/// Opens the backup repository in `folder` with the samples' passphrase.
 pub fn encrypted(folder: &Path) -> Repository {
     let passphrase =
         Passphrase::new("a passphrase for tests").expect("it is long enough").without_stretching();
     Repository { passphrase: Some(passphrase), ..Repository::new(Folder::new(folder)) }
 }
 
-/// A line for each request, with its reply.
+/// Sends the requests and returns one line for each, with its reply.
 async fn transcript(redis: &mut MultiplexedConnection, lines: &[&str]) -> String {
     let mut replies = String::new();
     for line in lines {
@@ -90,7 +91,7 @@ async fn transcript(redis: &mut MultiplexedConnection, lines: &[&str]) -> String
     replies
 }
 
-/// With `NEW_SAMPLE` this keeps the backup as a sample.
+/// If `NEW_SAMPLE` is set, this test also saves the backup as a sample.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn new_backup_is_complete() {
@@ -107,6 +108,7 @@ async fn new_backup_is_complete() {
     format_4::create(&mut redis).await;
     let keys: u64 = command("DBSIZE").query_async(&mut redis).await.unwrap();
     block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
+
     transcript(&mut redis, &WRITES[WRITES_IN_SNAPSHOTS..]).await;
     cluster.regroup(2).await;
     format_3::change(&mut redis, 0).await;
@@ -115,7 +117,8 @@ async fn new_backup_is_complete() {
     transcript(&mut redis, &["SELECT 0"]).await;
     block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}"))).unwrap();
 
-    // These requests come after the end of the archive, because some of them remove messages.
+    // Send these requests only after the log has been archived, because some of them remove
+    // messages.
     let digests = format_3::digest_requests();
     let mut reads = [&READS[..], &format_3::READS, &["ACL GETUSER taker"]].concat();
     reads.extend(digests.iter().map(String::as_str));

@@ -1,5 +1,5 @@
-//! The content of stored data: one of every kind of key, with everything that a client can read
-//! about it.
+//! Writes the content of the stored data, which is one key of every kind, and reads back everything
+//! that a client can see of those keys.
 
 use std::collections::BTreeMap;
 
@@ -9,25 +9,25 @@ use sha2::{Digest as _, Sha256};
 
 use super::notation::{bytes, items, list, pairs, text, value};
 
-/// The first millisecond of 2100.
+/// The first millisecond of the year 2100.
 pub const FAR_MS: u64 = 4_102_444_800_000;
-/// Longer texts are described by their hash.
+/// The length from which a key's content is represented by its hash.
 const TEXT_BYTES_MAX: usize = 2_000;
 
-/// Sends a request that has to succeed.
+/// Sends a request that must succeed.
 pub async fn ask<T: FromRedisValue>(redis: &mut MultiplexedConnection, request: &Cmd) -> T {
     let reply = request.query_async(redis).await;
     reply.unwrap_or_else(|error| panic!("{:?}: {error}", request.args_iter().next()))
 }
 
-/// Sends a request that is written in words.
+/// Sends a request that is given as space-separated words.
 pub async fn say(redis: &mut MultiplexedConnection, request: &str) -> Value {
     let mut words = request.split(' ');
     let mut command = cmd(words.next().unwrap_or_default());
     ask(redis, command.arg(words.collect::<Vec<_>>())).await
 }
 
-/// Writes everything that format 1 has into a new cluster.
+/// Writes all the content of format 1 to a new cluster.
 pub async fn write(redis: &mut MultiplexedConnection) {
     write_strings(redis).await;
     write_collections(redis).await;
@@ -68,6 +68,7 @@ async fn write_collections(redis: &mut MultiplexedConnection) {
     for request in ["LPOP list", "LINSERT list BEFORE e9 between", "LSET list -1 last"] {
         say(redis, request).await;
     }
+
     for i in 0..200 {
         let mut add = cmd("XADD");
         add.arg("stream").arg(format!("{}-0", i + 1)).arg("n").arg(i);
@@ -92,6 +93,7 @@ async fn write_queues(redis: &mut MultiplexedConnection) {
         push.arg("HEADER").arg("h").arg(i).arg("VALUES").arg(format!("message {i}"));
         ask::<Value>(redis, &push).await;
     }
+
     for _ in 0..2 {
         let taken = say(redis, "Q.TAKE queue COUNT 1").await;
         let receipt = text(&items(&items(&taken)[0])[1]).to_owned();
@@ -99,10 +101,12 @@ async fn write_queues(redis: &mut MultiplexedConnection) {
         fail.arg(&["queue", "DELAY", "0", "REASON", "broken", "RECEIPTS"]).arg(receipt);
         ask::<Value>(redis, &fail).await;
     }
+
     let delay_ms = 100_000_000_000_u64;
     let mut push = cmd("Q.PUSH");
     push.arg("queue").arg("DELAY").arg(delay_ms).arg("VALUES").arg(DELAYED);
     ask::<Value>(redis, &push).await;
+
     say(redis, "Q.CONFIG spread shards 4").await;
     for i in 0..40 {
         let mut push = cmd("Q.PUSH");
@@ -118,7 +122,7 @@ pub async fn write_late(redis: &mut MultiplexedConnection, numbers: impl Iterato
     }
 }
 
-/// A line for each key of the selected database, in the order of the keys.
+/// Returns one line for each key in the selected database, sorted by key.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut keys = Vec::<Vec<u8>>::new();
     let mut cursor = 0_u64;
@@ -132,6 +136,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
         }
     }
     keys.sort();
+
     let mut lines = Vec::new();
     for key in keys {
         let kind: String = ask(redis, cmd("TYPE").arg(&key)).await;
@@ -158,7 +163,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     lines
 }
 
-/// The line of a key.
+/// Formats the line that describes a key.
 pub fn line(key: &[u8], kind: &[u8], expires_ms: i64, content: &str) -> String {
     let length = content.len();
     let content = if length < TEXT_BYTES_MAX {
@@ -169,18 +174,19 @@ pub fn line(key: &[u8], kind: &[u8], expires_ms: i64, content: &str) -> String {
     format!("{} {} {expires_ms} {length} {content}", bytes(key), bytes(kind))
 }
 
-/// Entries; groups with the number of pending entries and the last delivered one; the pending
-/// entries of each group.
+/// Describes a stream: its entries, its consumer groups with their pending counts and last
+/// delivered IDs, and each group's pending entries.
 async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
     let entries: Value = ask(redis, cmd("XRANGE").arg(key).arg("-").arg("+")).await;
     let entries = list(items(&entries).iter().map(|entry| {
         let [id, fields] = items(entry) else { panic!("{entry:?} is no entry") };
         let mut fields: Vec<_> = items(fields).chunks(2).collect();
-        fields.sort_by(|one, other| text(&one[0]).cmp(text(&other[0])));
+        fields.sort_by(|left, right| text(&left[0]).cmp(text(&right[0])));
         let fields =
             fields.iter().map(|pair| format!("({}, {})", value(&pair[0]), value(&pair[1])));
         list([value(id), list(fields)])
     }));
+
     let groups: Value = ask(redis, cmd("XINFO").arg("GROUPS").arg(key)).await;
     let mut about = Vec::new();
     let mut pending = Vec::new();
@@ -203,24 +209,26 @@ async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
 /// The payload of a message that is delayed until 2030.
 const DELAYED: &str = "delayed for years";
 
-/// The number of messages by state; payloads; dead messages; settings.
+/// Describes a queue: its message counts by state, its payloads, its dead letters and its settings.
 async fn read_queue(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
     let mut lengths: BTreeMap<String, i64> = ask(redis, cmd("Q.LEN").arg(key)).await;
     let messages: Value = ask(redis, cmd("Q.PEEK").arg(key).arg("COUNT").arg(1_000)).await;
     let mut payloads: Vec<&[u8]> =
         items(&messages).iter().map(|message| text(&items(message)[2])).collect();
-    // From 2030 on it is ready, and counted as delayed all the same.
+    // From 2030 onward the delayed message is ready, but it is still counted as delayed here so
+    // that the samples stay valid.
     if let Some(due) = payloads.iter().position(|payload| *payload == DELAYED.as_bytes()) {
         payloads.remove(due);
         *lengths.entry("ready".to_owned()).or_default() -= 1;
         *lengths.entry("delayed".to_owned()).or_default() += 1;
     }
+
     let lengths =
         lengths.iter().map(|(state, count)| list([bytes(state.as_bytes()), count.to_string()]));
     let dead: Value = ask(redis, cmd("Q.DEAD").arg(key).arg("COUNT").arg(1_000)).await;
     let dead = items(&dead).iter().map(|message| list(items(message)[1..].iter().map(value)));
     let settings: Value = ask(redis, cmd("Q.CONFIG").arg(key)).await;
-    // The samples of all formats have the first seven.
+    // Use only the first seven settings, which the samples of all formats have.
     let settings = Value::Array(items(&settings)[..14].to_vec());
     list([list(lengths), list(payloads.into_iter().map(bytes)), list(dead), pairs(&settings)])
 }

@@ -1,4 +1,4 @@
-//! Clusters of `flin-node dev`, which made the stored data.
+//! Runs clusters with `flin-node dev`, which is also how the stored data was created.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -17,31 +17,34 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-/// How long anything may take on a machine that is busy with other tests.
+/// The timeout for any step of a test. It allows for a host that is busy with other tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The addresses of the nodes are a part of stored data, so all use the same ports.
+/// The first node's port. Node addresses are part of the stored data, so all clusters use the same
+/// ports.
 const FIRST_PORT: &str = "7380";
-/// Where the first node serves gRPC.
+/// The URL of the first node's gRPC port.
 const GRPC_URL: &str = "http://127.0.0.1:7381";
-/// A test holds it while it runs nodes on these ports.
+/// A lock that a test holds while it runs nodes on these ports.
 pub static PORTS: Mutex<()> = Mutex::const_new(());
 
-/// A running cluster. Its nodes end with it.
+/// A running cluster. Dropping it stops its nodes.
 pub struct DevCluster {
     process: Child,
-    /// Open until the end, because the program prints what it does.
+    /// The process's standard output, which must stay open because the process keeps printing its
+    /// progress.
     _output: BufReader<ChildStdout>,
     _ports: MutexGuard<'static, ()>,
 }
 
 impl DevCluster {
-    /// Starts the cluster in a directory, or a new one, and returns once it serves.
+    /// Starts the cluster that is stored in `data`, or creates a new one there, and waits until it
+    /// is ready.
     pub async fn start(data: &Path) -> Self {
         Self::start_with(data, &["--partitions", "16"]).await
     }
 
-    /// Starts one node with two partitions, whose backup has few files.
+    /// Starts a single node with two partitions, so that its backup has few files.
     pub async fn start_small(data: &Path) -> Self {
         Self::start_with(data, &["--nodes", "1", "--partitions", "2"]).await
     }
@@ -54,7 +57,7 @@ impl DevCluster {
                 Ok((process, output)) => {
                     return DevCluster { process, _output: output, _ports: ports };
                 }
-                // Perhaps by the same test in another checkout.
+                // The same test may be using the ports in another checkout.
                 Err(error) if error.contains("in use") && Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
@@ -63,7 +66,7 @@ impl DevCluster {
         }
     }
 
-    /// A connection to the first node.
+    /// Opens a connection to the first node.
     pub async fn redis(&self) -> MultiplexedConnection {
         let client = redis::Client::open(format!("redis://127.0.0.1:{FIRST_PORT}/"));
         let options = redis::AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
@@ -72,25 +75,25 @@ impl DevCluster {
         connected.expect("the cluster serves")
     }
 
-    /// A channel to the gRPC services of the first node.
+    /// Creates a channel to the first node's gRPC services.
     pub fn channel(&self) -> Channel {
         Endpoint::from_static(GRPC_URL).timeout(TIMEOUT).connect_lazy()
     }
 
-    /// The cluster as the source of a backup, or as a standby.
+    /// Returns a handle for using the cluster as a backup source or as a standby.
     pub fn remote(&self) -> impl StandbyTarget + use<> {
         let without_credentials: fn(Request<()>) -> Result<Request<()>, Status> = Ok;
         let service = InterceptedService::new(self.channel(), without_credentials);
         GrpcCluster::new(service, Handle::current())
     }
 
-    /// The cluster as the first node knows it.
+    /// Returns the cluster status as the first node sees it.
     pub async fn overview(&self) -> Cluster {
         let answer = AdminClient::new(self.channel()).get_cluster(GetClusterRequest {}).await;
         answer.expect("the node knows its cluster").into_inner()
     }
 
-    /// Splits or merges Raft groups until there are `count` of them, each with its leader.
+    /// Splits or merges Raft groups until there are `count` of them and each has a leader.
     pub async fn regroup(&self, count: usize) {
         let cluster_id = self.overview().await.cluster_id;
         let request = SetRaftGroupsRequest { cluster_id, count: count as u32 };
@@ -100,7 +103,8 @@ impl DevCluster {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let cluster = self.overview().await;
-            let is_balanced = cluster.rebalance.as_ref().is_some_and(|it| it.balanced);
+            let is_balanced =
+                cluster.rebalance.as_ref().is_some_and(|rebalance| rebalance.balanced);
             if cluster.raft_groups.len() == count && cluster.leaderless == 0 && is_balanced {
                 return;
             }
@@ -109,14 +113,14 @@ impl DevCluster {
         }
     }
 
-    /// Stops all nodes in order.
+    /// Shuts down all nodes cleanly.
     pub fn stop(mut self) {
         signal(self.process.id(), Signal::TERM);
         let status = self.process.wait().expect("it ends");
         assert!(status.success(), "flin-node dev ended with {status}");
     }
 
-    /// Kills all nodes, which ends the process that has started them.
+    /// Kills all nodes, which makes their parent process exit.
     pub fn kill(mut self) {
         let id = self.process.id();
         let nodes = fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
@@ -139,7 +143,7 @@ impl Drop for DevCluster {
     }
 }
 
-/// Starts the program and waits until it is ready.
+/// Starts `flin-node dev` and waits until it is ready.
 fn start(data: &Path, size: &[&str]) -> Result<(Child, BufReader<ChildStdout>), String> {
     let mut process = Command::new(env!("CARGO_BIN_EXE_flin-node"))
         .args(["dev", "--base-port", FIRST_PORT])
@@ -150,8 +154,9 @@ fn start(data: &Path, size: &[&str]) -> Result<(Child, BufReader<ChildStdout>), 
         .stderr(Stdio::piped())
         .spawn()
         .map_err(|error| error.to_string())?;
+
     let mut output = BufReader::new(process.stdout.take().expect("it is piped"));
-    // It ends by itself if the nodes are not ready in a minute.
+    // The process exits on its own if the nodes are not ready within a minute.
     if output.by_ref().lines().map_while(Result::ok).any(|line| line.starts_with("Ready")) {
         return Ok((process, output));
     }

@@ -1,4 +1,4 @@
-//! The FIFO groups of stored data, with a group in each state.
+//! The FIFO groups in the stored data, which include a group in each possible state.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -10,10 +10,10 @@ use super::content::{ask, say};
 use super::dev_cluster::TIMEOUT;
 use super::notation::items;
 
-/// The longest lease or delay of a queue.
+/// The longest lease or delay that a queue allows.
 const TEN_YEARS_MS: u64 = 10 * 365 * DAY_MS;
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-/// The number of groups in the queue that has shards.
+/// The number of FIFO groups in the sharded queue.
 const SHARDED_GROUPS: usize = 8;
 
 /// Requests that empty the queue `groups`. Their replies do not depend on the date.
@@ -38,8 +38,8 @@ pub async fn write(redis: &mut MultiplexedConnection) {
     }
 }
 
-/// Writes groups whose active message is ready. Priorities ascend, so each take gets a message of
-/// the group that was pushed last.
+/// Writes FIFO groups whose active message is ready. The priorities increase, so each take returns
+/// a message from the group that was pushed last.
 async fn write_ready_groups(redis: &mut MultiplexedConnection) {
     say(redis, "Q.CONFIG groups max-deliveries 2").await;
     say(redis, "Q.PUSH groups GROUP dead PRIORITY 1 VALUES dead-1 dead-2 dead-3").await;
@@ -68,7 +68,7 @@ async fn write_ready_groups(redis: &mut MultiplexedConnection) {
     say(redis, "Q.PUSH groups VALUES ungrouped").await;
 }
 
-/// Writes groups whose active message is leased, waits for a retry, or is delayed.
+/// Writes FIFO groups whose active message is leased, waiting for a retry, or delayed.
 async fn write_waiting_groups(redis: &mut MultiplexedConnection) {
     say(redis, &format!("Q.CONFIG waiting retry-delay-ms {TEN_YEARS_MS}")).await;
     say(redis, "Q.PUSH waiting GROUP leased VALUES leased-1 leased-2").await;
@@ -99,7 +99,7 @@ async fn check_ready_groups(redis: &mut MultiplexedConnection) {
         ["redriven-2 (0)", "retried-1 (1)", "dead-2 (0)"]
     );
 
-    // A new message has to find its stored group, unless that group has ended.
+    // A new message must join its stored group, unless that group has already been emptied.
     say(redis, "Q.PUSH groups GROUP removed VALUES removed-4").await;
     say(redis, "Q.PUSH groups GROUP done VALUES done-2").await;
     say(redis, "Q.REDRIVE groups").await;
@@ -117,7 +117,8 @@ async fn check_ready_groups(redis: &mut MultiplexedConnection) {
 async fn check_waiting_groups(redis: &mut MultiplexedConnection) {
     let receipt: Option<String> = ask(redis, cmd("GET").arg("waiting:receipt")).await;
     let Some(receipt) = receipt else {
-        // The sample is ten years old, so its waits are ending. The messages have to remain.
+        // The sample is ten years old, so its leases and delays are expiring. The messages must
+        // still exist.
         let lengths: BTreeMap<String, u64> = ask(redis, cmd("Q.LEN").arg("waiting")).await;
         assert_eq!(lengths.values().sum::<u64>(), 6);
         return;
@@ -137,7 +138,8 @@ async fn check_sharded_groups(redis: &mut MultiplexedConnection) {
     let error = more_shards.expect_err("the queue has messages of groups");
     assert!(error.to_string().contains("group"), "{error}");
 
-    // In another shard than its group, the priority would let this message overtake.
+    // If a message landed in a different shard than the rest of its group, its priority would let
+    // it overtake them.
     for group in 0..SHARDED_GROUPS {
         say(redis, &format!("Q.PUSH sharded GROUP g{group} PRIORITY 9 VALUES {group}-3")).await;
     }
@@ -158,20 +160,21 @@ async fn check_sharded_groups(redis: &mut MultiplexedConnection) {
     assert_eq!(popped, expected);
 }
 
-/// Leases the next message of a queue, and returns its receipt.
+/// Leases the next message from a queue and returns its receipt.
 pub async fn lease_next(redis: &mut MultiplexedConnection, queue: &str, lease_ms: u64) -> String {
     let taken = say(redis, &format!("Q.TAKE {queue} VISIBLE {lease_ms}")).await;
     from_redis_value_ref(&items(&items(&taken)[0])[1]).expect("a receipt")
 }
 
-/// Leases the next message of a queue, and gives it back as failed.
+/// Leases the next message from a queue and returns it to the queue as failed.
 pub async fn fail_next(redis: &mut MultiplexedConnection, queue: &str, reason: &str) {
     let receipt = lease_next(redis, queue, DAY_MS).await;
     let returned = say(redis, &format!("Q.NACK {queue} REASON {reason} RECEIPTS {receipt}")).await;
     assert_eq!(returned, Value::Int(1));
 }
 
-/// The messages that a request returns, each as its payload and its number of deliveries.
+/// Sends a request and returns the messages in its reply, each formatted as its payload and
+/// delivery count.
 pub async fn messages(redis: &mut MultiplexedConnection, request: &str) -> Vec<String> {
     let describe = |message: &Value| {
         let deliveries: u32 = from_redis_value_ref(&items(message)[3]).expect("a number");
@@ -190,7 +193,7 @@ fn payload(message: &Value) -> String {
     from_redis_value_ref(&items(message)[2]).expect("a payload")
 }
 
-/// The number of messages in each state. Blocked messages count as delayed.
+/// Returns the number of messages in each state. Blocked messages count as delayed.
 async fn lengths(redis: &mut MultiplexedConnection, queue: &str) -> String {
     let lengths: BTreeMap<String, u64> = ask(redis, cmd("Q.LEN").arg(queue)).await;
     let lengths: Vec<_> = lengths.iter().map(|(state, count)| format!("{state} {count}")).collect();

@@ -1,4 +1,4 @@
-//! What format 2 adds to the content of stored data.
+//! The content that format 2 adds to the stored data.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use super::content::{self, FAR_MS, ask, say};
 use super::dev_cluster::DevCluster;
 use super::notation::value;
 
-/// The databases with keys, beside database 0.
+/// The databases that contain keys, in addition to database 0.
 const DATABASES: [u8; 2] = [1, 15];
 const SCRIPT: &str = "return 1";
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function('two', function() return 2 end)";
 
-/// Requests for what the lines of keys do not show, in every database.
+/// Requests that run in every database to read details that the per-key lines do not show.
 const READS: [&str; 5] = [
     "HPEXPIRETIME fields FIELDS 4 f1 f2 f3 f4",
     "ZRANK ranks:large member4000",
@@ -23,18 +23,20 @@ const READS: [&str; 5] = [
     "ZCOUNT ranks:large 1000 2000",
     "PFCOUNT unique",
 ];
-/// Requests for what belongs to no database. The first has the digest of [`SCRIPT`].
+/// Requests for state that is not part of any database. The first request uses the digest of
+/// [`SCRIPT`].
 const CLUSTER_READS: [&str; 3] =
     ["EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0", "FCALL two 0", "ACL USERS"];
 
-/// The database of the transactions that the end of the nodes interrupts, and the number of their
-/// clients.
+/// The database for the transactions that are interrupted when the nodes are killed, and the number
+/// of clients that run them.
 const INTERRUPTED_DATABASE: u8 = 9;
 const INTERRUPTED_CLIENTS: usize = 8;
-/// Each of these clients has committed so many transactions before.
+/// The minimum number of transactions that each of these clients commits before the nodes are
+/// killed.
 const COMMITTED_MIN: u64 = 5;
 
-/// Writes everything into a cluster that has the content of format 1.
+/// Writes the content of format 2 to a cluster that already has the content of format 1.
 pub async fn write(redis: &mut MultiplexedConnection) {
     for database in [0].into_iter().chain(DATABASES) {
         say(redis, &format!("SELECT {database}")).await;
@@ -81,7 +83,7 @@ async fn write_over_partitions(redis: &mut MultiplexedConnection) {
     ask::<()>(redis, cmd("EVAL").arg(script).arg(0)).await;
 }
 
-/// A line for everything that the keys of database 0 do not show.
+/// Returns one line for each piece of content that the keys in database 0 do not show.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut lines = replies(redis, &[&READS[..], &CLUSTER_READS].concat()).await;
     for database in DATABASES {
@@ -104,7 +106,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     lines
 }
 
-/// A line for each request, with its reply.
+/// Sends the requests and returns one line for each, with its reply.
 pub async fn replies(redis: &mut MultiplexedConnection, requests: &[&str]) -> Vec<String> {
     let mut lines = Vec::new();
     for request in requests {
@@ -113,8 +115,8 @@ pub async fn replies(redis: &mut MultiplexedConnection, requests: &[&str]) -> Ve
     lines
 }
 
-/// Starts clients that commit transactions over partitions until the nodes end, which leaves some
-/// of them prepared.
+/// Starts clients that commit transactions across partitions until the nodes are killed, which
+/// leaves some transactions in the prepared state.
 pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
     let mut clients = JoinSet::new();
     for client in 0..INTERRUPTED_CLIENTS {
@@ -122,11 +124,13 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
             let pairs: Vec<_> = keys_of(client).into_iter().map(|key| (key, number)).collect();
             cmd("MSET").arg(pairs).to_owned()
         };
+
         let mut redis = cluster.redis().await;
         say(&mut redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
         for number in 1..=COMMITTED_MIN {
             ask::<()>(&mut redis, &set_all(number)).await;
         }
+
         clients.spawn(async move {
             let mut number = COMMITTED_MIN + 1;
             while set_all(number).exec_async(&mut redis).await.is_ok() {
@@ -137,8 +141,8 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
     clients
 }
 
-/// Checks that each transaction of [`start_transactions`] has taken effect whole or not at all, and
-/// has left no lock.
+/// Asserts that each transaction from [`start_transactions`] was applied either completely or not
+/// at all, and left no locks behind.
 pub async fn assert_transactions_are_whole(redis: &mut MultiplexedConnection) {
     say(redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
     for keys in (0..INTERRUPTED_CLIENTS).map(keys_of) {

@@ -1,5 +1,5 @@
-//! What format 3 adds to the content of stored data: the rows of docs/internals/formats.md, and
-//! Raft groups that were split.
+//! The content that format 3 adds to the stored data: the rows described in
+//! docs/internals/formats.md, and Raft groups that have been split.
 
 use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
@@ -8,20 +8,20 @@ use super::content::{self, FAR_MS, ask, say};
 use super::dev_cluster::DevCluster;
 use super::format_2::replies;
 
-/// The Raft groups of a sample.
+/// The number of Raft groups in a sample.
 pub const GROUPS: usize = 3;
-/// The Raft groups of a sample whose nodes were killed.
+/// The number of Raft groups in a sample whose nodes were killed.
 pub const GROUPS_AFTER_MERGE: usize = 2;
 
-/// The database of the keys in a sample of a cluster.
+/// The database that holds these keys in a cluster sample.
 const DATABASE: u8 = 3;
-/// A database that is flushed.
+/// A database that gets flushed.
 const FLUSHED_DATABASE: u8 = 4;
-/// The sizes of hashes and sets. Up to 128 members are in the record of their key.
+/// The sizes of the hashes and sets. Up to 128 members are stored inline in the key's record.
 const SIZES: [u32; 4] = [5, 128, 129, 700];
 
-/// Requests with short replies, for the order of insertion and whatever else the lines of keys do
-/// not show.
+/// Requests with short replies that check the insertion order and other details that the per-key
+/// lines do not show.
 pub const READS: [&str; 15] = [
     "HGETALL hash:5",
     "HKEYS hash:128",
@@ -40,7 +40,7 @@ pub const READS: [&str; 15] = [
     "HGETALL spanning:30",
 ];
 
-/// Writes everything into a cluster that has the content of format 2.
+/// Writes the content of format 3 to a cluster that already has the content of format 2.
 pub async fn write(cluster: &DevCluster) {
     let mut redis = cluster.redis().await;
     say(&mut redis, &format!("SELECT {DATABASE}")).await;
@@ -49,7 +49,7 @@ pub async fn write(cluster: &DevCluster) {
     change(&mut redis, DATABASE).await;
 }
 
-/// Leaves a merge in the log, and a field that expires while the nodes are down.
+/// Leaves a merge in the log, and writes a field that expires while the nodes are down.
 pub async fn write_late(cluster: &DevCluster) {
     cluster.regroup(GROUPS_AFTER_MERGE).await;
     let mut redis = cluster.redis().await;
@@ -70,7 +70,7 @@ pub async fn create(redis: &mut MultiplexedConnection) {
     say(redis, "ACL SETUSER taker on >sample-password +hgetex +@connection ~hash:*").await;
 }
 
-/// Names of members, which are not in the order of their bytes.
+/// Returns `count` member names in an order that differs from their byte order.
 fn members(count: u32) -> Vec<String> {
     (0..count).map(|i| format!("f{}", i * 37 % count)).collect()
 }
@@ -103,7 +103,7 @@ async fn create_lists(redis: &mut MultiplexedConnection) {
     ask::<()>(redis, cmd("RPUSH").arg("list:tree").arg(many)).await;
     let long: Vec<_> = (0..9).map(|i| i.to_string().repeat(5_000)).collect();
     ask::<()>(redis, cmd("RPUSH").arg("list:long-values").arg(long)).await;
-    // Above 1 MiB, so that it is copied in pages.
+    // This list exceeds 1 MiB, so it is copied in pages.
     let paged: Vec<_> = (0..300).map(|i| format!("{i:04}").repeat(1_000)).collect();
     ask::<()>(redis, cmd("RPUSH").arg("pages:old").arg(paged)).await;
 }
@@ -124,7 +124,7 @@ async fn create_strings(redis: &mut MultiplexedConnection) {
     }
 }
 
-/// Changes the keys of [`create`], which are in the selected `database`.
+/// Modifies the keys that [`create`] wrote. `database` must be the currently selected database.
 pub async fn change(redis: &mut MultiplexedConnection, database: u8) {
     for request in [
         "HSET hash:5 last added",
@@ -165,7 +165,7 @@ pub async fn change(redis: &mut MultiplexedConnection, database: u8) {
     }
 }
 
-/// Removes so many members that the set moves to another namespace.
+/// Adds and removes enough members to make the set move to a new namespace.
 async fn churn_set(redis: &mut MultiplexedConnection) {
     let hundred = |first: u32| (first..first + 100).map(|i| format!("f{i}")).collect::<Vec<_>>();
     for first in (200..1_400).step_by(100) {
@@ -174,7 +174,8 @@ async fn churn_set(redis: &mut MultiplexedConnection) {
     }
 }
 
-/// A line for each key of [`write`], and for what these lines do not show.
+/// Returns one line for each key that [`write`] created, plus lines for the details that those do
+/// not show.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let mut lines = Vec::new();
     for database in [FLUSHED_DATABASE, DATABASE] {
@@ -189,7 +190,8 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     lines
 }
 
-/// Requests for a hash of each large key, with a `~` for each space in the script.
+/// Returns requests that compute a digest of each large key. Spaces in the script are written as
+/// `~`.
 pub fn digest_requests() -> Vec<String> {
     let script = "local reply = redis.call(unpack(ARGV)) \
                   if ARGV[1] == 'HGETALL' or ARGV[1] == 'SMEMBERS' then table.sort(reply) end \

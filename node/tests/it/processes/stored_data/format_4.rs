@@ -1,5 +1,5 @@
-//! What format 4 adds to the content of stored data: [FIFO groups](fifo_groups), [`timers`],
-//! strings beyond 16 MiB, long trims and new changes of the cluster. The roles of partitions have
+//! The content that format 4 adds to the stored data: [FIFO groups](fifo_groups), [`timers`],
+//! strings larger than 16 MiB, long trims and new kinds of cluster changes. Partition roles have
 //! [their own sample](super::standby).
 
 use flin_proto::admin::admin_client::AdminClient;
@@ -12,20 +12,20 @@ use super::dev_cluster::DevCluster;
 use super::format_2::replies;
 use super::{fifo_groups, timers};
 
-/// The database of the keys in a sample of a cluster.
+/// The database that holds these keys in a cluster sample.
 const DATABASE: u8 = 5;
-/// The database of the keys that are written just before the nodes are killed.
+/// The database for the keys that are written just before the nodes are killed.
 const LATE_DATABASE: u8 = 6;
 
-/// A trim of this many entries removes them as one range of rows.
+/// Enough entries that a trim removes them as a single range of rows.
 const TRIMMED_ENTRIES: usize = 3_000;
 /// More entries than a trim could remove before format 4.
 const LATE_TRIMMED_ENTRIES: usize = 101_000;
 const ENTRIES_PER_PIPELINE: usize = 1_000;
-/// The limit for moves of replicas that is set just before the nodes are killed.
+/// The rate limit for replica moves that is set just before the nodes are killed.
 const LATE_BYTES_PER_SECOND: u64 = 123_456_789;
 
-/// Requests that create a FIFO queue and a stream, with timers that are far away.
+/// Requests that create a FIFO queue and a stream whose timers are due far in the future.
 pub const WRITES: [&str; 7] = [
     "Q.CONFIG grouped retry-delay-ms 315360000000 retry-delay-max-ms 315360000000",
     "Q.PUSH grouped GROUP ada VALUES first second",
@@ -35,10 +35,11 @@ pub const WRITES: [&str; 7] = [
     "T.CONFIG retained RETENTION-MS 1000",
     "Q.PUSH grouped TTL 315360000000 VALUES fifth",
 ];
-/// Requests that show them. The lengths change after ten years, so samples use [`STORED_READS`].
+/// Requests that read back the queue and the stream. The lengths change after ten years, so samples
+/// use [`STORED_READS`] instead.
 pub const READS: [&str; 4] =
     ["Q.CONFIG grouped", "Q.LEN grouped", "T.CONFIG retained", "XRANGE retained - +"];
-/// Read-only requests for the keys of [`create`], whose replies do not depend on the date.
+/// Read-only requests for the keys that [`create`] writes. Their replies do not depend on the date.
 pub const STORED_READS: [&str; 8] = [
     "Q.CONFIG grouped",
     "T.CONFIG retained",
@@ -50,7 +51,8 @@ pub const STORED_READS: [&str; 8] = [
     "XRANGE trimmed - +",
 ];
 
-/// Writes everything but the pending timers into a cluster that has the content of format 3.
+/// Writes the content of format 4, except for the pending timers, to a cluster that already has the
+/// content of format 3.
 pub async fn write(redis: &mut MultiplexedConnection) {
     say(redis, &format!("SELECT {DATABASE}")).await;
     create(redis).await;
@@ -75,7 +77,7 @@ pub async fn create(redis: &mut MultiplexedConnection) {
     add_and_trim(redis, "trimmed", TRIMMED_ENTRIES).await;
 }
 
-/// Adds `count` entries to a stream, and trims it to the two that follow them.
+/// Adds `count` entries and two more to a stream, then trims the stream to those last two entries.
 async fn add_and_trim(redis: &mut MultiplexedConnection, key: &str, count: usize) {
     // The requests are identical, so they take almost no space in a compressed sample.
     let mut adds = pipe();
@@ -91,9 +93,9 @@ async fn add_and_trim(redis: &mut MultiplexedConnection, key: &str, count: usize
     assert_eq!(say(redis, &format!("XTRIM {key} MAXLEN 2")).await, Value::Int(count as i64));
 }
 
-/// Leaves the entries that format 4 adds in the logs of the partitions and of the meta group.
+/// Leaves the entry types that format 4 adds in the logs of the partitions and the meta group.
 pub async fn write_late(cluster: &DevCluster) {
-    // Waiting for the earlier timers puts the entries that fire them into the log.
+    // Wait for the earlier timers, so that the entries that fire them end up in the log.
     timers::assert_all_fire(&mut select(cluster, DATABASE).await).await;
 
     let mut redis = select(cluster, LATE_DATABASE).await;
@@ -114,7 +116,8 @@ async fn change_cluster(cluster: &DevCluster) {
     };
     admin.update_rebalance(rebalance).await.expect("the limit is set");
 
-    // These two change nothing, but a later version has to decode their entries.
+    // These two requests change nothing, but a later version must be able to decode their log
+    // entries.
     let draining = UpdateDrainingRequest {
         cluster_id: cluster_id.clone(),
         drain_node_ids: Vec::new(),
@@ -124,13 +127,14 @@ async fn change_cluster(cluster: &DevCluster) {
     admin.reset_time(ResetTimeRequest { cluster_id }).await.expect("the time is reset");
 }
 
-/// A line for each of the [`STORED_READS`].
+/// Returns one line for each request in [`STORED_READS`].
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     say(redis, &format!("SELECT {DATABASE}")).await;
     replies(redis, &STORED_READS).await
 }
 
-/// Checks what the lines of [`read`] cannot show: timers fire, and groups keep their order.
+/// Checks the behavior that the lines from [`read`] cannot show, namely that timers fire and that
+/// FIFO groups keep their order.
 pub async fn check(cluster: &DevCluster) {
     let mut redis = select(cluster, DATABASE).await;
     timers::assert_all_fire(&mut redis).await;

@@ -1,12 +1,13 @@
-//! Data that released versions have stored, opened by this version.
+//! Tests that this version can open data that released versions have stored.
 //!
-//! `node/tests/stored-data` has for each format the data directories of a cluster with one of every
-//! kind of key: `format-N` was stopped in order, `format-N-killed` ended with `kill -9`, after
-//! which the log is ahead of the state. `format-N.txt` is what clients have to read.
-//! `cargo xtask record-release` adds the samples of a format: it compiles this module against the
-//! crates of the release, so the module uses no other one of these tests.
+//! For each format, `node/tests/stored-data` contains the data directories of a cluster with one
+//! key of every kind. `format-N` was shut down cleanly. `format-N-killed` was stopped with
+//! `kill -9`, which leaves the log ahead of the state. `format-N.txt` lists what clients must be
+//! able to read. `cargo xtask record-release` adds the samples for a format by compiling this
+//! module against the release's crates, so this module must not depend on any other test module.
 //!
-//! From format 4 on, `format-N-standby` has the clusters of a switch to a [`standby`].
+//! Starting with format 4, `format-N-standby` contains the clusters involved in a switch to a
+//! [`standby`].
 
 pub mod backup;
 mod content;
@@ -28,11 +29,12 @@ use tempfile::TempDir;
 
 use dev_cluster::DevCluster;
 
-/// The folder in each archive.
+/// The top-level directory in each archive.
 pub const FOLDER: &str = "compat";
-/// Keys that were written just before the nodes were killed: `late:1` is `v1`, and so on.
+/// The keys that were written just before the nodes were killed. `late:1` has the value `v1`, and
+/// so on.
 const LATE_KEYS: std::ops::RangeInclusive<u32> = 1..=300;
-/// The newest format whose additions [`write`] and [`read`] know.
+/// The newest format whose additions [`write`] and [`read`] cover.
 const FORMAT_WITH_CONTENT_MAX: u32 = 4;
 const CREATE: [&str; 5] = ["--create", "--sparse", "--zstd", "--owner=0", "--group=0"];
 
@@ -40,7 +42,8 @@ fn stored_data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data")
 }
 
-/// The formats that have a sample. A test of `xtask` checks that those of all releases do.
+/// Returns the formats that have a sample. A test in `xtask` checks that every release's format has
+/// one.
 fn stored_formats() -> Vec<u32> {
     let files = fs::read_dir(stored_data()).expect("the samples");
     let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
@@ -51,8 +54,8 @@ fn stored_formats() -> Vec<u32> {
     formats
 }
 
-/// Where to keep a new sample of a format, without the suffixes of its files; `None` in a usual run
-/// of the tests.
+/// Returns the path at which to save a new sample of `format`, without any file suffix. Returns
+/// `None` in a normal test run.
 fn new_sample(format: u32) -> Option<PathBuf> {
     let sample = std::env::var("NEW_SAMPLE").ok()?;
     assert!(sample.ends_with(&format!("-{format}")), "{sample} would have format {format}");
@@ -60,31 +63,32 @@ fn new_sample(format: u32) -> Option<PathBuf> {
     Some(sample.into())
 }
 
-/// The format of the data of a cluster.
+/// Returns the format of a cluster's data.
 pub fn format_of(data: &Path) -> u32 {
     let identity = fs::read_to_string(data.join("node-0/identity")).expect("an identity");
     let format = identity.lines().find_map(|line| line.strip_prefix("format = ")?.parse().ok());
     format.expect("an identity has a format")
 }
 
-/// Runs `tar` with the first arguments, an archive, and its `members` in `folder`.
+/// Runs `tar` with `arguments` on the archive `file` and its `members`, which are relative to
+/// `folder`.
 fn tar(arguments: &[&str], file: &Path, folder: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.args(arguments).arg("--file").arg(file).arg("--directory").arg(folder);
     if arguments.contains(&"--create") {
-        // Without the messages of nodes and of RocksDB, which name the machine.
+        // Exclude the log messages of the nodes and of RocksDB, because they identify the host.
         tar.args(["--exclude=node-?.log*", "--exclude=LOG*"]);
     }
     let output = tar.args(members).output().expect("tar starts");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
-        "tar (which needs zstd) failed with {}: {said}",
+        "tar (which needs zstd) failed with {}: {stderr}",
         file.display()
     );
 }
 
-/// Writes what a format adds to the content of the formats before it.
+/// Writes the content that `format` adds to the earlier formats.
 async fn write(cluster: &DevCluster, format: u32) {
     let mut redis = cluster.redis().await;
     match format {
@@ -96,7 +100,7 @@ async fn write(cluster: &DevCluster, format: u32) {
     }
 }
 
-/// What clients find of the content up to a format.
+/// Reads the content of all formats up to `format`, as a client sees it.
 async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     let mut lines = content::read(&mut cluster.redis().await).await;
     if format >= 2 {
@@ -111,7 +115,8 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     lines
 }
 
-/// A copy of stored data, in the [`FOLDER`] of the returned directory.
+/// Extracts a sample into the [`FOLDER`] subdirectory of a new temporary directory, and returns
+/// that directory.
 pub fn extract(format: u32, is_killed: bool) -> TempDir {
     let archive = format!("format-{format}{}.tar.zst", if is_killed { "-killed" } else { "" });
     println!("{archive}");
@@ -120,16 +125,18 @@ pub fn extract(format: u32, is_killed: bool) -> TempDir {
     directory
 }
 
-/// Checks that nodes of this version find all content of a format in a copy of its data.
+/// Asserts that nodes of this version can read all of a format's content from an extracted sample.
 pub async fn assert_all_there(directory: &TempDir, format: u32) {
     assert_same(&read_stored(directory, format, false).await, &expected(format));
 }
 
-/// What clients find in a copy of stored data that nodes of this version open.
+/// Opens an extracted sample with nodes of this version, and returns the content that a client
+/// sees.
 async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<String> {
     let data = directory.path().join(FOLDER);
     let cluster = DevCluster::start(&data).await;
     let found = read(&cluster, format).await;
+
     if is_killed && format >= 2 {
         format_2::assert_transactions_are_whole(&mut cluster.redis().await).await;
     }
@@ -144,7 +151,8 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
         }
     }
 
-    // Nodes raise a level that they do not serve. Any other stays, so the release may come back.
+    // Nodes only raise a feature level that they do not serve. Any other level is left unchanged,
+    // so that a rollback to the release remains possible.
     let is_served = FeatureLevel(format) >= FeatureLevel::OLDEST_SERVED;
     let level = if is_served { format } else { FeatureLevel::NEWEST.0 };
     assert_eq!(cluster.overview().await.feature_level, level);
@@ -160,7 +168,7 @@ fn expected(format: u32) -> Vec<String> {
     content.lines().map(str::to_owned).collect()
 }
 
-/// Compares line by line, so that a failure shows one key and not all.
+/// Compares line by line, so that a failure shows only the key that differs.
 fn assert_same(found: &[String], expected: &[String]) {
     for (found, expected) in found.iter().zip(expected) {
         assert_eq!(found, expected);
@@ -181,7 +189,7 @@ async fn data_of_every_format_are_all_there() {
 async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
     for format in stored_formats() {
         let mut expected = expected(format);
-        // The first thing that was written after the last start.
+        // This key was the first write after the last start.
         expected.push(content::line(b"ready", b"string", -1, "b'1'"));
         expected.extend(LATE_KEYS.map(|number| {
             let key = format!("late:{number}");
@@ -195,7 +203,7 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
     }
 }
 
-/// With `NEW_SAMPLE` this keeps the data as a sample.
+/// If `NEW_SAMPLE` is set, this test also saves the data as a sample.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn new_data_have_the_content_of_stored_data() {
@@ -203,7 +211,8 @@ async fn new_data_have_the_content_of_stored_data() {
     let data = directory.path().join(FOLDER);
     let cluster = DevCluster::start(&data).await;
     let newest = format_of(&data);
-    // The ids of entries in topics are times.
+
+    // Skip topics, because their entry IDs are timestamps.
     let timeless = |mut lines: Vec<String>| {
         lines.retain(|line| !line.starts_with("b'topic[") && !line.starts_with("b'compact["));
         lines
@@ -214,6 +223,7 @@ async fn new_data_have_the_content_of_stored_data() {
             assert_same(&timeless(read(&cluster, format).await), &timeless(expected(format)));
         }
     }
+
     if let Some(sample) = new_sample(newest) {
         keep_sample(cluster, directory.path(), &sample).await;
     } else {
@@ -222,7 +232,7 @@ async fn new_data_have_the_content_of_stored_data() {
     }
 }
 
-/// Writes the files of a sample from the cluster whose data are in `directory`.
+/// Writes a sample's files from the cluster whose data is in `directory`.
 async fn keep_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
     let file = |suffix: &str| PathBuf::from(format!("{}{suffix}", sample.display()));
     let data = directory.join(FOLDER);

@@ -1,10 +1,11 @@
-//! Replies as text, in the notation of Python, in which the first stored data were described.
+//! Formats replies in Python's notation, because the first samples of stored data were described in
+//! it.
 
 use std::fmt::Write as _;
 
 use redis::Value;
 
-/// A byte string, such as `b'a\x00'`.
+/// Formats a byte string, such as `b'a\x00'`.
 pub fn bytes(bytes: &[u8]) -> String {
     let quote = if bytes.contains(&b'\'') && !bytes.contains(&b'"') { '"' } else { '\'' };
     let mut text = format!("b{quote}");
@@ -26,12 +27,12 @@ pub fn bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// A list of values that are text already.
+/// Formats a list of items that are already formatted.
 pub fn list(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(", "))
 }
 
-/// Any reply that stored data have.
+/// Formats any kind of reply that occurs in the stored data.
 pub fn value(reply: &Value) -> String {
     match reply {
         Value::Nil => "None".to_owned(),
@@ -42,14 +43,14 @@ pub fn value(reply: &Value) -> String {
     }
 }
 
-/// A reply of names and values, sorted by name.
+/// Formats a reply of alternating names and values, sorted by name.
 pub fn pairs(reply: &Value) -> String {
     let mut pairs: Vec<_> = items(reply).chunks(2).collect();
-    pairs.sort_by(|one, other| text(&one[0]).cmp(text(&other[0])));
+    pairs.sort_by(|left, right| text(&left[0]).cmp(text(&right[0])));
     list(pairs.into_iter().map(|pair| list(pair.iter().map(value))))
 }
 
-/// The items of an array.
+/// Returns the items of an array reply.
 pub fn items(reply: &Value) -> &[Value] {
     match reply {
         Value::Array(items) => items,
@@ -57,7 +58,7 @@ pub fn items(reply: &Value) -> &[Value] {
     }
 }
 
-/// The bytes of a string.
+/// Returns the bytes of a string reply.
 pub fn text(reply: &Value) -> &[u8] {
     match reply {
         Value::BulkString(bytes) => bytes,

@@ -1,16 +1,16 @@
-//! The clusters of a planned switch to a standby, as a released version has stored them.
+//! The clusters involved in a planned switch to a standby, as stored by a released version.
 //!
-//! From format 4 on, `format-N-standby.tar.zst` has these directories:
+//! Starting with format 4, `format-N-standby.tar.zst` contains these directories:
 //!
 //! | directory | content |
 //! |---|---|
 //! | `demoted` | the source, which wrote in three phases and was then demoted |
-//! | `archive` | its backup after the first phase, and its log up to the demotion |
-//! | `standby` | has applied the first phase, and has staged and decided a round with the second |
-//! | `standby-killed` | the same after `kill -9`, with these steps only in its log |
-//! | `promoted` | that standby after it has followed the archive to its end and was promoted |
+//! | `archive` | the source's backup after the first phase, and its log up to the demotion |
+//! | `standby` | the standby, with the first phase applied and the second staged and decided |
+//! | `standby-killed` | the same standby after `kill -9`, with these steps only in its log |
+//! | `promoted` | the same standby after it followed the archive to the end and was promoted |
 //!
-//! All clusters use the same ports, so they run one after the other.
+//! All the clusters use the same ports, so they run one at a time.
 
 use std::path::Path;
 use std::process::Command;
@@ -38,17 +38,18 @@ use super::{fifo_groups, stored_data, stored_formats, tar, timers};
 
 /// The first format that has this sample.
 const FIRST_FORMAT: u32 = 4;
-/// The directories of a sample.
+/// The directories in a sample.
 pub const DIRECTORIES: [&str; 5] = ["demoted", "archive", "standby", "standby-killed", "promoted"];
 
-/// The phases in which the source writes. Each appends its name to a list.
+/// The phases in which the source writes. Each phase appends its name to a list.
 const PHASES: [&str; 3] = ["loaded", "staged", "archived"];
-/// The database of the FIFO groups that reach the standby in its staged round.
+/// The database for the FIFO groups that reach the standby in its staged round.
 const STAGED_DATABASE: u8 = 1;
 
 /// Writes the [`DIRECTORIES`] into `directory`, with timers that are due after `timer_delay_ms`.
 pub async fn write(directory: &Path, timer_delay_ms: u64) {
-    // The standby runs after its source, so it follows copies of the archive from earlier phases.
+    // The standby only runs after its source has stopped, so it follows copies of the archive that
+    // were taken in earlier phases.
     let copies = TempDir::new().expect("a temporary directory");
     write_source(directory, copies.path(), timer_delay_ms).await;
 
@@ -66,7 +67,8 @@ pub async fn write(directory: &Path, timer_delay_ms: u64) {
     promoted.stop();
 }
 
-/// Writes the source and its archive, and keeps the archive of the first two phases in `copies`.
+/// Writes the source and its archive, and saves a copy of the archive in `copies` after each of the
+/// first two phases.
 async fn write_source(directory: &Path, copies: &Path, timer_delay_ms: u64) {
     let cluster = DevCluster::start_small(&directory.join("demoted")).await;
     let mut redis = cluster.redis().await;
@@ -95,7 +97,7 @@ async fn write_source(directory: &Path, copies: &Path, timer_delay_ms: u64) {
     cluster.stop();
 }
 
-/// Checks that each cluster in `directory` has its role and its data, and can change its role.
+/// Checks that each cluster in `directory` has kept its role and its data, and can change its role.
 async fn check(directory: &Path) {
     let archive = directory.join("archive");
     let new_archive = directory.join("new-archive");
@@ -125,7 +127,8 @@ async fn check(directory: &Path) {
     block_in_place(|| encrypted(&new_archive).create(&cluster.remote(), None)).expect("a backup");
     assert_serves(cluster, &PHASES).await;
 
-    // It gives up its data only if both clusters still have the tokens of its demotion.
+    // The demoted cluster only discards its data if both clusters still have the tokens from its
+    // demotion.
     println!("demoted: it becomes the standby of its successor");
     let cluster = start_refusing(&directory.join("demoted"), "demoted").await;
     follow(&cluster, &new_archive);
@@ -145,7 +148,8 @@ async fn start_refusing(data: &Path, role: &str) -> DevCluster {
     cluster
 }
 
-/// Checks that a cluster accepts writes, and has what the source wrote in exactly these `phases`.
+/// Asserts that a cluster accepts writes and contains the data that the source wrote in exactly the
+/// given `phases`.
 async fn assert_serves(cluster: DevCluster, phases: &[&str]) {
     let mut redis = cluster.redis().await;
     timers::assert_all_fire(&mut redis).await;
@@ -160,7 +164,7 @@ async fn assert_serves(cluster: DevCluster, phases: &[&str]) {
     cluster.stop();
 }
 
-/// Follows an archive to its end, and returns whether the source was demoted there.
+/// Follows an archive to its end, and returns whether the archive ends with the source's demotion.
 fn follow(cluster: &DevCluster, archive: &Path) -> bool {
     let scratch = TempDir::new().expect("a temporary directory");
     let repository = encrypted(archive);
@@ -174,7 +178,7 @@ fn follow(cluster: &DevCluster, archive: &Path) -> bool {
     })
 }
 
-/// Stages and decides the next round of an archive, but applies none of it.
+/// Stages and decides the next round of an archive without applying any of it.
 fn stage_round(cluster: &DevCluster, archive: &Path) {
     let scratch = TempDir::new().expect("a temporary directory");
     let repository = encrypted(archive);
@@ -205,7 +209,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(status.success(), "cp failed with {}", from.display());
 }
 
-/// A standby that its follower cannot reach any more once a round is decided.
+/// A standby that becomes unreachable for its follower as soon as a round has been decided.
 struct CutOffAfterDecision<'a> {
     standby: &'a dyn StandbyTarget,
     has_decided: AtomicBool,

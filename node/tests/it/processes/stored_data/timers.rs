@@ -9,9 +9,10 @@ use super::dev_cluster::TIMEOUT;
 use super::fifo_groups::{fail_next, lease_next, messages};
 use super::notation::value;
 
-/// The delay of the timers in a sample. It leaves a busy machine enough time to stop the nodes.
+/// The delay of the timers in a sample. It gives a busy host enough time to stop the nodes before
+/// they fire.
 pub const SAMPLE_DELAY_MS: u64 = 30_000;
-/// Their delay in data that the same test reads.
+/// The delay of the timers in data that the same test reads back.
 pub const SHORT_DELAY_MS: u64 = 100;
 
 /// Sets a timer of each kind in the selected database.
@@ -37,8 +38,8 @@ pub async fn write(redis: &mut MultiplexedConnection, delay_ms: u64) {
     }
 }
 
-/// Waits until the timers in the selected database have fired. It only reads, because a write would
-/// fire the timers of its key even if the index of timers had lost them.
+/// Waits until the timers in the selected database have fired. The function only reads, because a
+/// write would fire its key's timers even if the timer index had lost them.
 pub async fn assert_all_fire(redis: &mut MultiplexedConnection) {
     let deadline = Instant::now() + TIMEOUT;
     for (request, expected) in [

@@ -1,5 +1,4 @@
-//! Redis clients that ask one thing after the other, through any node, and write down what comes of
-//! it.
+//! Redis clients that send one request at a time through any node and record the outcomes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,33 +14,33 @@ use redis::{AsyncConnectionConfig, Cmd, Value};
 
 use super::recorder::HistoryRecorder;
 
-/// The keys of one object.
+/// The keys that make up one object.
 const KEYS: Range<Key> = 0..3;
-/// How long a client waits for a connection, and for an answer.
+/// How long a client waits for a connection and for a reply.
 const CONNECTION_TIME: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// The longest pause between two requests; also how long it rests where nobody answers.
+/// The longest pause between two requests. The client also pauses like this when no node answers.
 const PAUSE_MS: u64 = 20;
-/// How often a client is sent on before it gives up a request.
+/// The maximum number of redirects that a client follows before it abandons a request.
 const MOVES_MAX: usize = 4;
 
-/// A client.
+/// A client of a chaos test.
 pub struct Client {
-    /// Which one.
+    /// The client's ID.
     pub number: u32,
-    /// The addresses that it may begin with. Behind some of them a node sends it on to whoever
-    /// leads the key.
+    /// The addresses that the client may connect to initially. On some of them, the node redirects
+    /// the client to the key's leader.
     pub addresses: Arc<Vec<String>>,
-    /// Chooses what to do.
+    /// The random number generator that picks the client's actions.
     pub rng: StdRng,
-    /// Where it writes down what it did.
+    /// The recorder for the client's operations.
     pub recorder: Arc<HistoryRecorder>,
-    /// Where it asks now.
+    /// The client's current connection, if any.
     pub connection: Option<MultiplexedConnection>,
 }
 
 impl Client {
-    /// Asks about `objects` until told to stop.
+    /// Sends random requests for `objects` until `stop` is set.
     pub async fn work(mut self, objects: Range<u32>, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
             if self.rng.random_ratio(1, 20) {
@@ -54,7 +53,7 @@ impl Client {
         }
     }
 
-    /// Reads every key of `objects`, each until it is answered.
+    /// Reads every key of `objects`, retrying each read until it succeeds.
     pub async fn read_all(mut self, objects: Range<u32>) {
         for object in objects {
             while !self.ask(object, Action::Get(KEYS.collect())).await {
@@ -63,7 +62,7 @@ impl Client {
         }
     }
 
-    /// Rests for a moment.
+    /// Sleeps for a short random time.
     pub async fn pause(&mut self) {
         let pause = Duration::from_millis(self.rng.random_range(0..=PAUSE_MS));
         tokio::time::sleep(pause).await;
@@ -86,14 +85,15 @@ impl Client {
         }
     }
 
-    /// Asks, and writes down what came of it; returns whether there was an answer.
+    /// Performs an action and records its outcome. Returns whether the client received a reply.
     async fn ask(&mut self, object: u32, action: Action) -> bool {
         let from_us = self.recorder.now_us();
         let reply = self.send(&request(object, &action)).await;
         let to_us = self.recorder.now_us();
+
         let response = match reply {
             Reply::NotDone => return false,
-            // A read of which nothing is known says nothing.
+            // A read with an unknown outcome carries no information.
             Reply::Unknown if matches!(action, Action::Get(_)) => return false,
             Reply::Unknown => None,
             Reply::Said(value) => {
@@ -102,6 +102,7 @@ impl Client {
                 response
             }
         };
+
         let is_answered = response.is_some();
         let client = self.number;
         let to_us = is_answered.then_some(to_us);
@@ -109,7 +110,7 @@ impl Client {
         is_answered
     }
 
-    /// Sends a request, and again wherever a node sends it on to.
+    /// Sends a request and follows any redirects.
     pub async fn send(&mut self, request: &Cmd) -> Reply {
         for _ in 0..MOVES_MAX {
             let Some(mut connection) = self.connected().await else { return Reply::NotDone };
@@ -131,7 +132,7 @@ impl Client {
         Reply::NotDone
     }
 
-    /// The connection that it has, or one to any address that accepts it.
+    /// Returns the current connection, or tries to connect to a random address if there is none.
     async fn connected(&mut self) -> Option<MultiplexedConnection> {
         if self.connection.is_none() {
             let address = self.addresses.choose(&mut self.rng).expect("there are addresses");
@@ -141,13 +142,13 @@ impl Client {
     }
 }
 
-/// What a client knows after a request.
+/// The outcome of a request, as far as the client knows.
 pub enum Reply {
-    /// It was answered.
+    /// The request was answered.
     Said(Value),
-    /// It surely had no effect.
+    /// The request definitely had no effect.
     NotDone,
-    /// It may take effect at any later time, or never.
+    /// The request may take effect at any later time, or never.
     Unknown,
 }
 
@@ -159,7 +160,7 @@ async fn connect(address: &str) -> Option<MultiplexedConnection> {
     client.get_multiplexed_async_connection_with_config(&config).await.ok()
 }
 
-/// An action in the words of Redis.
+/// Translates an action into a Redis command.
 fn request(object: u32, action: &Action) -> Cmd {
     let name = |key: &Key| format!("{{storm-{object}}}{key}");
     let mut request = Cmd::new();
@@ -190,7 +191,7 @@ fn request(object: u32, action: &Action) -> Cmd {
     request
 }
 
-/// What a reply to an action says; `None` if no action of its kind is answered so.
+/// Parses the reply to an action. Returns `None` if the reply is not valid for that kind of action.
 fn understood(action: &Action, reply: &Value) -> Option<Response> {
     let value = |reply: &Value| match reply {
         Value::Nil => Some(None),

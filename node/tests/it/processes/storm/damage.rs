@@ -1,4 +1,4 @@
-//! Bits that flip in the files of a node that is down.
+//! Flips bits in the files of a node that is down.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -8,20 +8,21 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-/// So close to each other are the damaged bytes of a file that is damaged all over: no part of a
-/// table or of a log is so small that it could be spared.
+/// The spacing of corrupted bytes in a file that is corrupted throughout. No part of a table file
+/// or log is small enough to escape.
 const DISTANCE_BYTES: u64 = 64;
 
-/// How much is damaged.
+/// The extent of the corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// Bits all over all files of the log, or all tables.
+    /// Bits throughout all log files or all table files.
     AllOver,
-    /// A bit of one file.
+    /// A single bit in one file.
     OneBit,
 }
 
-/// Damages the log or the tables in a node's data directory, and says what it did.
+/// Corrupts the log or the table files in a node's data directory, and returns a description of the
+/// corruption.
 pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
     let (folder, ending) =
         *[("log", ".log"), ("state/db", ".sst")].choose(rng).expect("there are two");
@@ -50,12 +51,12 @@ fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let paths = entries.map(|entry| entry.expect("an entry").path());
     let mut files: Vec<_> = paths.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
     assert!(!files.is_empty(), "{} holds no *{ending}", folder.display());
-    // A directory has no order, and the seed is to choose the same file again.
+    // Directory order is unspecified, so sort the files to make the same seed pick the same file.
     files.sort();
     files
 }
 
-/// Flips a bit of one byte of a range, and says which.
+/// Flips one bit of a random byte in `from..to`, and returns that byte's offset.
 fn flip(file: &Path, from: u64, to: u64, rng: &mut StdRng) -> u64 {
     let offset = rng.random_range(from..to);
     let file = OpenOptions::new().read(true).write(true).open(file).expect("a file");

@@ -1,4 +1,5 @@
-//! Small disks: a file system in a file for each node, which can be full, and can stand still.
+//! Small disks for the nodes. Each is a file system in an image file, which a test can fill up or
+//! stall.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,24 +9,25 @@ use tempfile::TempDir;
 use super::network::is_of_the_dead;
 use super::shell::{shell, try_shell};
 
-/// What the directories of all disks begin with; the process that made them follows.
+/// The prefix of every disk's directory name. It is followed by the ID of the process that created
+/// the disk.
 const PREFIX: &str = "flin-storm-disk-";
 /// The size of a disk.
 const SIZE: &str = "96M";
 
-/// A disk. It goes with its file.
+/// A disk, which is unmounted and deleted along with its image file when it is dropped.
 pub struct Disk {
     directory: TempDir,
 }
 
 impl Disk {
-    /// Makes an empty disk.
+    /// Creates an empty disk.
     pub fn make() -> Self {
         let directory = tempfile::Builder::new()
             .prefix(&format!("{PREFIX}{}-", std::process::id()))
             .tempdir()
             .expect("a temporary directory");
-        // The system lets go of the loop device with the last use of the file system.
+        // The kernel releases the loop device once the file system is no longer in use.
         shell(
             r#"cd "$1"
                truncate --size "$2" image
@@ -37,14 +39,15 @@ impl Disk {
         Disk { directory }
     }
 
-    /// Removes the disks that killed runs left behind. Whoever uses one has to be gone.
+    /// Removes the disks that killed test runs left behind. Any processes that used them must
+    /// already have exited.
     pub fn remove_leftovers() {
         let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.strip_prefix(PREFIX).is_some_and(is_of_the_dead) {
                 let root = entry.path().join("root").to_string_lossy().into_owned();
-                // It may have stood still when its run was killed.
+                // The disk may have been frozen when its test run was killed.
                 let _ = try_shell(r#"mountpoint -q "$1" && fsfreeze --unfreeze "$1""#, &[&root]);
                 unmount(&root);
                 let _ = fs::remove_dir_all(entry.path());
@@ -52,26 +55,26 @@ impl Disk {
         }
     }
 
-    /// Where a node keeps its data on it.
+    /// Returns the path of a node's data directory on this disk.
     pub fn data(&self) -> PathBuf {
         self.root().join("data")
     }
 
-    /// Takes all the space that is left.
+    /// Uses up all the remaining space.
     pub fn fill(&self) {
-        // It takes what there is before it fails.
+        // `fallocate` claims all available space before it fails.
         shell(
             r#"if fallocate --length 1G "$1/ballast" 2>/dev/null; then exit 1; fi"#,
             &[&self.root().to_string_lossy()],
         );
     }
 
-    /// Gives the space back.
+    /// Frees the space that was used to fill the disk.
     pub fn make_room(&self) {
         fs::remove_file(self.root().join("ballast")).expect("the ballast");
     }
 
-    /// Where it is mounted.
+    /// Returns the disk's mount point.
     pub fn root(&self) -> PathBuf {
         self.directory.path().join("root")
     }
@@ -83,9 +86,9 @@ impl Drop for Disk {
     }
 }
 
-/// Lets no write through to the disk at `root` for a moment, and then all that waited. The script
-/// ends by itself what it began, whatever becomes of the test and of the mount; where nothing is
-/// mounted it touches nothing.
+/// Briefly blocks all writes to the disk at `root`, then lets the waiting writes through. The
+/// script always unfreezes the disk itself, regardless of what happens to the test or the mount. It
+/// does nothing if no disk is mounted at `root`.
 pub fn stall(root: &Path) {
     shell(
         r#"trap "" INT TERM HUP
@@ -100,8 +103,8 @@ pub fn stall(root: &Path) {
 }
 
 fn unmount(root: &str) {
-    if let Err(words) = try_shell(r#"if mountpoint -q "$1"; then umount --lazy "$1"; fi"#, &[root])
+    if let Err(error) = try_shell(r#"if mountpoint -q "$1"; then umount --lazy "$1"; fi"#, &[root])
     {
-        eprintln!("{root} stays mounted: {words}");
+        eprintln!("{root} stays mounted: {error}");
     }
 }

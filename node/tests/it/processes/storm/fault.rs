@@ -1,4 +1,4 @@
-//! What goes wrong in a round, and how it ends.
+//! The faults that a chaos test injects, and how it heals each of them.
 
 use std::fs;
 use std::process::ExitStatus;
@@ -15,12 +15,13 @@ use super::disk::stall;
 use crate::processes::cluster::TIMEOUT;
 use crate::processes::damage::REPAIRS;
 
-/// Longer than leases last and elections take, so that whoever is cut off is led no more.
+/// How long a fault lasts. This exceeds the duration of a lease and an election, so that a node
+/// that is cut off loses its leadership.
 const OUTLAST: Duration = Duration::from_secs(2);
-/// How long nobody can serve.
+/// How long the cluster stays without a quorum.
 const DARKNESS: Duration = Duration::from_millis(500);
-/// What is written to a full disk: several times the budget of the log, over and over into few
-/// keys.
+/// The data that is written to a full disk. It is several times the log's budget and repeatedly
+/// overwrites a few keys.
 const BULK_VALUES: usize = 256;
 const BULK_VALUE_BYTES: usize = 64 << 10;
 const BULK_KEYS: usize = 16;
@@ -28,34 +29,37 @@ const BULK_KEYS: usize = 16;
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A node is killed, and started again after the others have gone on.
+    /// A node is killed, and restarted after the other nodes have continued without it.
     Kill,
-    /// So are more than half of the nodes at once.
+    /// More than half of the nodes are killed at the same time and then restarted.
     KillOfMajority,
-    /// So are all.
+    /// All nodes are killed at the same time and then restarted.
     KillOfAll,
-    /// A node stands still until others lead, and then goes on as if nothing had been.
+    /// A node is suspended until other nodes take over leadership, and then resumes as if nothing
+    /// had happened.
     Suspension,
-    /// A node and the others do not hear each other. Clients reach everybody.
+    /// A node is cut off from the other nodes in both directions. Clients can still reach every
+    /// node.
     Isolation,
-    /// A node hears none of the others, who hear it.
+    /// A node receives nothing from the other nodes, but they still receive its packets.
     Deafness,
-    /// None of the others hears a node, which hears them.
+    /// The other nodes receive nothing from a node, but it still receives their packets.
     Muteness,
-    /// Two halves hear only the node between them.
+    /// Two halves of the cluster are cut off from each other, but both can reach one node between
+    /// them.
     Bridge,
-    /// A disk lets writes through only now and then.
+    /// A disk only lets writes through intermittently.
     SlowDisk,
-    /// A disk has no space left, and then again.
+    /// A disk runs out of space, and later has free space again.
     FullDisk,
-    /// Files of a node are damaged all over while it is down.
+    /// A node's files are corrupted throughout while the node is down.
     Damage,
-    /// One bit of a node's files flips while it is down.
+    /// One bit in a node's files is flipped while the node is down.
     BitRot,
 }
 
 impl Fault {
-    /// Every kind.
+    /// All kinds of faults.
     pub const ALL: [Fault; 12] = [
         Fault::Kill,
         Fault::KillOfMajority,
@@ -73,7 +77,7 @@ impl Fault {
 }
 
 impl Storm {
-    /// Has something go wrong, sees that all is served that can be, and ends it.
+    /// Injects a fault, checks that the cluster keeps serving if it can, and heals the fault.
     pub(super) async fn strike(&mut self, fault: Fault) {
         let mut nodes: Vec<usize> = (0..self.nodes()).collect();
         nodes.shuffle(&mut self.rng);
@@ -105,20 +109,22 @@ impl Storm {
         }
     }
 
-    /// Lets time pass, then waits until everything is served. The time is tried, not waited for.
+    /// Lets the fault persist for a fixed time, then waits until every object is being served. The
+    /// sleep does not wait for any event.
     async fn outlast(&mut self) {
         tokio::time::sleep(OUTLAST).await;
         self.served().await;
     }
 
-    /// Kills more nodes than the others can do without.
+    /// Kills enough nodes to break the quorum, and restarts them after a pause.
     async fn darken(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.cluster.kill(*node));
         tokio::time::sleep(DARKNESS).await;
         nodes.iter().for_each(|node| self.launch(*node));
     }
 
-    /// Takes from the one side what the other says, and the other way round.
+    /// Temporarily partitions the network between two sets of nodes. `cut` selects whether to drop
+    /// the packets from `one` to `other`, and from `other` to `one`.
     async fn part(&mut self, one: &[usize], other: &[usize], cut: [bool; 2]) {
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             let ways = [(a, b), (b, a)].into_iter().zip(cut).filter(|(_, cut)| *cut);
@@ -132,9 +138,9 @@ impl Storm {
         let root = self.disks[node].root();
         let stop = CancellationToken::new();
         let mut stalls = JoinSet::new();
-        let told = stop.clone();
+        let stop_requested = stop.clone();
         stalls.spawn_blocking(move || {
-            while !told.is_cancelled() {
+            while !stop_requested.is_cancelled() {
                 stall(&root);
             }
         });
@@ -144,7 +150,8 @@ impl Storm {
         stalls.join_all().await;
     }
 
-    /// The node may end, and ends again wherever it needs space before there is some.
+    /// Temporarily fills a node's disk. The node may exit, and may keep exiting whenever it needs
+    /// space until the space is freed.
     async fn full_disk(&mut self, node: usize) {
         self.excuse(node, &["No space left on device"]);
         self.disks[node].fill();
@@ -153,23 +160,27 @@ impl Storm {
         self.disks[node].make_room();
     }
 
-    /// Writes more than a full disk can take.
+    /// Writes more data than a full disk can hold.
     async fn press(&self, node: usize) {
         let mut redis = self.cluster.redis((node + 1) % self.nodes()).await;
         let value = vec![b'x'; BULK_VALUE_BYTES];
         for number in 0..BULK_VALUES {
-            // What becomes of it does not matter: others keep the count.
+            // The outcome does not matter, because only the other clients' operations are checked.
             let _ = redis.set::<_, _, ()>(format!("bulk-{}", number % BULK_KEYS), &value).await;
         }
     }
 
-    /// Damages what a node left behind. It must notice and repair itself, or do without.
+    /// Stops a node and corrupts its files. The node must either notice and repair itself, or work
+    /// without the corrupted data.
     async fn damage(&mut self, node: usize, extent: Extent) {
-        // An orderly end writes the state to tables, and what it held the others have by now.
+        // A clean shutdown flushes the state to table files. By the time all objects are served
+        // again, the other nodes have all of this node's data.
         self.cluster.terminate(node).await;
         self.served().await;
+
         let what = damage(&self.cluster.data(node), extent, &mut self.rng);
         println!("damaged {what}");
+
         let logged = self.cluster.log(node).len();
         self.launch(node);
         assert_eq!(self.ended_or_ready(node).await, None, "{what}: node {node} has ended");
@@ -177,7 +188,8 @@ impl Storm {
             return;
         }
 
-        // The replicas are compared on disk later, so a bit that nobody has read must not stay.
+        // The replicas are compared on disk later, so a flipped bit that has not been read must not
+        // remain.
         assert_eq!(extent, Extent::OneBit, "{what}: node {node} serves all the same");
         self.outlast().await;
         self.cluster.kill(node);

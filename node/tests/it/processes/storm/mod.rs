@@ -1,11 +1,13 @@
-//! Real processes under faults: each node in a network namespace and on a small disk of its own,
-//! every fault that can be made with a real system, and clients all the while.
+//! Chaos tests that run real processes under faults. Each node has its own network namespace and
+//! its own small disk. The tests inject every fault that a real system can produce, while clients
+//! keep sending requests.
 //!
-//! What the clients saw is judged after each fault. After a round of faults all processes are
-//! killed at once; then everything that was ever written is read again, and the replicas are
-//! compared on their disks.
+//! The clients' history is checked after each fault. After each round of faults, all processes are
+//! killed at the same time. The test then reads back everything that was ever written and compares
+//! the replicas on disk.
 //!
-//! A seed chooses faults and victims. What the processes make of them is up to the machine.
+//! A seed determines the faults and their victims, but how the processes react depends on the
+//! host's timing.
 
 pub(crate) mod clients;
 mod damage;
@@ -42,31 +44,33 @@ use recorder::HistoryRecorder;
 
 const PARTITIONS: u16 = 8;
 const CLIENTS: u32 = 6;
-/// Under every fault clients work on objects of their own, so that each history begins with
-/// nothing.
+/// The number of objects for each fault. Clients use new objects for every fault, so that each
+/// history starts from an empty state.
 const OBJECTS: u32 = 12;
-/// How long is asked whether all is well before it is seen to nodes that ended.
+/// How long to wait for the cluster to become healthy before checking for nodes that have exited
+/// and need a restart.
 const LOOK_TIME: Duration = Duration::from_secs(5);
-/// How long a storm may last for each of its faults.
+/// The time limit of a chaos test, per fault.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Logs so small that they are cut, and the state written to tables, while the storm lasts.
+/// Settings that make the logs small enough to be truncated, and the state to be flushed to table
+/// files, during the test.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
 
-/// A cluster, its clients, and the faults.
+/// A chaos test: a cluster, its clients, and the means to inject faults.
 struct Storm {
     clients: JoinSet<()>,
-    /// Tells the clients to end.
+    /// A flag that tells the clients to stop.
     stop: Arc<AtomicBool>,
     cluster: Cluster,
     disks: Vec<Disk>,
     network: Network,
     recorder: Arc<HistoryRecorder>,
     rng: StdRng,
-    /// What clients work on under this fault.
+    /// The objects that clients use during the current fault.
     objects: Range<u32>,
-    /// The words with which nodes may end by themselves in this round.
+    /// For each node, the log messages that justify an exit during this round.
     excuses: BTreeMap<usize, Vec<&'static str>>,
-    /// How long the log of each node was when it was started last.
+    /// The length of each node's log output when the node was last started.
     logged: Vec<usize>,
 }
 
@@ -97,7 +101,7 @@ impl Storm {
         self.disks.len()
     }
 
-    /// Goes through all rounds of faults, with a reckoning after each.
+    /// Runs all rounds of faults, with a full check after each round.
     async fn rage(&mut self, rounds: &[Vec<Fault>]) {
         for (number, faults) in rounds.iter().enumerate() {
             if number > 0 {
@@ -111,45 +115,51 @@ impl Storm {
         }
     }
 
-    /// One fault while clients work, and the verdict on what they saw.
+    /// Injects one fault while clients are active, and then checks their history.
     async fn endure(&mut self, fault: Fault) {
-        let began = Instant::now();
+        let started = Instant::now();
         self.objects = self.objects.end..self.objects.end + OBJECTS;
         for number in 0..CLIENTS {
             let client = self.client(number);
             self.clients.spawn(client.work(self.objects.clone(), self.stop.clone()));
         }
+
         self.served().await;
         self.strike(fault).await;
         self.healthy().await;
         self.served().await;
+
         self.stop.store(true, Ordering::Relaxed);
         self.clients_end().await;
         self.stop.store(false, Ordering::Relaxed);
+
         let verdict = self.read_and_judge(self.objects.clone()).await;
-        println!("{fault:?}: {:.1} s, {verdict}", began.elapsed().as_secs_f64());
+        println!("{fault:?}: {:.1} s, {verdict}", started.elapsed().as_secs_f64());
     }
 
-    /// Whatever was acknowledged is still there after the end of all processes at once, and all
-    /// replicas hold the same. No process runs afterwards.
+    /// Checks that every acknowledged write survives killing all processes at the same time, and
+    /// that all replicas contain the same data. No process is running afterwards.
     async fn reckon(&mut self) {
-        let began = Instant::now();
+        let started = Instant::now();
         (0..self.nodes()).for_each(|node| self.cluster.kill(node));
         self.excuses.clear();
         (0..self.nodes()).for_each(|node| self.launch(node));
         self.healthy().await;
         let verdict = self.read_and_judge(0..self.objects.end).await;
-        // A node that is ready has applied all that was committed before it started, and no client
-        // wrote since.
+
+        // The replicas must be identical, because a ready node has applied everything that was
+        // committed before it started, and no client has written since.
         let nodes = self.nodes();
         let records = replicas::stop_and_compare(&mut self.cluster, nodes, PARTITIONS).await;
+
         for node in 0..self.nodes() {
             let log = self.cluster.log(node);
             assert!(!log.contains("panicked at"), "a thread of node {node} panicked:\n{log}");
         }
+
         println!(
             "all in all: {:.1} s, {verdict}; {records} records alike",
-            began.elapsed().as_secs_f64()
+            started.elapsed().as_secs_f64()
         );
     }
 
@@ -166,7 +176,7 @@ impl Storm {
         }
     }
 
-    /// Waits until something was answered about every object that was asked from now on.
+    /// Waits until every object has had a reply to a request that was sent after this call.
     async fn served(&mut self) {
         let since_us = self.recorder.now_us();
         let deadline = Instant::now() + TIMEOUT;
@@ -206,7 +216,7 @@ impl Storm {
                 return;
             }
         }
-        // It says what is missing, if it still is.
+        // Check once more without the short timeout, so that a failure reports what is wrong.
         self.all_well().await;
     }
 
@@ -222,12 +232,12 @@ impl Storm {
         self.cluster.launch(node);
     }
 
-    /// From now on a node may end by itself, if it says one of these words.
+    /// Allows a node to exit on its own from now on, provided that its log contains one of `words`.
     fn excuse(&mut self, node: usize, words: &[&'static str]) {
         self.excuses.entry(node).or_default().extend(words);
     }
 
-    /// Starts nodes again that ended by themselves, as whoever looks after processes does.
+    /// Restarts nodes that have exited on their own, as a process supervisor would.
     fn revive(&mut self) {
         for node in 0..self.nodes() {
             if let Some(status) = self.cluster.try_ended(node) {
@@ -252,26 +262,28 @@ impl Storm {
     }
 }
 
-/// Has real processes go through `rounds` of faults, with every kind of `faults` once before any
-/// comes again.
+/// Runs real processes through `rounds` rounds of faults. Every kind in `faults` occurs once before
+/// any kind repeats.
 fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_round: usize) {
     prerequisites::require();
     println!("the seed is {seed}");
     let rounds = forecast(seed, faults, rounds, faults_per_round);
     let limit = LIMIT * u32::try_from(rounds.len() * (faults_per_round + 1)).expect("a few");
+
     let network = Network::make(nodes);
     Disk::remove_leftovers();
     let runtime = network.runtime();
-    let story = runtime.spawn(async move {
+
+    let test = runtime.spawn(async move {
         let mut storm = Storm::begin(network, nodes, seed).await;
         timeout(limit, storm.rage(&rounds)).await.expect("the storm is over in time");
     });
-    if let Err(error) = runtime.block_on(story) {
+    if let Err(error) = runtime.block_on(test) {
         std::panic::resume_unwind(error.into_panic());
     }
 }
 
-/// Which faults come in which round.
+/// Returns the faults for each round.
 fn forecast(seed: u64, kinds: &[Fault], rounds: usize, length: usize) -> Vec<Vec<Fault>> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut all = Vec::new();

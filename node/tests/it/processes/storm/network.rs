@@ -1,7 +1,7 @@
-//! A network that leads nowhere: a namespace for each node, and one for the clients with the bridge
-//! between them.
+//! An isolated network, with one namespace for each node and one for the clients. The clients'
+//! namespace contains the bridge that connects them all.
 //!
-//! Nothing of it is visible on the machine but the names of the namespaces, and nothing gets out.
+//! Only the namespace names are visible on the host, and no traffic leaves the network.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -13,31 +13,35 @@ use tokio::runtime::Runtime;
 
 use super::shell::{shell, try_shell};
 
-/// What the names of all namespaces begin with; the process that made them follows.
+/// The prefix of every namespace's name. It is followed by the ID of the process that created the
+/// namespace.
 pub const PREFIX: &str = "flin-storm-";
 
-/// Ends what runs in namespaces and removes them.
+/// A script that kills the processes in the given namespaces and then deletes the namespaces.
 const REMOVE: &str = r#"
 for name; do
   for process in $(ip netns pids "$name"); do [ "$process" = $$ ] || kill -KILL "$process" || true; done
   ip netns delete "$name"
 done"#;
 
-/// The namespaces of one cluster. They go with it.
+/// The namespaces of one cluster, which are deleted when this is dropped.
 pub struct Network {
     clients: String,
     nodes: Vec<String>,
 }
 
 impl Network {
-    /// Makes a network of `count` nodes. What killed runs left behind is removed first.
+    /// Creates a network of `count` nodes, after removing any namespaces that killed test runs left
+    /// behind.
     pub fn make(count: usize) -> Self {
         static MADE: AtomicU32 = AtomicU32::new(0);
         remove_leftovers();
+
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let name = |who: &str| format!("{PREFIX}{}-{number}-{who}", std::process::id());
         let nodes = (0..count).map(|node| name(&node.to_string())).collect();
         let network = Network { clients: name("clients"), nodes };
+
         shell(
             r#"ip netns add "$1"
                ip -netns "$1" link set lo up
@@ -46,6 +50,7 @@ impl Network {
                ip -netns "$1" link set bridge up"#,
             &[&network.clients, &address(count).to_string()],
         );
+
         for (node, name) in network.nodes.iter().enumerate() {
             shell(
                 r#"ip netns add "$2"
@@ -60,12 +65,12 @@ impl Network {
         network
     }
 
-    /// The namespace of a node.
+    /// Returns the name of a node's namespace.
     pub fn namespace(&self, node: usize) -> String {
         self.nodes[node].clone()
     }
 
-    /// A runtime whose tasks are where the clients are.
+    /// Creates a runtime whose tasks run in the clients' namespace.
     pub fn runtime(&self) -> Runtime {
         let namespace = File::open(format!("/run/netns/{}", self.clients)).expect("a namespace");
         tokio::runtime::Builder::new_multi_thread()
@@ -79,7 +84,7 @@ impl Network {
             .expect("a runtime")
     }
 
-    /// Has `to` hear nothing of what `from` sends, until everything is healed.
+    /// Drops all packets from `from` to `to` until the network is healed.
     pub fn cut(&self, from: usize, to: usize) {
         shell(
             r#"ip netns exec "$1" iptables --wait --append INPUT --source "$2" --jump DROP"#,
@@ -87,7 +92,7 @@ impl Network {
         );
     }
 
-    /// Lets everybody hear everybody.
+    /// Restores connectivity between all nodes.
     pub fn heal(&self) {
         for name in &self.nodes {
             shell(r#"ip netns exec "$1" iptables --wait --flush INPUT"#, &[name]);
@@ -99,13 +104,13 @@ impl Drop for Network {
     fn drop(&mut self) {
         let names: Vec<&str> =
             self.nodes.iter().chain([&self.clients]).map(String::as_str).collect();
-        if let Err(words) = try_shell(REMOVE, &names) {
-            eprintln!("the namespaces {names:?} stay: {words}");
+        if let Err(error) = try_shell(REMOVE, &names) {
+            eprintln!("the namespaces {names:?} stay: {error}");
         }
     }
 }
 
-/// The address of a node; that of the clients comes after the last.
+/// Returns a node's address. The clients use the address that follows the last node's.
 pub fn address(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 99, 0, u8::try_from(node + 1).expect("a small network"))
 }
@@ -119,7 +124,7 @@ fn remove_leftovers() {
     }
 }
 
-/// Whether a name that begins with the id of a process outlived it.
+/// Returns whether `name` starts with the ID of a process that has exited.
 pub fn is_of_the_dead(name: &str) -> bool {
     let process = name.split('-').next().and_then(|id| id.parse::<u32>().ok());
     process.is_some_and(|id| !fs::exists(format!("/proc/{id}")).unwrap_or(true))

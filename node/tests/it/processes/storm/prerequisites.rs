@@ -1,9 +1,9 @@
-//! Whether this machine lets a test make networks and disks.
+//! Checks whether this host allows a test to create networks and disks.
 
 use super::network::PREFIX;
 use super::shell::try_shell;
 
-/// One of everything that a storm is made of, for a moment.
+/// A script that briefly tries out every facility that a chaos test needs.
 const CHECK_SCRIPT: &str = r#"
 name="$1$$-trial"
 directory="$(mktemp --directory)"
@@ -18,7 +18,7 @@ mount -o loop "$directory.image" "$directory"
 fsfreeze --freeze "$directory"
 fsfreeze --unfreeze "$directory""#;
 
-/// Skips the test unless a small network and a small disk can be made and removed.
+/// Skips the test unless a small network and a small disk can be created and removed.
 pub fn require() {
     assert!(rustix::process::geteuid().is_root(), "SKIPPED: only root may make networks and disks");
     if let Err(obstacle) = try_shell(CHECK_SCRIPT, &[PREFIX]) {

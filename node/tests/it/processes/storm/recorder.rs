@@ -1,4 +1,4 @@
-//! Records the operations of all clients, for the checker of histories.
+//! Records the operations of all clients for the linearizability checker.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,10 +7,12 @@ use std::time::Instant;
 
 use flin_check::linear::{self, FailureKind, Limits, Operation};
 
-/// How long the checker may search for an order of the operations of one object.
+/// The maximum number of steps that the checker may take to find an order for one object's
+/// operations.
 const STEPS_MAX: u64 = 5_000_000;
 
-/// What clients asked, and what they were told. What surely failed is not written down.
+/// A record of the clients' requests and the replies they received. Requests that definitely failed
+/// are omitted.
 pub struct HistoryRecorder {
     began: Instant,
     written: Mutex<Written>,
@@ -19,13 +21,13 @@ pub struct HistoryRecorder {
 #[derive(Default)]
 struct Written {
     history: Vec<Operation>,
-    /// When the last request that was answered had been sent, for each object.
+    /// For each object, the send time of the most recent request that was answered.
     served_us: BTreeMap<u32, u64>,
     last_value: i64,
 }
 
 impl HistoryRecorder {
-    /// An empty history, whose time begins now.
+    /// Creates an empty history whose clock starts now.
     pub fn new() -> Self {
         HistoryRecorder { began: Instant::now(), written: Mutex::default() }
     }
@@ -34,19 +36,20 @@ impl HistoryRecorder {
         self.written.lock().expect("no client panics while it writes")
     }
 
-    /// The time by the clock of the history.
+    /// Returns the current time on the history's clock.
     pub fn now_us(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_micros()).expect("a short time")
     }
 
-    /// A value that was never written; counters have room up to the next one.
+    /// Returns a value that has never been written. Values are spaced apart to leave room for
+    /// counter increments.
     pub fn fresh_value(&self) -> i64 {
         let mut written = self.written();
         written.last_value += 1_000;
         written.last_value
     }
 
-    /// Writes down an operation that was answered, or may yet take effect.
+    /// Records an operation that was answered or may still take effect.
     pub fn add(&self, operation: Operation) {
         let mut written = self.written();
         if operation.response.is_some() {
@@ -56,7 +59,7 @@ impl HistoryRecorder {
         written.history.push(operation);
     }
 
-    /// Those of `objects` about which no request was answered that was sent after `since_us`.
+    /// Returns the `objects` for which no request sent after `since_us` has been answered.
     pub fn unserved(&self, objects: Range<u32>, since_us: u64) -> Vec<u32> {
         let written = self.written();
         let is_served =
@@ -64,19 +67,23 @@ impl HistoryRecorder {
         objects.filter(|object| !is_served(object)).collect()
     }
 
-    /// Judges all that was written down about `objects`, and says in a few words how much that was.
+    /// Asserts that the recorded history of `objects` is linearizable, and returns a short summary.
     ///
-    /// An object that would take too long to decide accuses nobody, and is counted.
+    /// An object that would take too long to check does not fail the test, but is counted as
+    /// undecided.
     pub fn judge(&self, objects: Range<u32>) -> String {
         let mut history = self.written().history.clone();
         history.retain(|operation| objects.contains(&operation.object));
-        // Nothing expires here, so that no clock decides anything.
+
+        // No keys expire in these tests, so clock error is irrelevant.
         let limits = Limits { clock_error_us: 0, steps_max: STEPS_MAX };
         let failures = linear::check(&history, &limits).expect("a well-formed history");
+
         let (wrong, undecided): (Vec<_>, Vec<_>) =
             failures.iter().partition(|failure| failure.kind == FailureKind::NotLinearizable);
         let wrong: Vec<String> = wrong.iter().map(ToString::to_string).collect();
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+
         let unknown = history.iter().filter(|operation| operation.response.is_none()).count();
         format!(
             "{} operations, {unknown} of unknown outcome; {} objects undecided",

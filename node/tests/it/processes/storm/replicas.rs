@@ -1,4 +1,5 @@
-//! Whether the replicas of each partition hold the same, read from the disks of nodes that ended.
+//! Checks that all replicas of each partition contain the same data, by reading the disks of
+//! stopped nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -13,18 +14,19 @@ use flin_storage::ids::PartitionId;
 use crate::processes::cluster::Cluster;
 use crate::processes::settled;
 
-/// How many replicas every group has.
+/// The number of replicas in every Raft group.
 const REPLICAS: usize = 3;
 
-/// The records of a partition: keys of the engine with their values.
+/// A partition's records, as a map from storage engine keys to values.
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Compares what the nodes with these data directories hold, and says how many records that are.
-/// How far each has applied its log may differ by entries without effect, which new leaders begin
-/// with.
+/// Asserts that the replicas in the given data directories are identical, and returns the number of
+/// records. The applied index is not compared, because it may differ by the no-op entries that new
+/// leaders append.
 pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     let engines: Vec<RocksEngine> = data.iter().map(open).collect();
     let mut count = 0;
+
     // `None` stands for the meta group.
     for partition in (0..partitions).map(|number| Some(PartitionId(number))).chain([None]) {
         let replicas = engines
@@ -33,6 +35,7 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
             .filter_map(|(node, engine)| Some((node, records(engine, partition)?)));
         let replicas: Vec<(usize, Records)> = replicas.collect();
         assert_eq!(replicas.len(), REPLICAS, "replicas of {partition:?}");
+
         let (first, expected) = &replicas[0];
         for (node, found) in &replicas[1..] {
             let differs = expected
@@ -40,23 +43,25 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
                 .chain(found.keys())
                 .find(|key| expected.get(*key) != found.get(*key));
             if let Some(key) = differs {
-                let [one, other] = [expected, found].map(|records| records.get(key));
-                let [one, other] = [one, other].map(|it| it.map(|value| value.escape_ascii()));
+                let [first_value, second_value] = [expected, found].map(|records| records.get(key));
+                let [first_value, second_value] = [first_value, second_value]
+                    .map(|record| record.map(|value| value.escape_ascii()));
                 panic!(
                     "{partition:?}: at {} node {first} has {}, and node {node} {}",
                     key.escape_ascii(),
-                    one.map_or("nothing".into(), |value| value.to_string()),
-                    other.map_or("nothing".into(), |value| value.to_string()),
+                    first_value.map_or("nothing".into(), |value| value.to_string()),
+                    second_value.map_or("nothing".into(), |value| value.to_string()),
                 );
             }
         }
+
         count += expected.len();
     }
     count
 }
 
-/// Ends all `nodes`, and compares their replicas. It starts them again first if a timer has fired
-/// while they ended one after the other.
+/// Stops all `nodes` and compares their replicas. The nodes stop one by one, so a timer may fire in
+/// between. In that case they are restarted and stopped again before the comparison.
 pub async fn stop_and_compare(cluster: &mut Cluster, nodes: usize, partitions: u16) -> usize {
     let data: Vec<_> = (0..nodes).map(|node| cluster.data(node)).collect();
     cluster.terminate_all().await;
@@ -88,13 +93,14 @@ fn open(data: &PathBuf) -> RocksEngine {
     RocksEngine::open(directory.state_dir(), RocksOptions::default()).expect("a whole engine")
 }
 
-/// Everything but the record that says how far the log is applied; `None` if the node has no
+/// Returns all of a replica's records except the applied index, or `None` if the node has no
 /// replica.
 fn records(engine: &RocksEngine, partition: Option<PartitionId>) -> Option<Records> {
     let Some(partition) = partition else {
         let state = engine.get(CLUSTER_KEY).expect("the engine can be read")?;
         return Some([(CLUSTER_KEY.to_vec(), state.to_vec())].into());
     };
+
     PartitionState::load(engine, partition).expect("the engine can be read")?;
     let mut records = Records::new();
     for space in [

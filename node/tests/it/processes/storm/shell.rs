@@ -1,17 +1,17 @@
-//! Programs of the system that do what only root may.
+//! Runs the system utilities that perform operations requiring root.
 
 use std::process::Command;
 
-/// Runs a script with arguments, and returns what it printed. One that fails fails the test with
-/// its words.
+/// Runs a script with `arguments` and returns its output. If the script fails, the test fails with
+/// its error message.
 pub fn shell(script: &str, arguments: &[&str]) -> String {
     match try_shell(script, arguments) {
         Ok(printed) => printed,
-        Err(words) => panic!("{words}\n{arguments:?}\n{script}"),
+        Err(error) => panic!("{error}\n{arguments:?}\n{script}"),
     }
 }
 
-/// Like [`shell`], for whoever goes on without it.
+/// Runs a script like [`shell`], but returns an error for callers that can tolerate a failure.
 pub fn try_shell(script: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new("sh")
         .args(["-euc", script, "sh"])

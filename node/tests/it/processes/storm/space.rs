@@ -1,4 +1,5 @@
-//! A disk that fills up by itself: growth is refused in time, and what is deleted is room again.
+//! Tests a disk that fills up through normal writes. The node must reject further growth in time,
+//! and deleting data must free space again.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +13,11 @@ use super::{SETTINGS, prerequisites};
 use crate::processes::cluster::{Cluster, TIMEOUT};
 use crate::processes::place::Place;
 
-/// More of such values than the disk has room for.
+/// The size of each value. `VALUES_MAX` values of this size do not fit on the disk.
 const VALUE_BYTES: usize = 256 << 10;
 const VALUES_MAX: u32 = 400;
 
-/// Sets a key to what cannot be compressed.
+/// Sets a key to an incompressible value.
 async fn set(
     redis: &mut MultiplexedConnection,
     rng: &mut StdRng,
@@ -36,15 +37,16 @@ async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there
     let mut cluster = Cluster::start_at(vec![place], 4, &SETTINGS).await;
     let mut redis = cluster.redis(0).await;
     let mut rng = StdRng::seed_from_u64(1);
+
     let mut keys = 0;
-    let refused = loop {
+    let rejection = loop {
         match set(&mut redis, &mut rng, keys).await {
             Ok(()) => keys += 1,
             Err(error) => break error,
         }
         assert!(keys < VALUES_MAX, "everything is taken");
     };
-    assert_eq!(refused.code(), Some("OOM"), "{refused}");
+    assert_eq!(rejection.code(), Some("OOM"), "{rejection}");
     println!("{keys} values found room");
 
     let first: Vec<u8> = redis.get(0).await.expect("reads go on");
@@ -53,6 +55,7 @@ async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there
         let deleted: u32 = redis.del(key).await.expect("deletes go on");
         assert_eq!(deleted, 1);
     }
+
     let deadline = Instant::now() + TIMEOUT;
     while let Err(error) = set(&mut redis, &mut rng, 0).await {
         assert_eq!(error.code(), Some("OOM"), "{error}");

@@ -1,4 +1,4 @@
-//! Which clients a node serves, and what it tells the others.
+//! Tests which clients a node serves, and which errors the rejected clients receive.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,7 +30,7 @@ fn channel(connector: &Connector, address: &str) -> Channel {
     connector.lazy_channel(&grpc_endpoint(address, TIMEOUT).expect("an address"))
 }
 
-/// Waits until a refusal is counted and logged.
+/// Waits until a rejected connection has been counted and logged.
 async fn assert_reported(cluster: &Cluster, connector: &Connector, port: &str, reason: &str) {
     let series = format!("flin_tls_refusals_total{{port=\"{port}\",reason=\"{reason}\"}} 1\n");
     cluster.wait_for_series(connector, &series).await;

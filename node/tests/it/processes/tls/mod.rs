@@ -1,4 +1,4 @@
-//! TLS and changing secrets with real processes.
+//! Tests TLS and secret rotation with real processes.
 
 mod clients;
 mod rotation;
@@ -20,14 +20,16 @@ fn authority() -> Authority {
     Authority::generate("test", valid_for(DAY)).expect("a CA")
 }
 
-/// A certificate of a new CA.
+/// Returns a certificate issued by a new CA.
 pub(super) fn certificate() -> Pem {
     authority().issue(&["127.0.0.1"], valid_for(DAY)).expect("a certificate")
 }
 
-/// A cluster with TLS off, whose nodes have a TLS directory and a peer secret each.
+/// Starts a cluster with TLS turned off, in which each node has its own TLS directory and peer
+/// secret file.
 async fn start(count: usize) -> Cluster {
-    // A busy machine must not cause an election, whose errors the tests would blame on TLS.
+    // Use a long election timeout. A busy host could otherwise cause an election, and the tests
+    // would blame the resulting errors on TLS.
     let settings: &[_] = if count > 1 { &[("election-ticks", "40")] } else { &[] };
     let places = (0..count).map(|_| Place::default()).collect();
     let mut cluster = Cluster::new(Version::Current, places, 6, settings);
@@ -54,14 +56,14 @@ impl Cluster {
         Connector::from_ca_file(&self.ca_file()).expect("a CA file")
     }
 
-    /// Returns the path of the file.
+    /// Writes a secret to a file for `node` and returns the file's path.
     fn write_secret(&self, node: usize, name: &str, value: &str) -> String {
         let path = self.files(node).join(name);
         fs::write(&path, value).expect("a file");
         path.display().to_string()
     }
 
-    /// Changes the files of some nodes, and waits until they are in effect.
+    /// Replaces the TLS files of `nodes` and waits until the new files are in effect.
     async fn configure(&self, nodes: &[usize], pem: &Pem, mode: Mode) {
         nodes.iter().for_each(|node| pem.write(&self.files(*node), mode).expect("files"));
         self.wait_for_header(nodes, &format!("flin-tls-mode: {mode}")).await;
@@ -74,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the metrics of the first node have `text`.
+    /// Waits until the first node's metrics contain `text`.
     async fn wait_for_series(&self, connector: &Connector, text: &str) {
         let request = "GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
         wait_for_text(text, async || exchange(connector, &self.addresses(0)[2], request).await)
@@ -94,8 +96,8 @@ async fn wait_for_text(expected: &str, get: impl AsyncFn() -> String) {
     }
 }
 
-/// Sends `request` on a new connection. Returns all that comes until it is closed, and the error if
-/// there is one.
+/// Sends `request` on a new connection. Returns everything that is received until the connection
+/// closes, followed by the error message, if any.
 async fn exchange(connector: &Connector, address: &str, request: &str) -> String {
     let mut response = Vec::new();
     let work = async {

@@ -1,4 +1,4 @@
-//! Mode, certificates and secrets change while clients work.
+//! Tests changing the TLS mode, certificates and secrets while clients are active.
 
 use flin_tls::{Connector, Mode, Pem};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,11 +11,12 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// Enough counters that each client writes to leaders on other nodes.
 const COUNTERS: usize = 12;
 
-/// Runs `change` while a client of each node increments counters, on a new connection for each
-/// pipeline. No request is repeated, and each must have exactly the expected reply.
+/// Runs `change` while one client per node increments counters, using a new connection for each
+/// pipeline. No request is retried, and every request must get exactly the expected reply.
 async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future<Output = ()>) {
     let done = CancellationToken::new();
     let run = rand::random::<u64>();
+
     let client = async |node: usize| {
         let counters = (0..COUNTERS).map(|counter| format!("INCR {run}/{node}/{counter}\r\n"));
         let pipeline = counters.collect::<String>() + "QUIT\r\n";
@@ -28,6 +29,7 @@ async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future
             }
         }
     };
+
     let change = async {
         change.await;
         done.cancel();
@@ -64,7 +66,7 @@ async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
     .await;
     assert_eq!(timeout(TIMEOUT, forgotten.read(&mut [0])).await.unwrap().unwrap(), 0);
 
-    // A node that has only the new CA connects to the others, and they to it.
+    // A node that only has the new CA can connect to the other nodes, and they can connect to it.
     let added = cluster.reserve();
     cluster.set(added, "tls-dir", cluster.files(0).display().to_string());
     cluster.set(added, "peer-secret-file", cluster.write_secret(0, "copy", "old"));
@@ -104,6 +106,7 @@ async fn old_password_is_valid_beside_the_new_one_until_its_grace_time_ends() {
         cluster.launch(0);
         super::wait_for_text("WRONGPASS", async || log_in("other").await).await;
     };
+
     cluster.set(0, "client-password-file", cluster.write_secret(0, "password", "old"));
     restart(&mut cluster).await;
     cluster.write_secret(0, "password", "new");
@@ -112,6 +115,7 @@ async fn old_password_is_valid_beside_the_new_one_until_its_grace_time_ends() {
         log_in("new").await
     })
     .await;
+
     restart(&mut cluster).await;
     assert_has(log_in("old").await, "+OK\r\n+PONG");
     cluster.set(0, "secret-grace-ms", "0".into());

@@ -1,4 +1,4 @@
-//! Clients of keys, whose requests are recorded for the checker of linearizability.
+//! Key/value clients whose requests are recorded for the linearizability checker.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,24 +12,24 @@ use crate::processes::storm::clients::Client;
 use crate::processes::storm::recorder::HistoryRecorder;
 
 const CLIENTS: usize = 4;
-/// The objects of one period. Short histories are checked sooner.
+/// The number of objects in each period. Short histories are faster to check.
 const OBJECTS: u32 = 8;
 
-/// The clients, and the objects that they have used.
+/// The clients and the objects that they have used.
 #[derive(Default)]
 pub struct Keys {
     clients: JoinSet<()>,
-    /// The current objects. All objects before them were used, too.
+    /// The current objects. All earlier objects have been used too.
     objects: Range<u32>,
-    /// Stops the clients of the current objects.
+    /// A flag that stops the clients of the current objects.
     stop: Arc<AtomicBool>,
-    /// The first object that was not checked yet.
+    /// The first object that has not been checked yet.
     unchecked: u32,
 }
 
 impl Keys {
-    /// Begins with new objects, and returns once each of them is served. Clients of earlier objects
-    /// stop.
+    /// Starts clients on new objects and waits until each object has been served. The clients of
+    /// earlier objects are stopped.
     pub async fn renew(&mut self, client: &mut impl FnMut() -> Client) {
         self.objects = self.objects.end..self.objects.end + OBJECTS;
         let stop = Arc::new(AtomicBool::new(false));
@@ -40,6 +40,7 @@ impl Keys {
             self.clients.spawn(client.work(self.objects.clone(), stop.clone()));
         }
         std::mem::replace(&mut self.stop, stop).store(true, Ordering::Relaxed);
+
         let recorder = recorder.expect("there are clients");
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -52,7 +53,7 @@ impl Keys {
         }
     }
 
-    /// Stops all clients, and checks what they have recorded since the last time.
+    /// Stops all clients and checks the history that they have recorded since the last check.
     pub async fn stop(&mut self, recorder: &HistoryRecorder) -> String {
         self.stop.store(true, Ordering::Relaxed);
         self.end().await;
@@ -60,7 +61,7 @@ impl Keys {
         recorder.judge(unchecked..self.objects.end)
     }
 
-    /// Reads all keys that were ever used, and checks everything that was recorded.
+    /// Reads all keys that were ever used and checks the entire history.
     pub async fn read_all(&mut self, reader: Client, recorder: &HistoryRecorder) -> String {
         self.clients.spawn(reader.read_all(0..self.objects.end));
         self.end().await;

@@ -1,9 +1,10 @@
-//! A cluster is upgraded from a release to this version, while clients use it.
+//! Tests upgrading a cluster from a release to this version while clients are using it.
 //!
-//! Nodes of both versions run side by side for a while. They restart in random order, some of them
-//! go back to the release, one node joins and another is removed, so that snapshots go in both
-//! directions. Then all run this version, and the upgrade is finalized. If that raises the feature
-//! level, the release does not start any more. Otherwise all nodes go back to it.
+//! Nodes of both versions run side by side for a while. They restart in random order, and some of
+//! them roll back to the release. One node joins and another is removed, so that snapshots are sent
+//! in both directions. Then all nodes run this version and the upgrade is finalized. If that raises
+//! the feature level, the release must no longer start. Otherwise, all nodes roll back to the
+//! release.
 
 mod keys;
 mod old_data;
@@ -40,12 +41,13 @@ const FIRST_MEMBERS: usize = 3;
 const NODES: usize = FIRST_MEMBERS + 1;
 /// The node that joins during the upgrade.
 const JOINING: usize = FIRST_MEMBERS;
-/// Logs so small that they are truncated, and the state written to tables, during the test.
+/// Settings that make the logs small enough to be truncated, and the state to be flushed to table
+/// files, during the test.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
-/// How long the whole upgrade may take on a busy machine.
+/// How long the whole upgrade may take on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A cluster that is upgraded.
+/// A cluster that is being upgraded.
 struct Upgrade {
     release: &'static Release,
     cluster: Cluster,
@@ -71,17 +73,17 @@ impl Upgrade {
         }
     }
 
-    /// Whether this version knows a feature level that the release does not.
+    /// Returns whether this version supports a newer feature level than the release.
     fn raises_level(&self) -> bool {
         self.release.level() < FeatureLevel::NEWEST
     }
 
-    /// Runs nodes of both versions at the same time. In the end all but one run this version.
+    /// Runs nodes of both versions at the same time. At the end, all nodes but one run this
+    /// version.
     async fn mix_versions(&mut self) {
         let (queues, streams) = self.start_clients("mixed").await;
 
-        // The leaders of all partitions run the release, and send snapshots to a node of this
-        // version.
+        // All partition leaders run the release, so they send snapshots to a node of this version.
         self.cluster.launch(JOINING);
         self.all_settled().await;
         self.assert_got_snapshots(JOINING).await;
@@ -89,13 +91,15 @@ impl Upgrade {
         for (node, version) in restarts(self.release, &mut self.random) {
             self.restart(node, version).await;
         }
+
         let leaving = self.random.random_range(0..FIRST_MEMBERS);
         for node in (0..NODES).filter(|node| *node != leaving) {
             if self.cluster.version(node) != Version::Current {
                 self.restart(node, Version::Current).await;
             }
         }
-        // Now it is the other way round.
+
+        // Then send snapshots in the other direction, from this version to the release.
         self.replace(leaving, Version::Released(self.release)).await;
         self.assert_got_snapshots(leaving).await;
 
@@ -104,8 +108,8 @@ impl Upgrade {
         self.compare_replicas().await;
     }
 
-    /// While the node `older` runs the release, the cluster offers what the level of the release
-    /// has, and no more.
+    /// Asserts that, while the node `older` runs the release, the cluster offers the features of
+    /// the release's level and nothing newer.
     async fn assert_level_stays(&self, older: usize) {
         let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
         let reply = wire.ask("ACL SETUSER ada").await;
@@ -113,10 +117,10 @@ impl Upgrade {
 
         let finalized = self.cluster.finalize_upgrade(JOINING).await;
         if self.raises_level() {
-            let refused = finalized.expect_err("a node is older");
+            let rejection = finalized.expect_err("a node is older");
             let version = &self.release.version;
             let reason = format!("n{older} runs Flin {version}, which is older than others");
-            assert!(refused.message().starts_with(&reason), "{refused}");
+            assert!(rejection.message().starts_with(&reason), "{rejection}");
         } else {
             assert_eq!(finalized.expect("there is nothing to finalize"), self.release.level());
         }
@@ -129,6 +133,7 @@ impl Upgrade {
             self.cluster.launch(node);
         }
         self.all_settled().await;
+
         let (queues, streams) = self.start_clients("finalized").await;
         self.cluster.ask(JOINING, |answer| answer.feature_level == self.release.level().0).await;
         let level = self.cluster.finalize_upgrade(self.random.random_range(0..NODES)).await;
@@ -137,12 +142,14 @@ impl Upgrade {
             let newest = FeatureLevel::NEWEST.0;
             self.cluster.ask(node, |answer| answer.feature_level == newest).await;
         }
+
         self.cluster.ask(JOINING, |answer| settled(answer, NODES)).await;
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         self.stop_clients(queues, streams).await;
     }
 
-    /// Ends all processes at once, and reads everything that was ever written.
+    /// Kills all processes at the same time, restarts them, and reads everything that was ever
+    /// written.
     async fn read_after_kill(&mut self) {
         (0..NODES).for_each(|node| self.cluster.kill(node));
         (0..NODES).for_each(|node| self.cluster.launch(node));
@@ -153,14 +160,16 @@ impl Upgrade {
         self.compare_replicas().await;
     }
 
-    /// The release does not start on any data directory, and changes nothing there.
+    /// Asserts that the release fails to start on every data directory, without modifying it.
     async fn assert_release_is_refused(&mut self) {
         for node in 0..NODES {
             let data = self.cluster.data(node);
             let before = files(&data);
+
             self.cluster.set_version(node, Version::Released(self.release));
             let mut process = self.cluster.command(node).spawn().expect("flin-node starts");
             assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
+
             let reason = format!(
                 "the data directory {} has format {}, this version reads up to {}; start the newer \
                  version of Flin again",
@@ -174,8 +183,8 @@ impl Upgrade {
         }
     }
 
-    /// All nodes run the release again, which has everything that was ever written and serves
-    /// clients.
+    /// Rolls all nodes back to the release, and checks that it serves clients and has everything
+    /// that was ever written.
     async fn go_back(&mut self) {
         for node in 0..NODES {
             self.cluster.set_version(node, Version::Released(self.release));
@@ -200,8 +209,8 @@ impl Upgrade {
         self.report(&format!("keys: {keys}\n  queues: {queues}\n  streams: {streams}"));
     }
 
-    /// Restarts a node with a version, after an orderly end or a crash, and waits until clients are
-    /// served.
+    /// Restarts a node with `version` after either a clean shutdown or a crash, and waits until
+    /// clients are being served.
     async fn restart(&mut self, node: usize, version: Version) {
         let crash = self.random.random_bool(0.5);
         if crash {
@@ -210,6 +219,7 @@ impl Upgrade {
             let status = self.cluster.terminate(node).await;
             assert!(status.success(), "node {node} ended with {status}");
         }
+
         self.cluster.set_version(node, version);
         self.cluster.launch(node);
         self.cluster.ready().await;
@@ -219,12 +229,13 @@ impl Upgrade {
             };
             self.cluster.ask(node, is_whole).await;
         }
+
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         let end = if crash { "a crash" } else { "an orderly end" };
         self.report(&format!("node {node} runs {version} after {end}"));
     }
 
-    /// Removes a node from the cluster. It joins again as a new node with a version.
+    /// Removes a node from the cluster and lets it rejoin as a new node that runs `version`.
     async fn replace(&mut self, node: usize, version: Version) {
         let member = self.cluster.member(JOINING, node).await;
         self.cluster.drain(JOINING, &[member.node_id]).await;
@@ -234,6 +245,7 @@ impl Upgrade {
         self.cluster.ask(JOINING, is_empty).await;
         self.cluster.remove(JOINING, member.node_id).await;
         assert_eq!(self.cluster.ended(node).await.code(), Some(RETIRED));
+
         self.cluster.set_version(node, version);
         self.cluster.launch(node);
         self.all_settled().await;
@@ -246,7 +258,8 @@ impl Upgrade {
         assert!(installed > 0.0, "node {node} has replicas, but got no snapshot");
     }
 
-    /// Waits until every node is ready, and every partition has all its replicas where they belong.
+    /// Waits until every node is ready and every partition has all its replicas on the planned
+    /// nodes.
     async fn all_settled(&self) {
         self.cluster.ready().await;
         for node in 0..NODES {
@@ -254,7 +267,7 @@ impl Upgrade {
         }
     }
 
-    /// Stops all nodes, and compares the replicas on their disks. No client writes meanwhile.
+    /// Stops all nodes and compares the replicas on their disks. No client may be writing.
     async fn compare_replicas(&mut self) {
         self.all_settled().await;
         let records = replicas::stop_and_compare(&mut self.cluster, NODES, PARTITIONS).await;
@@ -270,7 +283,7 @@ impl Upgrade {
     }
 }
 
-/// A client that may ask any node.
+/// Creates a client that may connect to any node.
 fn client(cluster: &Cluster, random: &mut StdRng, recorder: &Arc<HistoryRecorder>) -> Client {
     let addresses = (0..NODES)
         .flat_map(|node| [cluster.resp_address(node), cluster.cluster_resp_address(node)]);
@@ -283,8 +296,8 @@ fn client(cluster: &Cluster, random: &mut StdRng, recorder: &Arc<HistoryRecorder
     }
 }
 
-/// Which node restarts with which version: every first member is upgraded, and at least one node
-/// goes back in between.
+/// Returns a random sequence of restarts, each as a node and its new version. Every founding member
+/// is upgraded, and at least one node is rolled back along the way.
 fn restarts(release: &'static Release, random: &mut StdRng) -> Vec<(usize, Version)> {
     let mut nodes: Vec<usize> = (0..FIRST_MEMBERS).collect();
     nodes.shuffle(random);
@@ -301,7 +314,7 @@ fn restarts(release: &'static Release, random: &mut StdRng) -> Vec<(usize, Versi
     restarts
 }
 
-/// The content of all files below a folder, by their paths.
+/// Returns the contents of all files under a directory, keyed by path.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).expect("a folder") {
@@ -321,6 +334,7 @@ async fn upgrade_from(release: &'static Release) {
         |seed| seed.parse::<u64>().expect("UPGRADE_SEED is a number"),
     );
     println!("from {}, UPGRADE_SEED={seed}", release.version);
+
     let all = async {
         let mut upgrade = Upgrade::begin(release, seed).await;
         upgrade.mix_versions().await;

@@ -1,6 +1,7 @@
-//! Clusters below the newest feature level, from their stored data.
+//! Tests clusters that are below the newest feature level, starting from their stored data.
 //!
-//! Only the last release is built for tests, so they send the reports of older nodes themselves.
+//! Only the last release is built for the tests, so the tests send the reports of older nodes
+//! themselves.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -32,14 +33,16 @@ use crate::resp::wire::Wire;
 use crate::test_cluster::wait_until;
 
 const NODES: usize = 3;
-/// The settings for the addresses of a node, in the order of their ports.
+/// The names of a node's address settings, in port order.
 const ADDRESSES: [&str; 5] = ["resp", "grpc", "http", "peer", "cluster-resp"];
-/// The exit code of a node that was told something impossible.
+/// The exit code of a node that was started with invalid settings.
 const USAGE: i32 = 64;
-/// A little longer than the time in which a new node exits if it finds a member that is too old.
+/// Slightly longer than the period after startup during which a node exits if it finds a member
+/// that is too old.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(12);
 
-/// The nodes of a stored cluster. Unlike those of `flin-node dev`, each starts and ends by itself.
+/// The nodes of a stored cluster. Unlike with `flin-node dev`, each node is started and stopped
+/// individually.
 struct StoredNodes {
     data: PathBuf,
     processes: [Option<Child>; NODES],
@@ -47,10 +50,10 @@ struct StoredNodes {
 }
 
 impl StoredNodes {
-    /// Waits until the ports that the data name are free. No node runs yet.
+    /// Waits until the ports that the stored data uses are free. Does not start any node.
     async fn new(directory: &Path) -> Self {
         let ports = PORTS.lock().await;
-        // The same test in another checkout may have them.
+        // The same test may be using the ports in another checkout.
         let is_free = |node| TcpListener::bind(address(node, 0)).is_ok();
         wait_until(async || (0..NODES).all(is_free)).await;
         StoredNodes { data: directory.join(FOLDER), processes: Default::default(), _ports: ports }
@@ -85,7 +88,7 @@ impl StoredNodes {
         }
     }
 
-    /// Waits until a node has ended by itself, and returns its exit code.
+    /// Waits until a node exits on its own, and returns its exit code.
     async fn exit_code(&mut self, node: usize) -> Option<i32> {
         wait_for_exit(self.processes[node].as_mut().expect("the node was started")).await.code()
     }
@@ -101,7 +104,7 @@ impl StoredNodes {
         bootstrap["clusterId"].as_str().expect("a cluster id").to_owned()
     }
 
-    /// A call between the nodes with these ids.
+    /// Builds a peer request from the node with the ID `from` to the node with the ID `to`.
     fn peer_request<T>(&self, from: u64, to: u64, body: T) -> Request<T> {
         let mut request = Request::new(body);
         let metadata = request.metadata_mut();
@@ -111,7 +114,7 @@ impl StoredNodes {
         request
     }
 
-    /// Tells the first node that the last one runs the release that introduced `level`.
+    /// Reports to the first node that the last node runs the release that introduced `level`.
     async fn report_old_version(&self, level: FeatureLevel) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
         let report = LeaderReport {
@@ -123,12 +126,12 @@ impl StoredNodes {
         };
         let batch = RaftBatch { report: Some(report), ..Default::default() };
 
-        // The node may not listen yet, or may have ended.
+        // Ignore errors, because the node may not be listening yet or may have exited.
         let request = self.peer_request(3, 1, tokio_stream::once(batch));
         let _ = PeerClient::new(channel(0, 3)).raft(request).await;
     }
 
-    /// What a node has logged since its last start.
+    /// Returns a node's log output since its last start.
     fn log(&self, node: usize) -> String {
         fs::read_to_string(self.log_path(node)).unwrap_or_default()
     }
@@ -149,7 +152,7 @@ impl Drop for StoredNodes {
     }
 }
 
-/// The address that `flin-node dev` has given to one of the [`ADDRESSES`] of a node.
+/// Returns the address that `flin-node dev` assigned to one of a node's [`ADDRESSES`].
 fn address(node: usize, offset: usize) -> String {
     format!("127.0.0.1:{}", 7380 + 10 * node + offset)
 }
@@ -173,7 +176,7 @@ async fn wait_until_all_are_ready() {
     }
 }
 
-/// Waits until the cluster is as wanted, as the first node knows it.
+/// Waits until the first node's view of the cluster satisfies `is_wanted`.
 async fn wait_for_cluster(is_wanted: impl Fn(&Answer) -> bool) {
     let is_true = async || {
         let answer = admin(0).get_cluster(GetClusterRequest {}).await;
@@ -182,17 +185,17 @@ async fn wait_for_cluster(is_wanted: impl Fn(&Answer) -> bool) {
     wait_until(is_true).await;
 }
 
-/// Whether every group has a leader.
+/// Returns whether every Raft group has a leader.
 fn is_led(answer: &Answer) -> bool {
     answer.formed && answer.meta_led && answer.leaderless == 0
 }
 
-/// The reply of a node.
+/// Sends a request to a node and returns the reply.
 async fn ask(node: usize, request: &str) -> String {
     Wire::connect(address(node, 0).parse().expect("an address")).await.ask(request).await
 }
 
-/// Writes keys of all groups through each node, and reads them through the next one.
+/// Writes keys in all Raft groups through each node, and reads them back through the next node.
 async fn assert_all_nodes_serve(phase: &str) {
     for node in 0..NODES {
         for number in 0..16 {
@@ -200,14 +203,14 @@ async fn assert_all_nodes_serve(phase: &str) {
             let set = format!("SET {key} 1");
             let get = format!("GET {key}");
 
-            // A leader may still change after a restart.
+            // Retry, because leadership may still change after a restart.
             wait_until(async || ask(node, &set).await == "OK").await;
             wait_until(async || ask((node + 1) % NODES, &get).await == r#""1""#).await;
         }
     }
 }
 
-/// The response to a write through the console of the first node.
+/// Sends a write through the first node's console and returns the response.
 async fn write_in_console() -> String {
     let body = r#"{"database":3,"words":["SET","k","v"]}"#;
     let head = "HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Type: application/json";
@@ -221,7 +224,7 @@ async fn write_in_console() -> String {
     response
 }
 
-/// Makes the two changes of the cluster that need feature level 4.
+/// Makes the two cluster changes that require feature level 4.
 async fn update_settings(cluster_id: &str) -> [Result<(), Status>; 2] {
     let draining = UpdateDrainingRequest {
         cluster_id: cluster_id.into(),
@@ -239,7 +242,7 @@ async fn update_settings(cluster_id: &str) -> [Result<(), Status>; 2] {
     ]
 }
 
-/// Finalizes the upgrade, as soon as the first node has heard from all others.
+/// Finalizes the upgrade as soon as the first node has heard from all other nodes.
 async fn finalize(cluster_id: &str) {
     let request = FinalizeUpgradeRequest { cluster_id: cluster_id.into() };
     wait_until(async || admin(0).finalize_upgrade(request.clone()).await.is_ok()).await;
@@ -261,7 +264,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         assert!(!is_ready(0).await);
         assert_eq!(format_of(&nodes.data), format);
 
-        // The node joins with a new id, and takes the place of the member that it was.
+        // The node joins with a new ID and replaces its former member.
         nodes.launch(2, Version::Current);
         let is_repaired = |answer: &Answer| {
             answer.feature_level == FeatureLevel::NEWEST.0
@@ -302,7 +305,7 @@ async fn node_rejects_a_rolling_upgrade_that_skips_0_4_0_and_leaves_its_data_int
         assert!(nodes.log(0).contains(&reason));
         assert_eq!(format_of(&nodes.data), format, "the earlier version can start again");
 
-        // The other remedy: all nodes stop, and start with this version.
+        // The other remedy is to stop all nodes and start them all with this version.
         drop(nodes);
         assert_all_there(&directory, format).await;
     }
@@ -315,7 +318,7 @@ async fn old_member_that_starts_later_does_not_stop_the_nodes_that_serve() {
     let mut nodes = StoredNodes::new(directory.path()).await;
     (0..2).for_each(|node| nodes.launch(node, Version::Current));
     wait_for_cluster(is_led).await;
-    // A node does not signal the end of this time, so there is no condition to wait for.
+    // A node does not signal when this period is over, so there is no condition to wait for.
     tokio::time::sleep(VERSION_CHECK_TIME).await;
 
     let has_warned = async || {
@@ -345,8 +348,8 @@ async fn node_of_0_3_0_does_not_become_a_member_at_level_3() {
         ..Default::default()
     };
     let joined = PeerClient::new(channel(0, 3)).join(nodes.peer_request(0, 0, join)).await;
-    let refused = joined.expect_err("the node is too old");
-    assert!(refused.message().contains("start it with 0.4.0 or later"), "{refused}");
+    let rejection = joined.expect_err("the node is too old");
+    assert!(rejection.message().contains("start it with 0.4.0 or later"), "{rejection}");
 
     let answer = admin(0).get_cluster(GetClusterRequest {}).await.expect("an answer").into_inner();
     let members: Vec<u64> = answer.members.iter().map(|member| member.node_id).collect();
@@ -364,9 +367,9 @@ async fn cluster_at_level_3_serves_and_gets_updates_of_settings_once_it_is_final
 
     wait_until(async || write_in_console().await.starts_with("HTTP/1.1 200")).await;
     for outcome in update_settings(&cluster_id).await {
-        let refused = outcome.expect_err("the cluster has level 3");
-        assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
-        assert!(refused.message().contains("finalize the upgrade"), "{refused}");
+        let rejection = outcome.expect_err("the cluster has level 3");
+        assert_eq!(rejection.code(), Code::FailedPrecondition, "{rejection}");
+        assert!(rejection.message().contains("finalize the upgrade"), "{rejection}");
     }
 
     finalize(&cluster_id).await;
@@ -383,7 +386,7 @@ async fn release_that_was_never_finalized_is_upgraded_node_by_node() {
     (0..NODES).for_each(|node| nodes.launch(node, released));
     wait_until_all_are_ready().await;
 
-    // The first node goes back once.
+    // The first node is rolled back once along the way.
     let restarts =
         [(0, Version::Current), (1, Version::Current), (0, released), (2, Version::Current)];
     for (step, (node, version)) in restarts.into_iter().enumerate() {
@@ -396,8 +399,8 @@ async fn release_that_was_never_finalized_is_upgraded_node_by_node() {
 
     let request = FinalizeUpgradeRequest { cluster_id: nodes.cluster_id() };
     for node in 0..NODES {
-        let refused = admin(node).finalize_upgrade(request.clone()).await;
-        assert_eq!(refused.expect_err("a node is old").code(), Code::FailedPrecondition);
+        let result = admin(node).finalize_upgrade(request.clone()).await;
+        assert_eq!(result.expect_err("a node is old").code(), Code::FailedPrecondition);
     }
 
     // The cluster skips level 4.

@@ -1,4 +1,4 @@
-//! Producers and workers of queues, whose requests are recorded for the checker of queues.
+//! Queue producers and workers whose requests are recorded for the queue checker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,26 +11,26 @@ use tokio::task::JoinSet;
 use crate::processes::storm::clients::{Client, Reply};
 
 const QUEUES: usize = 2;
-/// How many messages a worker takes at a time.
+/// The maximum number of messages that a worker takes at a time.
 const TAKE_MAX: u64 = 3;
 const LEASE_MS: u64 = 3_000;
-/// Queues measure leases in milliseconds.
+/// The allowed clock error. Queues only measure leases in milliseconds.
 const CLOCK_ERROR_US: u64 = 20_000;
-/// The default of queues.
+/// The default maximum number of deliveries for a queue.
 const DELIVERIES_MAX: u32 = 16;
 
-/// A message as `Q.TAKE` returns it: id, receipt, payload, deliveries and headers.
+/// A message as `Q.TAKE` returns it: its ID, receipt, payload, delivery count and headers.
 type Message = (u64, String, String, u32, Vec<String>);
 
-/// The queues of one period, each with a producer and two workers.
+/// The queues for one period of the test, each with one producer and two workers.
 pub struct Queues {
     client: Client,
     names: Vec<String>,
     producers: JoinSet<RecordingClient>,
     workers: JoinSet<RecordingClient>,
-    /// Whether no new messages are pushed.
+    /// Whether the producers should stop pushing messages.
     is_stopped: Arc<AtomicBool>,
-    /// Whether all messages are processed.
+    /// Whether all messages have been processed.
     is_drained: Arc<AtomicBool>,
 }
 
@@ -42,6 +42,7 @@ impl Queues {
         let is_drained = Arc::<AtomicBool>::default();
         let mut producers = JoinSet::new();
         let mut workers = JoinSet::new();
+
         for name in &names {
             let mut recording = || RecordingClient {
                 client: client(),
@@ -52,6 +53,7 @@ impl Queues {
             workers.spawn(recording().process(is_drained.clone()));
             workers.spawn(recording().process(is_drained.clone()));
         }
+
         Queues { client: client(), names, producers, workers, is_stopped, is_drained }
     }
 
@@ -64,8 +66,10 @@ impl Queues {
                 self.client.pause().await;
             }
         }
+
         self.is_drained.store(true, Ordering::Relaxed);
         clients.extend(self.workers.join_all().await);
+
         let mut history = History { deliveries_max: DELIVERIES_MAX, ..History::default() };
         for client in clients {
             history.records.extend(client.history.records);
@@ -77,14 +81,14 @@ impl Queues {
     }
 }
 
-/// How many messages of a queue are not acknowledged yet; `None` without an answer.
+/// Returns the number of unacknowledged messages in a queue, or `None` if there is no reply.
 async fn messages_left(client: &mut Client, queue: &str) -> Option<u64> {
     let Reply::Said(reply) = client.send(redis::cmd("Q.LEN").arg(queue)).await else { return None };
     let lengths: BTreeMap<String, u64> = from_redis_value(reply).expect("lengths by name");
     Some(["ready", "leased", "delayed"].iter().map(|state| lengths[*state]).sum())
 }
 
-/// A producer or worker of one queue.
+/// A producer or worker for one queue, which records its operations.
 struct RecordingClient {
     client: Client,
     queue: String,
@@ -99,7 +103,7 @@ impl RecordingClient {
                 break;
             }
             let message = number.to_string();
-            // By the id the queue recognizes a request that is repeated.
+            // The ID lets the queue deduplicate a retried request.
             let arguments = ["ID", &message, "VALUES", &message];
             let request = redis::cmd("Q.PUSH").arg(&self.queue).arg(&arguments).to_owned();
             let action = |ids: Option<Value>| Action::Push {
@@ -112,11 +116,12 @@ impl RecordingClient {
         self
     }
 
-    /// Takes messages and acknowledges them until all are processed.
+    /// Takes and acknowledges messages until all of them have been processed.
     async fn process(mut self, is_drained: Arc<AtomicBool>) -> Self {
         let mut take = redis::cmd("Q.TAKE");
         take.arg(&self.queue).arg("COUNT").arg(TAKE_MAX).arg("VISIBLE").arg(LEASE_MS);
         take.arg("WAIT").arg(200);
+
         while !is_drained.load(Ordering::Relaxed) {
             let from = self.client.recorder.now_us();
             let messages: Vec<Message> = match self.client.send(&take).await {
@@ -130,11 +135,13 @@ impl RecordingClient {
                     continue;
                 }
             };
+
             for (id, _, payload, deliveries, _) in &messages {
                 let delivery = Delivery { id: *id, number: *deliveries };
                 let lease = LEASE_MS * 1_000 - CLOCK_ERROR_US;
                 self.record(from, payload, Action::Take { delivery, lease });
             }
+
             for (id, receipt, payload, number, _) in messages {
                 let request = redis::cmd("Q.ACK").arg(&self.queue).arg(receipt).to_owned();
                 let action = |count: Option<Value>| Action::Acknowledge {
@@ -147,7 +154,7 @@ impl RecordingClient {
         self
     }
 
-    /// Sends a request until it is answered, and records each attempt that may have had an effect.
+    /// Retries a request until it is answered, and records each attempt that may have taken effect.
     async fn repeat(
         &mut self,
         request: &Cmd,

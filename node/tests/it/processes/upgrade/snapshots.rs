@@ -1,4 +1,5 @@
-//! Nodes of the last release and of this version send each other snapshots of many frames.
+//! Tests that nodes of the last release and of this version can send each other snapshots that span
+//! many frames.
 
 use redis::AsyncCommands as _;
 
@@ -10,17 +11,17 @@ use crate::processes::version::{Release, Version};
 use crate::processes::{retried, settled, write_keys};
 
 const PARTITIONS: u16 = 4;
-/// Together several times the budget of the log.
+/// The number of values. Their total size is several times the log's budget.
 const VALUES: usize = 256;
 const VALUE_BYTES: usize = 64 << 10;
 
-/// The sender and the receiver, in both directions.
+/// Returns the versions of the sender and the receiver for both directions.
 fn directions() -> [(Version, Version); 2] {
     let released = Version::Released(Release::last());
     [(released, Version::Current), (Version::Current, released)]
 }
 
-/// A cluster that the release has formed, in which each node then runs its version.
+/// Forms a cluster with the last release, then restarts each node with its entry in `versions`.
 async fn start(versions: &[Version]) -> Cluster {
     let released = Version::Released(Release::last());
     let places = versions.iter().map(|_| Place::default()).collect();
@@ -41,7 +42,7 @@ async fn wait_until_settled(cluster: &Cluster, nodes: usize) {
     }
 }
 
-/// Writes strings and fields of a hash that do not compress, through the first node.
+/// Writes incompressible strings and hash fields through the first node.
 async fn write_values(cluster: &Cluster) {
     let redis = cluster.redis(0).await;
     for number in 0..VALUES {
@@ -55,8 +56,8 @@ async fn write_values(cluster: &Cluster) {
     }
 }
 
-/// Checks that `senders` have sent the values in snapshots, and that all three nodes store the
-/// same.
+/// Asserts that `senders` have sent the values as snapshots, and that all three nodes store the
+/// same data.
 async fn assert_transferred(cluster: &mut Cluster, senders: &[usize]) {
     wait_until_settled(cluster, 3).await;
     let mut sent = 0.0;

@@ -1,4 +1,4 @@
-//! Publishers of numbered entries, and readers that must see each of them once and in order.
+//! Publishers of numbered entries, and readers that must see each entry exactly once and in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,15 +8,15 @@ use tokio::task::JoinSet;
 
 use crate::processes::storm::clients::{Client, Reply};
 
-/// Each topic has one shard, which is a stream.
+/// The number of topics. Each topic has one shard, which is a stream.
 const TOPICS: usize = 2;
-/// The number of the last entry while it is not known.
+/// A placeholder for the last entry's number until that number is known.
 const UNKNOWN: u64 = u64::MAX;
 
-/// The reply of XREAD: streams with their entries, which have an id and fields.
+/// The reply to `XREAD`: a list of streams with their entries, each of which has an ID and fields.
 type Streamed = Vec<(String, Vec<(String, Vec<String>)>)>;
 
-/// The topics of one period, each with a publisher and a reader.
+/// The topics for one period of the test, each with one publisher and one reader.
 pub struct Streams {
     tasks: JoinSet<u64>,
     is_stopped: Arc<AtomicBool>,
@@ -46,7 +46,7 @@ impl Streams {
     }
 }
 
-/// Publishes entries until told to stop, and returns how many.
+/// Publishes entries until told to stop, and returns the number of entries.
 async fn publish(
     mut client: Client,
     topic: String,
@@ -57,7 +57,7 @@ async fn publish(
     let mut number = 0;
     while !is_stopped.load(Ordering::Relaxed) {
         number += 1;
-        // The stream recognizes a repeated request by its number.
+        // The sequence number lets the stream deduplicate a retried request.
         let mut request = redis::cmd("T.PUBLISH");
         request.arg(&topic).arg(&["key", "ONCE", "publisher"]).arg(number);
         repeat(&mut client, request.arg("number").arg(number)).await;
@@ -67,7 +67,7 @@ async fn publish(
     number
 }
 
-/// Reads a stream up to the last entry, and returns how many there were.
+/// Reads a stream up to its last entry, and returns the number of entries.
 async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
     let mut position = "0".to_owned();
     let mut seen = 0;
@@ -85,7 +85,7 @@ async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
     seen
 }
 
-/// Sends a request until it is answered.
+/// Retries a request until it is answered.
 async fn repeat(client: &mut Client, request: &Cmd) -> Value {
     loop {
         if let Reply::Said(reply) = client.send(request).await {

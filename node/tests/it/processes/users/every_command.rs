@@ -1,4 +1,5 @@
-//! Every command of the table, as a user who may run them all but only on some keys and channels.
+//! Runs every command in the command table as a user who may run all commands, but only on some
+//! keys and channels.
 
 use std::collections::BTreeSet;
 
@@ -9,18 +10,19 @@ use super::{PASSWORD, connect, expect, log_in, set_user, wait_for_reply};
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::{Wire, shown};
 
-/// Allows nearly all names, so that a check which tries some of them passes.
+/// The user's rules. They allow almost all names, so a flawed check that only samples a few names
+/// would grant access.
 const RULES: &str = "+@all ~[^s]* &[^s]*";
-/// What is in the name and in the value of every forbidden key and channel, and of no other.
+/// A word that occurs in the name and value of every forbidden key and channel, and nowhere else.
 const FORBIDDEN: &str = "salary";
 const ALLOWED: &str = "own";
 
-/// For the letter of each type, the requests that create the key `KEY` with a `VALUE` in it.
+/// For each type's letter, the requests that create the key `KEY` containing `VALUE`.
 const SEEDS: [(&str, &[&str]); 9] = [
     ("s", &["SET KEY VALUE"]),
     ("p", &["PFADD KEY VALUE"]),
     ("h", &["HSET KEY f VALUE"]),
-    // With `alary`, the pattern `s*` of SORT names a forbidden key.
+    // The element `alary` makes the `SORT` pattern `s*` expand to a forbidden key.
     ("l", &["RPUSH KEY VALUE alary"]),
     ("e", &["SADD KEY VALUE m"]),
     ("z", &["GEOADD KEY 0 0 VALUE 0 0 m"]),
@@ -51,12 +53,12 @@ impl Sample {
         })
     }
 
-    /// Its keys and channels, such as `s2` for `$s2`.
+    /// Returns the placeholders for the request's keys and channels, such as `s2` for `$s2`.
     fn placeholders(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.request.split(' ').filter_map(|word| word.strip_prefix('$'))
     }
 
-    /// The request with allowed names, except for the placeholder `forbidden`.
+    /// Returns the request with an allowed name for every placeholder except `forbidden`.
     fn with(&self, forbidden: Option<&str>) -> String {
         let name = |word: &str| match word.strip_prefix('$') {
             Some(key) if Some(key) == forbidden => format!("{FORBIDDEN}:{key}"),
@@ -66,10 +68,12 @@ impl Sample {
         self.request.split(' ').map(name).collect::<Vec<_>>().join(" ")
     }
 
-    /// All that the user gets for `requests` on a new connection, after the preparation.
+    /// Sends the preparation and then `requests` on a new connection, and returns everything that
+    /// the user receives after the preparation.
     async fn run(&self, cluster: &Cluster, requests: &str) -> Vec<String> {
         let mut wire = connect(cluster, 0).await;
-        let preparation: String = self.preparation.iter().flat_map(|it| [*it, "\r\n"]).collect();
+        let preparation: String =
+            self.preparation.iter().flat_map(|request| [*request, "\r\n"]).collect();
         wire.send(format!("HELLO 3 AUTH ada {PASSWORD}\r\n{preparation}{requests}\r\nQUIT\r\n"))
             .await;
         let mut replies = Vec::new();
@@ -79,8 +83,8 @@ impl Sample {
         replies.split_off(1 + self.preparation.len())
     }
 
-    /// What is wrong with the replies when the placeholder `forbidden` is a forbidden name, or none
-    /// is.
+    /// Runs the request with a forbidden name for the placeholder `forbidden`, if given, and
+    /// returns the replies that are wrong.
     async fn faults(&self, cluster: &Cluster, forbidden: Option<&str>) -> Vec<String> {
         let request = self.with(forbidden);
         let mut replies = self.run(cluster, &request).await;
@@ -89,20 +93,24 @@ impl Sample {
             None => replies[0].starts_with('-') == self.is_error,
         };
         let mut faults: Vec<_> = (!is_expected).then(|| replies[0].clone()).into_iter().collect();
+
         if forbidden.is_some() || self.placeholders().next().is_none() {
             let script = format!("EVAL \"return redis.call(unpack(ARGV))\" 0 {request}");
             let nested = format!("{script}\r\nMULTI\r\n{request}\r\nEXEC");
             replies.extend(self.run(cluster, &nested).await);
         }
-        // A refusal repeats the name that the user has sent.
+
+        // A denial may echo the name that the user sent, which is not a leak.
         let echo =
             format!("no permissions to access the '{FORBIDDEN}:{}'", forbidden.unwrap_or("?"));
-        faults.extend(replies.into_iter().filter(|it| it.replace(&echo, "").contains(FORBIDDEN)));
+        faults.extend(
+            replies.into_iter().filter(|reply| reply.replace(&echo, "").contains(FORBIDDEN)),
+        );
         faults.into_iter().map(|reply| format!("{request}: {reply}")).collect()
     }
 }
 
-/// Creates the key of `owner` for a placeholder anew.
+/// Recreates the key of `owner` for a placeholder.
 async fn seed(admin: &mut Wire, owner: &str, placeholder: &str) {
     let key = format!("{owner}:{placeholder}");
     let removal = if placeholder == "t" { "T.DELETE KEY" } else { "DEL KEY" };
@@ -123,7 +131,7 @@ async fn forbidden_data(admin: &mut Wire) -> Vec<String> {
     data
 }
 
-/// Fills the hot keys, the refusals and the subscriptions with forbidden names. Returns the
+/// Puts forbidden names into the hot keys, the ACL log and the subscriptions. Returns the
 /// subscriber.
 async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
     const READS: usize = 6_000;
@@ -131,9 +139,11 @@ async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
     for _ in 0..READS {
         admin.reply().await;
     }
+
     let mut ada = log_in(cluster, 0, "ada", PASSWORD).await;
     expect(&mut ada, &format!("GET {FORBIDDEN}:s => -NOPERM\nPUBLISH {FORBIDDEN}:c a => -NOPERM"))
         .await;
+
     let mut subscriber = connect(cluster, 0).await;
     for request in ["SUBSCRIBE ", "SSUBSCRIBE ", "SUBSCRIBE __keyspace@0__:"] {
         subscriber.ask(&format!("{request}{FORBIDDEN}:c")).await;
@@ -141,8 +151,8 @@ async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
     subscriber
 }
 
-/// A connection of the user that gets all the messages, events and invalidations that it can ask
-/// for.
+/// Opens a connection for the user that subscribes to all the messages, events and invalidations
+/// that the user can request.
 async fn listen(cluster: &Cluster) -> Wire {
     let mut ada = log_in(cluster, 0, "ada", PASSWORD).await;
     for request in [

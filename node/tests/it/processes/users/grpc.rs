@@ -1,4 +1,4 @@
-//! Rights and users over gRPC.
+//! Tests permissions and user management over gRPC.
 
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest};
@@ -23,7 +23,7 @@ fn code<T>(result: Result<T, Status>) -> Code {
     result.err().map_or(Code::Ok, |status| status.code())
 }
 
-/// The paths of all methods of all services.
+/// Returns the paths of all methods of all services.
 fn methods() -> Vec<String> {
     let mut paths = Vec::new();
     for file in FileDescriptorSet::decode(flin_proto::DESCRIPTORS).unwrap().file {
@@ -35,7 +35,7 @@ fn methods() -> Vec<String> {
     paths
 }
 
-/// Calls a method as `ada`, with a stream of empty messages.
+/// Calls a method as `ada` with a stream of empty messages, and returns the status code.
 async fn call(
     channel: Channel,
     path: &str,
@@ -63,12 +63,13 @@ async fn allowed_methods(channel: &Channel) -> String {
 async fn every_method_checks_its_caller() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
     let channel = cluster.channel(0);
-    // Empty messages of these name no key.
+    // These methods are allowed because an empty request does not name any key.
     assert_eq!(
         allowed_methods(&channel).await,
         "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch \
          Keys/Delete Keys/Scan Keys/Transaction Queues/List Streams/ListTopics"
     );
+
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
     assert_eq!(
         allowed_methods(&channel).await,
@@ -107,9 +108,9 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
 async fn taking_messages_for_good_needs_the_right_to_pop() {
     let (cluster, mut admin, _) = with_user("~jobs").await;
     let mut queues = QueuesClient::new(cluster.channel(0));
-    for (command, allowed_ms, refused_ms) in [("q.take", None, Some(0)), ("q.pop", Some(0), None)] {
+    for (command, allowed_ms, denied_ms) in [("q.take", None, Some(0)), ("q.pop", Some(0), None)] {
         set_user(&mut admin, &format!("ada -@all +{command}")).await;
-        for (visible_ms, expected) in [(allowed_ms, Code::Ok), (refused_ms, Code::PermissionDenied)]
+        for (visible_ms, expected) in [(allowed_ms, Code::Ok), (denied_ms, Code::PermissionDenied)]
         {
             let take = TakeRequest { queue: "jobs".into(), visible_ms, ..Default::default() };
             assert_eq!(code(queues.take(sent_by("ada", take)).await), expected, "{command}");

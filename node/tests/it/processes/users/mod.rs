@@ -1,4 +1,4 @@
-//! Users on real nodes.
+//! Tests users and their permissions on real nodes.
 
 mod every_command;
 mod grpc;
@@ -13,7 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use super::cluster::{Cluster, TIMEOUT};
 use crate::resp::wire::Wire;
 
-/// The password of most users here.
+/// The password of most users in these tests.
 const PASSWORD: &str = "s3cret";
 
 async fn connect(cluster: &Cluster, node: usize) -> Wire {
@@ -26,7 +26,8 @@ async fn log_in(cluster: &Cluster, node: usize, user: &str, password: &str) -> W
     wire
 }
 
-/// One node, with a connection of the default user and one of `ada`, who has `rules`.
+/// Starts one node and returns it with two connections: one for the default user, and one for the
+/// user `ada`, who has `rules`.
 async fn with_user(rules: &str) -> (Cluster, Wire, Wire) {
     let cluster = Cluster::start(1, 2, &[]).await;
     let mut admin = connect(&cluster, 0).await;
@@ -50,7 +51,8 @@ async fn wait_for_reply(wire: &mut Wire, request: &str, part: &str) {
     }
 }
 
-/// Each line is a request, ` => ` and the beginning of its reply.
+/// Runs a script in which each line consists of a request, ` => ` and the expected prefix of its
+/// reply.
 async fn expect(wire: &mut Wire, script: &str) {
     for line in script.lines() {
         let (request, expected) = line.trim().split_once(" => ").unwrap();

@@ -1,4 +1,4 @@
-//! Listings, cursors and notifications leave out forbidden names, and nothing else.
+//! Tests that listings, cursors and notifications omit all forbidden names and nothing else.
 
 use flin_proto::keys::ScanRequest;
 use flin_proto::keys::keys_client::KeysClient;
@@ -8,7 +8,7 @@ use super::{PASSWORD, basic, connect, expect, sent_by, set_user, wait_for_reply,
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::{Wire, shown};
 
-/// The keys `a1`, `a2`, `z:1`, and between them more forbidden ones than a page has.
+/// Writes the keys `a1`, `a2` and `z:1`, and between them more forbidden keys than fit in one page.
 async fn fill(admin: &mut Wire) {
     let script = "for i = 1, 2500 do redis.call('set', 'salary' .. i, 1) end";
     expect(admin, &format!("EVAL \"{script}\" 0 => nil\nMSET a1 1 a2 2 salary:1 3 z:1 4 => OK"))

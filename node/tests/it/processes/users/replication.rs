@@ -1,4 +1,4 @@
-//! Users on several nodes, and on one that has lost the others.
+//! Tests users across several nodes, and on a node that has lost contact with the others.
 
 use std::fs;
 
@@ -13,8 +13,8 @@ use super::{
 };
 use crate::processes::cluster::{CLUSTER_ID, Cluster};
 
-/// Starts a node again with `PASSWORD` in the files that these settings name, and waits until it
-/// listens.
+/// Restarts a node with each of `settings` pointing to a file that contains `PASSWORD`, and waits
+/// until the node is listening.
 async fn launch_with_passwords(cluster: &mut Cluster, node: usize, settings: &[&'static str]) {
     let file = cluster.data(node).with_file_name("password");
     fs::write(&file, PASSWORD).unwrap();
@@ -26,7 +26,7 @@ async fn launch_with_passwords(cluster: &mut Cluster, node: usize, settings: &[&
 #[tokio::test]
 #[ignore = "needs running nodes"]
 async fn changes_reach_every_node_and_close_connections_there() {
-    // One of four nodes has no replica of the meta group.
+    // With four nodes, one node has no replica of the meta group.
     let cluster = Cluster::start(4, 1, &[]).await;
     let cluster = &cluster;
     let add_password = async |node| {
@@ -37,6 +37,7 @@ async fn changes_reach_every_node_and_close_connections_there() {
     for node in 0..4 {
         log_in(cluster, 0, "ada", &format!("p{node}")).await;
     }
+
     let everywhere =
         |password| join_all((0..4).map(move |node| log_in(cluster, node, "ada", password)));
     let old = everywhere("p0").await;
@@ -46,6 +47,7 @@ async fn changes_reach_every_node_and_close_connections_there() {
         assert_eq!(old.reply().await, None);
         expect(new, "PING => PONG").await;
     }
+
     set_user(&mut admin, "ada off").await;
     for mut new in new {
         assert_eq!(new.reply().await, None);
@@ -61,6 +63,7 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
         set_user(&mut admin, &format!("{user} on >{PASSWORD} role:admin")).await;
         log_in(&cluster, 2, user, PASSWORD).await;
     }
+
     cluster.terminate(2).await;
     set_user(&mut admin, "ada off").await;
     cluster.kill(0);
@@ -70,6 +73,7 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
         .await;
     let mut client = connect(&cluster, 2).await;
     expect(&mut client, "AUTH ada s3cret => -TRYAGAIN\nPING => -NOAUTH\nAUTH s3cret => OK").await;
+
     let cluster_id = CLUSTER_ID.into();
     let lost_node_ids = vec![1, 2];
     let survey = RecoverRequest { cluster_id, lost_node_ids, accept_data_loss: false };
@@ -84,10 +88,11 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
 #[tokio::test]
 #[ignore = "needs running nodes"]
 async fn majority_without_a_meta_leader_does_not_bring_a_node_up_to_date() {
-    // The first three of five nodes have the replicas of the meta group.
+    // The meta group's replicas are on the first three of the five nodes.
     let mut cluster = Cluster::start(5, 1, &[]).await;
     set_user(&mut connect(&cluster, 0).await, &format!("ada on >{PASSWORD}")).await;
     log_in(&cluster, 4, "ada", PASSWORD).await;
+
     cluster.terminate(4).await;
     cluster.kill(0);
     cluster.kill(1);
@@ -95,6 +100,7 @@ async fn majority_without_a_meta_leader_does_not_bring_a_node_up_to_date() {
     cluster.redis(4).await;
     let mut client = connect(&cluster, 4).await;
     expect(&mut client, "AUTH ada s3cret => -TRYAGAIN").await;
+
     cluster.launch(0);
     wait_for_reply(&mut client, "AUTH ada s3cret", "OK").await;
 }

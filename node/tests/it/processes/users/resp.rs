@@ -1,4 +1,4 @@
-//! Rights of Redis clients.
+//! Tests the permissions of Redis clients.
 
 use flin_acl::PasswordHash;
 
@@ -26,6 +26,7 @@ async fn rights_hold_in_transactions_scripts_and_pipelines() {
         SET a 4 => QUEUED
         INCR a => QUEUED"#;
     expect(&mut ada, script).await;
+
     set_user(&mut admin, "ada -incr").await;
     expect(&mut ada, "EXEC => -NOPERM").await;
     let script_then_login = "EVAL \"return redis.call('set', 'b', 1)\" 0\r\nAUTH default any";
@@ -93,6 +94,7 @@ async fn users_are_described_and_bad_changes_refused() {
         ACL LIST => ["user default on nopass ~* &* +@all"]
         COMMAND GETKEYSANDFLAGS SORT a STORE b => [["a" [RO access]] ["b" [OW update]]]"#;
     expect(&mut admin, script).await;
+
     assert_eq!(admin.ask("ACL GENPASS 9").await.trim_matches('"').len(), 3);
     let mut reply = String::new();
     for number in 0..18 {
@@ -112,11 +114,13 @@ async fn refusals_are_logged_and_counted_without_secrets() {
         GET b => -NOPERM
         GET b => -NOPERM";
     expect(&mut ada, script).await;
+
     let script = r#"ACL LOG 1 => [["count" :2 "reason" "key" "context" "toplevel" "object" "b" "username" "ada"
         ACL LOG RESET => OK
         ACL LOG => []
         FLUSHALL => OK"#;
     expect(&mut admin, script).await;
+
     assert_eq!(cluster.metric(0, r#"flin_auth_refusals_total{reason="key"}"#).await, 2.0);
     assert_eq!(cluster.metric(0, "flin_auth_logins_total").await, 2.0);
     cluster.wait_for_log(0, r#""action":"flushall""#).await;

@@ -7,7 +7,8 @@ use super::brute_force::has_linearization;
 use super::store::{Prng, Workload, corrupt, record};
 use super::{LIMITS, is_linearizable};
 
-/// Recorded histories, some of them corrupted: many are linearizable, and the others nearly so.
+/// Records a history and applies `corrupted` random changes to it. Many of the resulting histories
+/// are linearizable, and the rest are nearly so.
 fn slightly_corrupted(workload: &Workload, seed: u64, corrupted: u8) -> Vec<Operation> {
     let mut prng = Prng::new(seed);
     let mut history = record(workload, &mut prng);
@@ -42,7 +43,8 @@ fn small(ttl_percent: u64) -> impl Strategy<Value = Workload> {
     )
 }
 
-/// Up to five operations with any responses that fit their actions.
+/// Generates up to five operations, each with an arbitrary response of the right type for its
+/// action.
 fn arbitrary() -> impl Strategy<Value = Vec<Operation>> {
     let operation = (0_u32..3, 0_u64..14, 0_u64..10, any::<bool>(), action(), response());
     proptest::collection::vec(operation, 1..6).prop_map(|parts| {
@@ -55,8 +57,8 @@ fn arbitrary() -> impl Strategy<Value = Vec<Operation>> {
     })
 }
 
-/// Client, invocation time, latency, whether there is a response, action, and values for the
-/// response.
+/// The raw parts of an operation: the client, the invocation time, the latency, whether there is a
+/// response, the action, and the values for the response.
 type Parts = (u32, u64, u64, bool, Action, (Option<Value>, Option<Value>, bool));
 
 fn value() -> impl Strategy<Value = Option<Value>> {
@@ -81,7 +83,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Values for a response of any kind.
+/// Generates values from which a response of any kind can be built.
 fn response() -> impl Strategy<Value = (Option<Value>, Option<Value>, bool)> {
     (value(), value(), any::<bool>())
 }
@@ -95,8 +97,8 @@ fn matching(action: &Action, (a, b, done): (Option<Value>, Option<Value>, bool))
         Action::CompareAndSet { .. } if done => Response::Done,
         Action::CompareAndSet { .. } => Response::Found(a),
         Action::Delete { keys } => {
-            let there = [a, b].iter().take(keys.len()).flatten().count();
-            Response::Count(there as u64)
+            let present = [a, b].iter().take(keys.len()).flatten().count();
+            Response::Count(present as u64)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One anomaly each, and beside it a similar history that is linearizable.
+//! Tests that each detect one anomaly and accept a similar history that is linearizable.
 
 use flin_check::linear::Action;
 use flin_check::linear::Response::{Count, Done, Found, Sum, Values};
@@ -50,7 +50,8 @@ fn lost_update_is_detected() {
 fn increment_applied_twice_is_detected() {
     let first = completed(1, 1, 2, add(1), Sum(1));
     assert_not_linearizable([first.clone(), read(2, 3, 4, 2)]);
-    // Unless another client added in the meantime and never got a response.
+    // The read is valid if another client sent an addition in the meantime and never got a
+    // response.
     assert_linearizable([first, pending(3, 1, add(1)), read(2, 3, 4, 2)]);
 }
 

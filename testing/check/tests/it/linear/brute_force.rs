@@ -1,12 +1,12 @@
-//! A brute-force definition of linearizability for one object: some order of the operations, some
-//! choice of which values had expired, and times that make both possible. Exponential, but easy to
-//! trust.
+//! A brute-force definition of linearizability for one object. It looks for an order of the
+//! operations, a choice of which values had expired, and timestamps that are consistent with both.
+//! This takes exponential time but is easy to trust.
 
 use std::collections::BTreeMap;
 
 use flin_check::linear::{Action, Key, Operation, Response, Value};
 
-/// Whether `history`, all of it about one object, is linearizable.
+/// Returns whether `history` is linearizable. All of its operations must be on the same object.
 pub(super) fn has_linearization(history: &[Operation], clock_error_us: u64) -> bool {
     let start = Attempt {
         history,
@@ -18,14 +18,16 @@ pub(super) fn has_linearization(history: &[Operation], clock_error_us: u64) -> b
     start.is_extendable()
 }
 
-/// The value of a key, and the operation that put it with a TTL, if any.
+/// The value of a key. If the value has a TTL, `deadline` holds the operation that wrote it and the
+/// TTL.
 #[derive(Clone, Copy)]
 struct Entry {
     value: Value,
     deadline: Option<(usize, i64)>,
 }
 
-/// A time: when operation i took effect, or which clock reading it used for a key.
+/// A time variable: the origin, the time at which an operation took effect, or the clock reading
+/// that an operation used for a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Time {
     Zero,
@@ -33,7 +35,7 @@ enum Time {
     Clock(usize, Key),
 }
 
-/// The first time is at most the second one plus the number.
+/// A difference constraint: `(a, b, offset)` means `a <= b + offset`.
 type Bound = (Time, Time, i64);
 
 #[derive(Clone)]
@@ -57,7 +59,7 @@ impl Attempt<'_> {
         next.any(|i| self.append(i).into_iter().any(|longer| longer.is_extendable()))
     }
 
-    /// Whether a completed operation must come before another one.
+    /// Returns whether `first` is a completed operation that must come before `second`.
     fn is_before(&self, first: usize, second: usize) -> bool {
         let a = &self.history[first];
         let b = &self.history[second];
@@ -66,7 +68,7 @@ impl Attempt<'_> {
         to_us < b.from_us || sent_first
     }
 
-    /// Every way in which operation `i` can come next.
+    /// Returns every way in which operation `i` can come next.
     fn append(&self, i: usize) -> Vec<Self> {
         let operation = &self.history[i];
         let mut next = self.clone();
@@ -76,6 +78,7 @@ impl Attempt<'_> {
         let last = self.order.last();
         next.bounds.extend(last.map(|last| (Time::Effect(*last), Time::Effect(i), 0)));
         next.order.push(i);
+
         let mut attempts = vec![next];
         for key in keys_read(&operation.action) {
             attempts = attempts
@@ -83,6 +86,7 @@ impl Attempt<'_> {
                 .flat_map(|attempt| attempt.present_or_expired(i, key))
                 .collect();
         }
+
         attempts.retain_mut(|attempt| {
             let response = attempt.apply(i);
             operation.response.is_none() || response == operation.response
@@ -90,7 +94,7 @@ impl Attempt<'_> {
         attempts
     }
 
-    /// The state as it is, and the state in which the value of the key has expired.
+    /// Returns the possible states of `key`: unchanged and, if its value has a TTL, expired.
     fn present_or_expired(mut self, i: usize, key: Key) -> Vec<Self> {
         let Some(Entry { deadline: Some((put, ttl)), .. }) = self.keys.get(&key).copied() else {
             return vec![self];
@@ -105,7 +109,7 @@ impl Attempt<'_> {
         vec![self, expired]
     }
 
-    /// Adds a clock reading between the invocation of `i` and its effect.
+    /// Adds a clock reading that is taken between the invocation of `i` and its effect.
     fn read_clock(&mut self, i: usize, key: Key) {
         let clock = Time::Clock(i, key);
         let from = self.history[i].from_us as i64;
@@ -113,7 +117,7 @@ impl Attempt<'_> {
         self.bounds.push((clock, Time::Effect(i), self.error));
     }
 
-    /// Applies the operation; returns the response, or `None` if it fails.
+    /// Applies operation `i` and returns its response, or `None` if it fails.
     fn apply(&mut self, i: usize) -> Option<Response> {
         let value = |attempt: &Self, key: &Key| attempt.keys.get(key).map(|entry| entry.value);
         match &self.history[i].action {
@@ -147,8 +151,8 @@ impl Attempt<'_> {
                 Some(Response::Done)
             }
             Action::Delete { keys } => {
-                let there = keys.iter().filter(|key| self.keys.remove(key).is_some()).count();
-                Some(Response::Count(there as u64))
+                let present = keys.iter().filter(|key| self.keys.remove(key).is_some()).count();
+                Some(Response::Count(present as u64))
             }
             Action::Swap { key, value: new } => {
                 let old = value(self, key);
@@ -165,19 +169,20 @@ impl Attempt<'_> {
         }
     }
 
-    /// Whether there are times that meet all bounds: no cycle may have a negative sum (Bellman and
-    /// Ford).
+    /// Returns whether some assignment of times satisfies all bounds, which is the case if they
+    /// form no negative cycle (Bellman-Ford).
     fn is_satisfiable(&self) -> bool {
         let mut latest = BTreeMap::new();
         for (first, second, _) in &self.bounds {
             latest.extend([(*first, 0_i64), (*second, 0)]);
         }
+
         for _ in 0..=latest.len() {
             let mut changed = false;
             for (first, second, offset) in &self.bounds {
-                let most = latest[second] + offset;
-                if latest[first] > most {
-                    latest.insert(*first, most);
+                let upper_bound = latest[second] + offset;
+                if latest[first] > upper_bound {
+                    latest.insert(*first, upper_bound);
                     changed = true;
                 }
             }
@@ -189,7 +194,7 @@ impl Attempt<'_> {
     }
 }
 
-/// The keys for which it matters whether they have expired.
+/// Returns the keys whose expiry can affect the action's result.
 fn keys_read(action: &Action) -> Vec<Key> {
     let mut keys = match action {
         Action::Get(keys) | Action::Delete { keys } => keys.clone(),

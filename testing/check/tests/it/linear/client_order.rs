@@ -1,4 +1,4 @@
-//! The guarantees for one connection that pipelines.
+//! Tests the ordering guarantees for a single connection that pipelines its requests.
 
 use flin_check::linear::Response::{Done, Sum};
 

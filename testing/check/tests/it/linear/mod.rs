@@ -1,5 +1,5 @@
-//! The linearizability checker: anomalies, histories that only look wrong, and comparisons with a
-//! brute-force search.
+//! Tests the linearizability checker with real anomalies, histories that only look wrong, and
+//! comparisons against a brute-force search.
 
 mod agreement;
 mod anomalies;
@@ -15,10 +15,10 @@ use flin_check::linear::{
     Action, FailureKind, Key, Limits, Operation, Response, Value, check as check_within,
 };
 
-/// Enough steps for every history here that should be decided.
+/// Limits with enough steps for every history in these tests that is expected to be decided.
 const LIMITS: Limits = Limits { clock_error_us: 0, steps_max: 1_000_000 };
 
-/// A completed operation on object 0.
+/// Returns a completed operation on object 0.
 fn completed(
     client: u32,
     from_us: u64,
@@ -31,7 +31,7 @@ fn completed(
     Operation { client, object: 0, from_us, to_us, action, response }
 }
 
-/// A pending operation on object 0.
+/// Returns a pending operation on object 0.
 fn pending(client: u32, from_us: u64, action: Action) -> Operation {
     Operation { client, object: 0, from_us, to_us: None, action, response: None }
 }
@@ -56,18 +56,18 @@ fn compare_and_set(expected: Option<Value>, value: Option<Value>) -> Action {
     Action::CompareAndSet { key: 0, expected, value }
 }
 
-/// A read of key 0 that returned `value`.
+/// Builds a read of key 0 that returned `value`.
 fn read(client: u32, from_us: u64, to_us: u64, value: impl Into<Option<Value>>) -> Operation {
     completed(client, from_us, to_us, Action::Get(vec![0]), Response::Values(vec![value.into()]))
 }
 
-/// A read of keys 0 and 1.
+/// Builds a read of keys 0 and 1 that returned `a` and `b`.
 fn read_both(client: u32, from_us: u64, to_us: u64, a: Value, b: Value) -> Operation {
     let response = Response::Values(vec![Some(a), Some(b)]);
     completed(client, from_us, to_us, Action::Get(vec![0, 1]), response)
 }
 
-/// Whether there is a linearization; panics if the search ran out of steps.
+/// Returns whether the history has a linearization. Panics if the search runs out of steps.
 fn is_linearizable(history: &[Operation], limits: &Limits) -> bool {
     let failures = check_within(history, limits).expect("a valid history");
     let decided = failures.iter().all(|failure| failure.kind == FailureKind::NotLinearizable);

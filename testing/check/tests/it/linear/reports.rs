@@ -1,4 +1,4 @@
-//! The report about a history that is not linearizable.
+//! Tests the report for a history that is not linearizable.
 
 use flin_check::linear::Response::{Count, Done, Sum};
 use flin_check::linear::{Failure, FailureKind, InvalidOperation, Limits, Operation};
@@ -18,6 +18,7 @@ fn failure_shows_the_linearizable_prefix_and_the_candidates() {
     let seen = read(1, 5, 6, 8);
     let back = read(1, 7, 8, 7);
     let failure = only_failure(&[first.clone(), lost.clone(), seen.clone(), back.clone()], &LIMITS);
+
     assert_eq!(failure.kind, FailureKind::NotLinearizable);
     assert_eq!(failure.prefix, [first, lost, seen]);
     assert_eq!(failure.state, [(0, Some(8))]);
@@ -42,7 +43,8 @@ fn objects_are_checked_independently() {
     assert_eq!(objects, [1, 3]);
 }
 
-/// Thirty different pending additions, and a sum that none of their subsets explains.
+/// Returns a history with thirty distinct pending additions and a sum that no subset of them
+/// explains.
 fn undecidable() -> Vec<Operation> {
     let additions = (0..30).map(|i| pending(i, 1, add(1_000_000 + (1 << i))));
     additions.chain([completed(99, 5, 6, add(1), Sum(15_000_000))]).collect()
@@ -74,13 +76,13 @@ fn empty_history_is_linearizable() {
 
 #[test]
 fn invalid_histories_are_rejected() {
-    let fit = completed(1, 1, 2, put(0, 7), Done);
-    let backwards = Operation { from_us: 3, ..fit.clone() };
+    let valid = completed(1, 1, 2, put(0, 7), Done);
+    let backwards = Operation { from_us: 3, ..valid.clone() };
     let expected = InvalidOperation::Backwards { at: 1, from_us: 3, to_us: 2 };
-    assert_eq!(check_within(&[fit.clone(), backwards], &LIMITS), Err(expected));
-    let half = Operation { response: None, ..fit.clone() };
-    assert_eq!(check_within(&[half], &LIMITS), Err(InvalidOperation::Incomplete { at: 0 }));
-    let foreign = Operation { response: Some(Count(1)), ..fit };
+    assert_eq!(check_within(&[valid.clone(), backwards], &LIMITS), Err(expected));
+    let incomplete = Operation { response: None, ..valid.clone() };
+    assert_eq!(check_within(&[incomplete], &LIMITS), Err(InvalidOperation::Incomplete { at: 0 }));
+    let mismatched = Operation { response: Some(Count(1)), ..valid };
     let expected = InvalidOperation::Mismatched { at: 0, response: Count(1) };
-    assert_eq!(check_within(&[foreign], &LIMITS), Err(expected));
+    assert_eq!(check_within(&[mismatched], &LIMITS), Err(expected));
 }

@@ -1,4 +1,4 @@
-//! Long histories of a correct store.
+//! Tests the checker on long histories of a correct store.
 
 use flin_check::linear::{FailureKind, Limits};
 use proptest::prelude::*;

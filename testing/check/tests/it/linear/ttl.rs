@@ -1,4 +1,4 @@
-//! Values with a TTL, and clocks that are wrong by up to 10 us.
+//! Tests values with a TTL, using clocks that are off by up to 10 us.
 
 use flin_check::linear::Response::{Count, Done, Sum};
 use flin_check::linear::{Action, Limits, Operation};
@@ -7,8 +7,9 @@ use super::{LIMITS, add, compare_and_set, completed, is_linearizable, pending, p
 
 const TTL_US: u64 = 1_000;
 
-/// Put between 100 and 200: by some clock the deadline is between 1090 and 1210, and the clock that
-/// is compared with it may be off by another 10.
+/// Returns a put that takes effect between 100 and 200. Depending on the clock, its deadline is
+/// between 1090 and 1210, and the clock that is compared with the deadline may be off by
+/// another 10.
 fn put_7() -> Operation {
     completed(1, 100, 200, with_ttl(7), Done)
 }
@@ -49,14 +50,14 @@ fn value_near_its_deadline_may_be_present_or_expired() {
 #[test]
 fn expired_value_does_not_come_back() {
     let gone = read(2, 1_150, 1_160, None);
-    let there = read(2, 1_170, 1_180, 7);
-    assert!(!is_allowed([put_7(), gone.clone(), there]));
+    let present = read(2, 1_170, 1_180, 7);
+    assert!(!is_allowed([put_7(), gone.clone(), present]));
     assert!(is_allowed([put_7(), read(2, 1_100, 1_110, 7), gone]));
 }
 
 #[test]
 fn read_during_the_put_bounds_the_deadline() {
-    // Read by 120, so put by 120, so expired by 1140.
+    // The value was read by 120, so it was written by 120 and must have expired by 1140.
     let early = read(2, 110, 120, 7);
     assert!(is_allowed([put_7(), early.clone(), read(2, 1_140, 5_000, 7)]));
     assert!(!is_allowed([put_7(), early, read(2, 1_141, 5_000, 7)]));
@@ -77,13 +78,16 @@ fn read_of_an_expired_value_is_not_ordered_before_the_expiry() {
 #[test]
 fn pending_put_expires_after_it_took_effect() {
     let late = pending(1, 100, with_ttl(7));
-    // It may take effect at any time,
+    // The put may take effect at any time.
     assert!(is_allowed([late.clone(), read(2, 5_000, 5_010, 7)]));
-    // and the value is present for its TTL from then on.
+
+    // From then on, the value is present for at most its TTL.
     let seen = read(2, 5_000, 5_010, 7);
     assert!(is_allowed([late.clone(), seen.clone(), read(2, 6_030, 6_040, 7)]));
     assert!(!is_allowed([late.clone(), seen.clone(), read(2, 6_031, 6_040, 7)]));
-    // A leader may have stamped it at its invocation: then it expires soon after it was read.
+
+    // A leader may have stamped the put when it was invoked, in which case the value can expire
+    // soon after it is read.
     assert!(is_allowed([late, seen, read(2, 5_011, 5_020, None)]));
 }
 
@@ -142,7 +146,8 @@ fn equal_pending_puts_may_take_effect_in_either_order() {
     let later = pending(2, 5_000, with_ttl(7));
     let seen = read(3, 5_050, 5_060, 7);
     let other = completed(3, 5_100, 5_110, put(0, 8), Done);
-    // Only the put that was invoked early can expire right after it was read, so it came second.
+    // Only the put that was invoked early can expire right after being read, so it must have taken
+    // effect second.
     let again = read(3, 5_200, 5_210, 7);
     let gone = read(3, 5_300, 5_310, None);
     assert!(is_allowed([early, later, seen, other, again, gone]));
@@ -172,6 +177,7 @@ fn delete_near_two_deadlines_may_count_zero_one_or_two_keys() {
         let possible = |count: &u64| is_allowed([put_7(), other.clone(), both(from, to, *count)]);
         (0..4).filter(possible).collect::<Vec<u64>>()
     };
+
     assert_eq!(counts(500, 600), [2]);
     assert_eq!(counts(1_150, 1_160), [1, 2]);
     assert_eq!(counts(1_150, 1_350), [0, 1, 2]);

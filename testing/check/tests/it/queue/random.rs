@@ -1,5 +1,5 @@
-//! Random workloads on a simple queue, with lost requests and responses. A queue with a bug breaks
-//! one promise.
+//! Random workloads on a simple model queue, with lost requests and responses. Each injected bug
+//! violates one guarantee.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 const LEASE: u64 = 60;
 const DELIVERIES_MAX: u32 = 3;
 
-/// What becomes of a request.
+/// What happens to a request on the network.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fate {
     Delivered,
@@ -26,7 +26,8 @@ enum Step {
     Take {
         fate: Fate,
     },
-    /// Ends one of the leases that workers have received, whether or not it is still valid.
+    /// Acknowledges or returns one of the deliveries that workers have received, whether or not its
+    /// lease is still valid.
     End {
         which: usize,
         done: bool,
@@ -39,7 +40,7 @@ enum Step {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Bug {
-    /// The first message is acknowledged and lost.
+    /// The push of the first message is acknowledged, but the message is lost.
     LoseFirst,
     /// A message with a known deduplication id is added again.
     IgnoreDeduplication,
@@ -67,18 +68,18 @@ struct Message {
 #[derive(Default)]
 struct Queue {
     bug: Option<Bug>,
-    /// Whether a response to a client was wrong because of the bug.
+    /// Whether the bug caused any client to get a wrong response.
     bug_visible: bool,
     now: u64,
     all: Vec<Message>,
     known: BTreeMap<u8, u64>,
-    /// Deliveries that workers received, with the end of the promised lease.
+    /// The deliveries that workers received, each with the promised end of its lease.
     deliveries: Vec<(u8, Delivery, u64)>,
     history: History,
 }
 
 impl Queue {
-    /// Advances the time and ends leases.
+    /// Advances the clock and releases messages whose leases have expired.
     fn wait(&mut self, ms: u64) {
         self.now += ms;
         for held in &mut self.all {
@@ -97,6 +98,7 @@ impl Queue {
     fn push(&mut self, message: u8, fate: Fate) {
         let from = self.now;
         self.wait(1);
+
         let mut id = None;
         if fate != Fate::RequestLost {
             let known = self.known.get(&message).copied();
@@ -115,12 +117,14 @@ impl Queue {
                 });
             }
         }
+
         self.record(message, from, Action::Push { id: id.filter(|_| fate == Fate::Delivered) });
     }
 
     fn take(&mut self, fate: Fate) {
         let from = self.now;
         self.wait(1);
+
         let lease = if self.bug == Some(Bug::HalveLeases) { LEASE / 2 } else { LEASE };
         let ready = self.all.iter_mut().find(|held| held.state == State::Ready);
         let mut taken = None;
@@ -129,6 +133,7 @@ impl Queue {
             held.state = State::Leased(self.now + lease);
             taken = Some(*held);
         }
+
         match taken.filter(|_| fate == Fate::Delivered) {
             None if fate == Fate::Delivered => {}
             None => self.history.unanswered_takes.push(("jobs".into(), 1)),
@@ -150,6 +155,7 @@ impl Queue {
         let (message, delivery, _) = self.deliveries[at];
         let from = self.now;
         self.wait(1);
+
         let mut accepted = None;
         if fate != Fate::RequestLost {
             let held = &mut self.all[delivery.id as usize];
@@ -166,10 +172,12 @@ impl Queue {
             let is_early = !is_good && self.deliveries[at].2 > self.now;
             self.bug_visible |= fate == Fate::Delivered && is_early;
         }
+
         if accepted == Some(true) || fate != Fate::Delivered {
             // As far as the client knows, the lease may have ended.
             self.deliveries[at].2 = 0;
         }
+
         let accepted = accepted.filter(|_| fate == Fate::Delivered);
         let action = if done {
             Action::Acknowledge { delivery, accepted }
@@ -179,12 +187,13 @@ impl Queue {
         self.record(message, from, action);
     }
 
-    /// Repeats every push until it is acknowledged, drains the queue and records the dead letters.
+    /// Retries every push until it is acknowledged, drains the queue and records the dead letters.
     fn drain(mut self) -> (History, bool) {
         let pushed: Vec<u8> = self.known.keys().copied().collect();
         for message in pushed {
             self.push(message, Fate::Delivered);
         }
+
         while self.all.iter().any(|held| !matches!(held.state, State::Acknowledged | State::Dead)) {
             let before = self.deliveries.len();
             self.take(Fate::Delivered);
@@ -193,6 +202,7 @@ impl Queue {
             }
             self.wait(5);
         }
+
         let dead = self.all.iter().filter(|held| held.state == State::Dead);
         self.history.dead = dead
             .map(|held| DeadLetter {
@@ -228,7 +238,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The history that clients of such a queue record, and whether its bug was visible.
+/// Runs `steps` on a queue with the given `bug`. Returns the history that the clients recorded, and
+/// whether the bug was visible to them.
 fn work(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
     let mut queue = Queue { bug, ..Queue::default() };
     for step in steps {
@@ -238,7 +249,7 @@ fn work(steps: &[Step], bug: Option<Bug>) -> (History, bool) {
             Step::End { which, done, fate } => queue.end(which, done, fate),
             Step::Wait { ms } => queue.wait(ms),
         }
-        // No request is invoked at the very time at which another one completes.
+        // Ensure that no request is invoked at the exact time that another one completes.
         queue.wait(1);
     }
     queue.drain()

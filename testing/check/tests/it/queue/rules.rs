@@ -194,6 +194,7 @@ fn message_of_a_group_waits_until_the_one_before_is_done() {
         history.groups = ["m", "n"].map(|message| (message.into(), "a".into())).into();
         found(&history)
     };
+
     assert_eq!(taken_at(20), [AnomalyKind::GroupOutOfOrder]);
     assert_eq!(taken_at(48), [], "the acknowledgement may have come first");
 }

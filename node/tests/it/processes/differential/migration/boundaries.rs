@@ -1,29 +1,31 @@
-//! Sizes and numbers around every boundary of the encodings of RDB, in both directions.
+//! Tests sizes and numbers around every boundary of the RDB encodings, migrating in both
+//! directions.
 
 use flin_rdb::request;
 
 use super::*;
 
-/// Lengths at which a header or back-length grows, or a server changes its encoding.
+/// The lengths at which a header or back-length needs more bytes, or a server switches to another
+/// encoding.
 const LENGTHS: [usize; 12] = [1, 20, 44, 64, 125, 128, 251, 254, 4_096, 8_192, 16_378, 16_384];
 const HUGE_LENGTH: usize = 2_097_146;
-/// The sizes of integers in listpacks, ziplists, intsets and strings.
+/// The bit widths of the integer encodings in listpacks, ziplists, intsets and strings.
 const INTEGER_BITS: [u32; 7] = [4, 7, 12, 15, 23, 31, 63];
 const COUNTS: [usize; 4] = [64, 100, 128, 512];
-/// Keeps long strings in listpacks.
+/// Server options that keep long strings in listpacks.
 const PACKED: &str = "--hash-max-listpack-value 3000000 --zset-max-listpack-value 3000000";
 
 fn around(boundary: usize) -> [usize; 3] {
     [boundary - 1, boundary, boundary + 1]
 }
 
-/// Writes `strings` into a key of each type.
+/// Returns a script that writes `strings` to one key of each collection type.
 fn collections(name: &str, strings: &[String]) -> String {
     let each =
         |form: &dyn Fn(&String) -> String| strings.iter().map(form).collect::<Vec<_>>().join(" ");
     let all = strings.join(" ");
-    let pairs = each(&|one| format!("{one} {one}"));
-    let scored = each(&|one| format!("1.5 {one}"));
+    let pairs = each(&|string| format!("{string} {string}"));
+    let scored = each(&|string| format!("1.5 {string}"));
     format!(
         "RPUSH list-{name} {all} | SADD set-{name} {all} | HSET hash-{name} {pairs}
          ZADD zset-{name} {scored} | XADD stream-{name} 1-1 {pairs} | XADD stream-{name} 2-1 {pairs}"
@@ -39,6 +41,7 @@ async fn fill(server: &mut Server) {
     for length in around(HUGE_LENGTH) {
         server.run(&format!("XADD stream-{length} 1-1 f x{length} g y")).await;
     }
+
     for bits in INTEGER_BITS {
         let numbers =
             [-1, 1].into_iter().flat_map(|sign| [-1, 0, 1].map(|n| sign * (1_i128 << bits) + n));
@@ -48,11 +51,14 @@ async fn fill(server: &mut Server) {
             server.run(&format!("SET {number} {number} | ZADD scores {number} {number}")).await;
         }
     }
+
     for count in COUNTS.into_iter().flat_map(around) {
         let numbers: Vec<_> = (0..count).map(|number| number.to_string()).collect();
         server.run(&collections(&format!("{count}-items"), &numbers)).await;
     }
-    // A listpack does not count that many strings, and the entries fill more than one node.
+
+    // This entry has more strings than a listpack's header can count, and the entries that follow
+    // fill more than one stream node.
     server.run(&format!("XADD wide 1-1 {}", "f v ".repeat(32_768))).await;
     let entries: Vec<_> =
         (2..=202).map(|ms| request!["XADD", "wide", ms as u64, "g", "v"]).collect();
@@ -60,30 +66,31 @@ async fn fill(server: &mut Server) {
 }
 
 async fn travel(product: Product) {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let options = format!("--dir {} {PACKED}", folder.display());
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let options = format!("--dir {} {PACKED}", directory.display());
     let (mut source, mut flin) = tokio::join!(Server::start(product, &options), Server::flin());
     fill(&mut source).await;
     let digest = source.run("SAVE | DEBUG DIGEST").await;
 
-    // The comparison shows that a snapshot and payloads are read as the server reads them.
+    // The migration's final comparison verifies that Flin reads snapshots and payloads the same way
+    // as the server does.
     for method in [Method::Snapshot, Method::Scan] {
         Migration::copy(&source, flin.target(), method).complete().await;
         flin.run("FLUSHALL").await;
     }
-    Migration::import(folder, flin.target()).complete().await;
+    Migration::import(directory, flin.target()).complete().await;
     let mut copy = Server::start(product, "").await;
     Migration::copy(&flin, copy.target(), Method::Scan).complete().await;
     assert_eq!(copy.run("DEBUG DIGEST").await, digest);
 
-    Migration::export(&flin, folder, product.flavor(), true).complete().await;
+    Migration::export(&flin, directory, product.flavor(), true).complete().await;
     let mut loaded = Server::start(product, &options).await;
     assert_eq!(loaded.run("DEBUG DIGEST").await, digest);
     let backwards = "XREVRANGE stream-16378 + -";
     assert_eq!(loaded.run(backwards).await, source.run(backwards).await);
 
-    let notices = Migration::export(&flin, folder, Flavor::Any, true).result().await.unwrap();
+    let notices = Migration::export(&flin, directory, Flavor::Any, true).result().await.unwrap();
     let named: Vec<_> = notices.iter().filter_map(|notice| notice.split('"').nth(1)).collect();
     assert_eq!(named, ["stream-16378", "stream-2097146"]);
     let rest = source.run("DEL stream-16378 stream-2097146 | DEBUG DIGEST").await;
@@ -111,15 +118,15 @@ async fn every_size_travels_from_and_to_valkey() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn each_server_loads_its_file_with_fields_that_expire() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut flin = Server::flin().await;
     let read = "HPEXPIRETIME h FIELDS 2 f g";
     flin.run("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g").await;
     for product in [Product::Redis7, Product::Redis8, Product::Valkey] {
-        let export = Migration::export(&flin, folder.path(), product.flavor(), true);
+        let export = Migration::export(&flin, directory.path(), product.flavor(), true);
         let notices = export.result().await.unwrap();
         let mut server =
-            Server::start(product, &format!("--dir {}", folder.path().display())).await;
+            Server::start(product, &format!("--dir {}", directory.path().display())).await;
         assert_eq!(server.run("HMGET h f g").await, flin.run("HMGET h f g").await);
         if product == Product::Redis7 {
             assert!(matches!(&notices[..], [notice] if notice.contains("only the expiry")));

@@ -1,4 +1,4 @@
-//! The comparison at the end of a migration.
+//! Tests the comparison that runs at the end of a migration.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-/// Passes requests on, but changes every `!` in them to `?`.
+/// Proxies requests to `server`, replacing every `!` in them with `?`.
 async fn falsify(mut client: TcpStream, server: String) -> std::io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     let (mut requests, mut to_client) = client.split();
@@ -33,11 +33,12 @@ fn named(notices: &[String]) -> Vec<&str> {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn values_that_change_on_their_way_are_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut redis, flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut redis, flin) = tokio::join!(Server::redis_in(directory.path()), Server::flin());
     let script = "SET string a! | RPUSH list a b! | SADD set a b! | HSET hash f v! | ZADD zset 1 a!
         XADD stream 1-1 f v! | XGROUP CREATE groups g! 0 MKSTREAM | SET intact a | SAVE";
     redis.run(script).await;
+
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut target = flin.target();
     (target.endpoint.address, target.replace) = (proxy.local_addr().unwrap().to_string(), true);
@@ -47,6 +48,7 @@ async fn values_that_change_on_their_way_are_named() {
             connections.spawn(falsify(client, flin.endpoint.address.clone()));
         }
     };
+
     let copies = async {
         let other = Server::flin().await;
         Migration::copy(&redis, other.target(), Method::Snapshot).complete().await;
@@ -55,7 +57,7 @@ async fn values_that_change_on_their_way_are_named() {
                 .outcome()
                 .await,
             Migration::copy(&redis, target.clone(), Method::Snapshot).outcome().await,
-            Migration::import(folder.path(), target.clone()).outcome().await,
+            Migration::import(directory.path(), target.clone()).outcome().await,
         ];
         for (result, notices) in outcomes {
             assert!(matches!(result, Err(Error::Different(7))), "{result:?}");
@@ -64,8 +66,9 @@ async fn values_that_change_on_their_way_are_named() {
                 ["groups", "hash", "list", "set", "stream", "string", "zset"]
             );
         }
-        Migration::import(folder.path(), Target { compare: false, ..target }).complete().await;
+        Migration::import(directory.path(), Target { compare: false, ..target }).complete().await;
     };
+
     tokio::select! {
         () = copies => {}
         () = serve => panic!("the proxy has failed"),
@@ -91,13 +94,15 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
     flin.run("SET own v").await;
-    // The snapshot is taken at once, and takes long enough to send that the writes come before its
-    // end.
+
+    // The snapshot is taken immediately but sent slowly, so that the writes happen before the
+    // transfer finishes.
     redis.run("CONFIG SET rdb-key-save-delay 500000").await;
     let migration =
         Migration::copy(&redis, Target { replace: true, ..flin.target() }, Method::Snapshot);
     redis.wait_for("INFO stats", "total_forks:1").await;
     redis.run("INCR counter | DEL deleted | SET new v").await;
+
     let notices = migration.result().await.unwrap();
     let expected = "the source has changed since in 2 of its keys, such as key \"counter\"";
     assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");

@@ -10,27 +10,29 @@ use super::*;
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn intact_file_is_imported_and_redis_loads_the_export() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let file = folder.join("dump.rdb");
-    let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder), Server::flin());
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let file = directory.join("dump.rdb");
+    let (mut redis, mut flin) = tokio::join!(Server::redis_in(directory), Server::flin());
     redis.fill().await;
     redis.fill_large().await;
     redis.run("DEBUG POPULATE 5000 | SADD set b c d e f g | SAVE").await;
+
     let intact = std::fs::read(&file).unwrap();
-    for damaged in [intact[..intact.len() - 1].to_vec(), [&intact[..], b"*1\r\n"].concat()] {
-        std::fs::write(&file, damaged).unwrap();
-        Migration::import(folder, flin.target()).result().await.unwrap_err();
+    for corrupted in [intact[..intact.len() - 1].to_vec(), [&intact[..], b"*1\r\n"].concat()] {
+        std::fs::write(&file, corrupted).unwrap();
+        Migration::import(directory, flin.target()).result().await.unwrap_err();
         assert_eq!(flin.run("DBSIZE").await, Value::Integer(0));
     }
+
     std::fs::write(&file, intact).unwrap();
-    Migration::import(folder, flin.target()).complete().await;
+    Migration::import(directory, flin.target()).complete().await;
     assert!(matches!(
-        Migration::import(folder, flin.target()).result().await,
+        Migration::import(directory, flin.target()).result().await,
         Err(Error::NotEmpty(_))
     ));
     assert!(matches!(
-        Migration::export(&flin, folder, Flavor::Any, false).result().await,
+        Migration::export(&flin, directory, Flavor::Any, false).result().await,
         Err(Error::NotEmpty(_))
     ));
 
@@ -38,10 +40,10 @@ async fn intact_file_is_imported_and_redis_loads_the_export() {
     flin.run("Q.PUSH jobs one").await;
     let queue = "not carried over: key \"jobs\" of database 0: the type queue has no counterpart";
     assert_eq!(
-        Migration::export(&flin, folder, Flavor::Any, true).result().await.unwrap(),
+        Migration::export(&flin, directory, Flavor::Any, true).result().await.unwrap(),
         [queue]
     );
-    assert_eq!(Server::redis_in(folder).await.content().await, redis.content().await);
+    assert_eq!(Server::redis_in(directory).await.content().await, redis.content().await);
 }
 
 #[tokio::test]
@@ -118,14 +120,14 @@ async fn streams_travel_with_dump_and_restore() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn fields_keep_their_expiry_through_files_and_payloads() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut flin = Server::flin().await;
     let read = "HPEXPIRETIME h FIELDS 2 f g";
     let before =
         flin.run(&format!("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g | {read}")).await;
-    Migration::export(&flin, folder.path(), Flavor::Any, false).complete().await;
+    Migration::export(&flin, directory.path(), Flavor::Any, false).complete().await;
     flin.run("DEL h").await;
-    Migration::import(folder.path(), flin.target()).complete().await;
+    Migration::import(directory.path(), flin.target()).complete().await;
     let payload = reply::string(flin.run("DUMP h").await).unwrap();
     assert_eq!(
         flin.connection.ask(&request!["RESTORE", "h", "0", payload, "REPLACE"]).await,
@@ -134,7 +136,8 @@ async fn fields_keep_their_expiry_through_files_and_payloads() {
     assert_eq!(flin.run(read).await, before);
 }
 
-/// Passes requests on, but closes the connection in place of the replies to the second megabyte.
+/// Proxies requests to `server`, but after 2 MB of requests it drops the replies and closes the
+/// connection.
 async fn lose_replies(
     mut client: TcpStream,
     server: String,
@@ -143,13 +146,16 @@ async fn lose_replies(
     let mut server = TcpStream::connect(server).await?;
     let (mut requests, mut to_client) = client.split();
     let (mut replies, mut to_server) = server.split();
+
     let mut first = (&mut requests).take(2_000_000);
     tokio::select! {
         sent = copy(&mut first, &mut to_server) => sent?,
         _ = copy(&mut replies, &mut to_client) => return Ok(()),
     };
     losses.fetch_add((first.limit() == 0).into(), Relaxed);
-    // Whether the rest of the pipeline arrives in this time does not matter for the result.
+
+    // The test's result does not depend on whether the rest of the pipeline arrives within this
+    // time.
     let _ =
         tokio::time::timeout(Duration::from_millis(50), copy(&mut requests, &mut to_server)).await;
     to_server.shutdown().await?;
@@ -162,6 +168,7 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
     let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
     redis.fill_large().await;
+
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut target = flin.target();
     target.endpoint.address = proxy.local_addr().unwrap().to_string();
@@ -176,10 +183,12 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
             ));
         }
     };
+
     tokio::select! {
         () = Migration::copy(&redis, target, Method::Snapshot).complete() => {}
         () = serve => panic!("the proxy has failed"),
     }
+
     assert!(losses.load(Relaxed) >= 6);
     assert_eq!(flin.exported().await.content().await, redis.content().await);
 }
@@ -187,7 +196,7 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn keys_that_the_exporting_user_does_not_see_are_counted() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut flin = Server::flin().await;
     flin.run("MSET app:1 1 other 2 secret 3 | SELECT 4 | SET secret 4").await;
     (flin.endpoint.user, flin.endpoint.password) = (Some("user".into()), Some("secret".into()));
@@ -201,7 +210,7 @@ async fn keys_that_the_exporting_user_does_not_see_are_counted() {
         ("~* -export", Vec::new()),
     ] {
         flin.run(&format!("ACL SETUSER user reset on >secret +@all {rules}")).await;
-        let to_file = Migration::export(&flin, folder.path(), Flavor::Any, true).result().await;
+        let to_file = Migration::export(&flin, directory.path(), Flavor::Any, true).result().await;
         assert_eq!(to_file.unwrap(), expected, "{rules}");
         let redis = Server::redis("").await;
         let to_server = Migration::copy(&flin, redis.target(), Method::Scan).result().await;
@@ -212,13 +221,13 @@ async fn keys_that_the_exporting_user_does_not_see_are_counted() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut redis, mut flin) = tokio::join!(Server::redis_in(directory.path()), Server::flin());
     redis.run("FUNCTION LOAD LIBRARY | SAVE").await;
     let own = Bytes::from(LIBRARY.replace("return 1", "return 2"));
     assert!(!flin.connection.ask(&request!["FUNCTION", "LOAD", own]).await.is_error());
     for migration in [
-        Migration::import(folder.path(), flin.target()),
+        Migration::import(directory.path(), flin.target()),
         Migration::copy(&redis, flin.target(), Method::Snapshot),
         Migration::copy(&flin, redis.target(), Method::Scan),
     ] {
@@ -227,9 +236,9 @@ async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
     }
     assert_eq!(flin.run("FCALL hello 0").await, Value::Integer(2));
 
-    Migration::import(folder.path(), Target { replace: true, ..flin.target() }).complete().await;
+    Migration::import(directory.path(), Target { replace: true, ..flin.target() }).complete().await;
     assert_eq!(flin.run("FCALL hello 0").await, Value::Integer(1));
-    Migration::import(folder.path(), flin.target()).complete().await;
+    Migration::import(directory.path(), flin.target()).complete().await;
 }
 
 #[tokio::test]

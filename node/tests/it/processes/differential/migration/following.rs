@@ -9,6 +9,7 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
     let migration = Migration::follow(&redis, flin.target()).await;
     redis.run("FLUSHALL").await;
     redis.fill().await;
+
     let writes = "MULTI | INCR number | LMOVE list other LEFT LEFT | EXEC | SPOP set
         XREADGROUP GROUP group ada STREAMS stream > | XACK stream group 3-0
         MOVE small 3 | COPY hash hash DB 4 | SORT integers STORE sorted | RPUSH sorted a | RENAME sorted renamed
@@ -18,10 +19,12 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
     let pending = redis.run("XPENDING stream group").await;
     let read = flin_rdb::request!["XPENDING", "stream", "group"];
     wait_until(async || flin.connection.ask(&read).await == pending).await;
+
     redis.run("INCR counter | CLIENT KILL TYPE replica | INCR counter").await;
     flin.wait_for("GET counter", "3").await;
     flin.run("CLIENT KILL TYPE normal").await;
     redis.run("INCR number | RPUSH list last").await;
+
     migration.cut_over().await;
     assert_eq!(flin.exported().await.content().await, redis.content().await);
 }
@@ -34,10 +37,12 @@ async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() 
     let script = "XADD K 1-1 f 1 | XADD K 2-1 f 2 | XADD K 3-1 f 3 | XADD K IDMP shop order * f 4
         XGROUP CREATE K g 0 | XREADGROUP GROUP g ada COUNT 3 STREAMS K > | XNACK K g FAIL IDS 1 2-1
         XNACK K g FATAL IDS 1 3-1 | ARSET K-array 0 text 1 3.5 x100 | ARINSERT K-array x";
+
     redis.run(&script.replace(" K", " before")).await;
     let migration = Migration::follow(&redis, flin.target()).await;
     redis.run(&script.replace(" K", " after")).await;
     migration.monitor.cut_over();
+
     let omitted = ["after", "before"].map(|key| {
         format!(
             "not carried over: key \"{key}-array\" of database 0: the type array has no counterpart"
@@ -61,12 +66,15 @@ async fn only_the_source_expires_keys_until_the_cut_over() {
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
     let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
     proxy.jam(true);
-    // Time stands still within a script. The session's first expiry has passed when Flin gets it.
+
+    // Time does not advance within a script, so the session survives on the source. Its first
+    // expiry time has already passed by the time Flin receives it.
     let script = "redis.call('set','session','v','px',1);redis.call('expire','session',9000)";
     redis.run(&format!("EVAL {script} 0 | SET brief v PX 2")).await;
     redis.wait_for("EXISTS brief", "0").await;
     proxy.jam(false);
     migration.cut_over().await;
+
     for read in ["PEXPIRETIME old", "PEXPIRETIME session", "EXISTS brief"] {
         assert_eq!(flin.run(read).await, redis.run(read).await, "{read}");
     }
@@ -80,6 +88,7 @@ async fn field_that_the_source_extends_in_time_is_not_lost() {
     let proxy = Proxy::to(flin.endpoint.address.clone()).await;
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
     let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
+
     proxy.jam(true);
     let script = "redis.call('hsetex','cart','px',50,'fields',1,'f','v');\
                   redis.call('hexpire','cart',9000,'fields',1,'f')";
@@ -88,6 +97,7 @@ async fn field_that_the_source_extends_in_time_is_not_lost() {
     proxy.jam(false);
     flin.wait_for("HGET cart f", "Bulk").await;
     assert_eq!(migration.monitor.progress().stale_keys, 0);
+
     migration.cut_over().await;
     for read in ["HPEXPIRETIME old FIELDS 1 f", "HPEXPIRETIME cart FIELDS 1 f", "EXISTS brief"] {
         assert_eq!(flin.run(read).await, redis.run(read).await, "{read}");
@@ -113,7 +123,8 @@ async fn key_that_is_copied_again_under_writes_gets_each_of_them_once() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
     redis.run("SELECT 1 | SET counter 0 | MOVE counter 0 | SELECT 0").await;
-    // Flin counts on its own at first, so a value that it has skipped is from a copy.
+    // Flin initially increments its own value of the counter, so a jump to seven digits shows that
+    // the key was copied again.
     redis.run("SELECT 1 | SET other 1000000 | COPY other counter DB 0 REPLACE | SELECT 0").await;
     wait_until(async || {
         redis.run("INCR counter").await;
@@ -176,6 +187,7 @@ async fn all_shards_of_a_redis_cluster_are_followed() {
         shard.wait_for("CLUSTER INFO", "cluster_state:ok").await;
         shard.run(write).await;
     }
+
     let migration = Migration::follow(&low, flin.target()).await;
     tokio::join!(low.run("INCR b"), high.run("INCR a"));
     migration.cut_over().await;

@@ -1,4 +1,5 @@
-//! Data travels from a real Redis to Flin and on to another Redis, which must then have the same.
+//! Tests migrations by copying data from a real Redis to Flin and then on to a second Redis, which
+//! must end up with the same data as the first.
 
 mod boundaries;
 mod comparing;
@@ -27,7 +28,8 @@ use crate::processes::cluster::Cluster;
 use crate::processes::place::free_ports;
 use crate::test_cluster::wait_until;
 
-/// Every type, in small and large encodings. `xN` is a string of N bytes.
+/// Commands that create a key of every type, in both small and large encodings. `xN` stands for a
+/// string of N bytes.
 const DATA: &str = "
     SET number -300 | SET empty x0 | SET text x5000 PXAT 4102444800123 | PFADD visitors a b c
     RPUSH list a 5 -9000000000 x200 x20000 | PEXPIREAT list 4102444800456
@@ -41,7 +43,7 @@ const DATA: &str = "
 const LIBRARY: &str =
     "#!lua name=greetings\nredis.register_function('hello', function() return 1 end)";
 
-/// The servers that Flin is tested with.
+/// The server products that migrations are tested against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Product {
     Redis7,
@@ -59,7 +61,7 @@ impl Product {
     }
 }
 
-/// A Redis or Flin.
+/// A running Redis or Flin server.
 struct Server {
     endpoint: Endpoint,
     connection: Connection,
@@ -93,7 +95,7 @@ impl Server {
         server
     }
 
-    /// A Redis that loads and saves `dump.rdb` in `folder`.
+    /// Starts a Redis that loads and saves `dump.rdb` in `folder`.
     async fn redis_in(folder: &Path) -> Self {
         Self::redis(&format!("--dir {}", folder.display())).await
     }
@@ -135,7 +137,7 @@ impl Server {
         self.run("FUNCTION LOAD LIBRARY").await;
     }
 
-    /// Adds keys that are read in pages and written in pieces.
+    /// Adds keys that are large enough to be read in pages and written in pieces.
     async fn fill_large(&mut self) {
         for n in 1..=80 {
             self.run(&format!(
@@ -145,7 +147,8 @@ impl Server {
         }
     }
 
-    /// The content of a Redis with [`DATA`]: its digest, and what the digest leaves out.
+    /// Returns the content of a Redis that was filled with [`DATA`]: its digest, plus the details
+    /// that the digest does not cover.
     async fn content(&mut self) -> Vec<Value> {
         let mut content = Vec::new();
         for read in
@@ -153,6 +156,7 @@ impl Server {
         {
             content.push(self.run(read).await);
         }
+
         for key in ["stream", "unused", "trimmed"] {
             let info = reply::items(self.run(&format!("XINFO STREAM {key}")).await).unwrap();
             let names =
@@ -166,6 +170,7 @@ impl Server {
                     .flat_map(|group| group[..8].to_vec()),
             );
         }
+
         let pending =
             reply::list(self.run("XPENDING stream group - + 10").await, reply::tuple).unwrap();
         content.extend(
@@ -182,7 +187,7 @@ impl Server {
     }
 }
 
-/// A migration on a thread of its own.
+/// A migration that runs on its own thread.
 struct Migration {
     monitor: Arc<Monitor>,
     notices: Arc<Mutex<Vec<String>>>,
@@ -204,14 +209,14 @@ impl Migration {
         Self::start(move |monitor| copy_server(&source, &target, method, monitor))
     }
 
-    /// Returns when the snapshot is copied.
+    /// Starts following `source` and waits until the snapshot has been copied.
     async fn follow(source: &Server, target: Target) -> Self {
-        let it = Self::copy(source, target, Method::Follow);
+        let migration = Self::copy(source, target, Method::Follow);
         wait_until(async || {
-            it.monitor.progress().stage == Stage::Following || it.thread.is_finished()
+            migration.monitor.progress().stage == Stage::Following || migration.thread.is_finished()
         })
         .await;
-        it
+        migration
     }
 
     async fn cut_over(self) {
@@ -230,13 +235,13 @@ impl Migration {
         Self::start(move |monitor| export_file(&source, &file, monitor))
     }
 
-    /// Waits for the end, and returns the sorted notices.
+    /// Waits for the migration to finish and returns its notices, sorted.
     async fn result(self) -> Result<Vec<String>, Error> {
         let (result, notices) = self.outcome().await;
         result.inspect_err(|_| eprintln!("{notices:#?}")).map(|()| notices)
     }
 
-    /// As [`Migration::result`], with the notices also after a failure.
+    /// Waits like [`Migration::result`], but returns the notices even if the migration fails.
     async fn outcome(self) -> (Result<(), Error>, Vec<String>) {
         wait_until(async || self.thread.is_finished()).await;
         let mut notices = self.notices.lock().unwrap().clone();

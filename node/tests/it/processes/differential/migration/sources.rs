@@ -1,4 +1,5 @@
-//! Servers that answer, but are no source of the data, and servers that ask for a certificate.
+//! Tests servers that respond but cannot be used as a data source, and servers that require a
+//! client certificate.
 
 use flin_tls::{Authority, CA_FILE, CERTIFICATE_FILE, Identity, KEY_FILE, Mode, valid_for};
 
@@ -17,9 +18,9 @@ async fn assert_refused(source: &Server, flin: &Server, words: &str) {
 #[ignore = "needs a Redis server"]
 async fn sentinel_is_refused_with_the_address_of_its_primary() {
     let (primary, flin) = tokio::join!(Server::redis(""), Server::flin());
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let address = &primary.endpoint.address;
-    let file = folder.path().join("sentinel.conf");
+    let file = directory.path().join("sentinel.conf");
     for start_valkey in [false, true] {
         std::fs::write(&file, format!("sentinel monitor main {} 1", address.replace(':', " ")))
             .unwrap();
@@ -82,16 +83,17 @@ async fn cluster_that_lacks_slots_is_refused() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn client_certificate_is_presented_in_both_directions() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let valid = || valid_for(Duration::from_secs(3_600));
     let authority = Authority::generate("test", valid()).unwrap();
     for name in ["server", "client"] {
         let pem = authority.issue(&["127.0.0.1"], valid()).unwrap();
-        pem.write(&folder.path().join(name), Mode::Required).unwrap();
+        pem.write(&directory.path().join(name), Mode::Required).unwrap();
     }
-    let file = |owner: &str, name: &str| folder.path().join(owner).join(name);
+    let file = |owner: &str, name: &str| directory.path().join(owner).join(name);
     let [certificate, key, ca] =
         [CERTIFICATE_FILE, KEY_FILE, CA_FILE].map(|name| file("server", name));
+
     let (mut redis, mut flin) = tokio::join!(Server::start(Product::Redis8, ""), Server::flin());
     let [port, ..] = free_ports();
     let files = format!("tls-cert-file {} tls-key-file {}", certificate.display(), key.display());
@@ -101,6 +103,7 @@ async fn client_certificate_is_presented_in_both_directions() {
             ca.display()
         ))
         .await;
+
     redis.endpoint.address = format!("127.0.0.1:{port}");
     redis.endpoint.connector = Connector::from_ca_file(&ca).unwrap();
     Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Every write command that a server lists is run while it is followed.
+//! Runs every write command that a server lists while a migration is following that server.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::*;
 
 const WRITES: &str = include_str!("writes.txt");
 
-/// How the keys of [`WRITES`] are prepared.
+/// The scripts that create the keys used in [`WRITES`].
 const PREPARED: [(&str, &str); 11] = [
     ("@string", "SET @string text"),
     ("@number", "SET @number 10"),
@@ -27,8 +27,8 @@ const PREPARED: [(&str, &str); 11] = [
     ),
 ];
 
-/// Writes that may end an import, and have a test of their own: a server, the command, the options
-/// that the server needs for it, and a script with it.
+/// Writes that may abort an import and therefore have their own test. Each entry has the server,
+/// the command, the server options that the command needs, and a script that runs the command.
 const OF_WHOLE_DATABASES: [(Product, &str, &str, &str); 3] = [
     (Product::Redis7, "swapdb", "", "SWAPDB 0 1"),
     (Product::Redis8, "trimslots", CLUSTER, "CLUSTER DELSLOTS 7629 | TRIMSLOTS RANGES 1 7629 7629"),
@@ -36,7 +36,8 @@ const OF_WHOLE_DATABASES: [(Product, &str, &str, &str); 3] = [
 ];
 const CLUSTER: &str = "--cluster-enabled yes --cluster-require-full-coverage no";
 
-/// The lines of [`WRITES`] for a server, each with the script that prepares its keys.
+/// Returns the lines of [`WRITES`] that apply to `product`, each paired with the script that
+/// creates its keys.
 fn lines(product: Product) -> Vec<(String, String)> {
     let mut lines = Vec::new();
     let mut applies = false;
@@ -54,7 +55,7 @@ fn lines(product: Product) -> Vec<(String, String)> {
 }
 
 impl Server {
-    /// The commands and subcommands with the flag `write`.
+    /// Returns the commands and subcommands that have the `write` flag.
     async fn write_commands(&mut self) -> BTreeSet<String> {
         let mut commands = reply::items(self.run("COMMAND").await).unwrap();
         let mut names = BTreeSet::new();
@@ -80,6 +81,7 @@ async fn follow_every_write(product: Product) {
     let (mut source, mut peer, mut flin) = tokio::join!(start(), start(), Server::flin());
     source.run("SET flushed v | SELECT 5 | SET flushed v | SELECT 0").await;
     let migration = Migration::follow(&source, flin.target()).await;
+
     source.run("FLUSHALL | SELECT 5 | SET flushed v | FLUSHDB | SELECT 0").await;
     let functions = source.run("FUNCTION LOAD LIBRARY | FUNCTION DUMP").await;
     source.run("FUNCTION DELETE greetings | FUNCTION FLUSH").await;
@@ -87,6 +89,7 @@ async fn follow_every_write(product: Product) {
         .connection
         .ask(&request!["FUNCTION", "RESTORE", reply::string(functions).unwrap()])
         .await;
+
     for (preparation, write) in lines(product) {
         source.run(&preparation).await;
         source.run(&write.replace("PEER", &peer.endpoint.address.replace(':', " "))).await;
@@ -98,7 +101,7 @@ async fn follow_every_write(product: Product) {
     uncovered.retain(|name| OF_WHOLE_DATABASES.iter().all(|(_, other, ..)| name != other));
     assert_eq!(uncovered, BTreeSet::new(), "add these commands to writes.txt");
 
-    // Nothing waits for the cut-over.
+    // All writes must reach Flin without waiting for the cut-over.
     source.run("SET marker last").await;
     flin.wait_for("GET marker", "last").await;
     let writes = migration.monitor.progress().writes;
@@ -110,7 +113,7 @@ async fn follow_every_write(product: Product) {
     .await;
     migration.cut_over().await;
 
-    // Redis cannot be given pending ids without entries.
+    // Pending IDs whose entries were deleted cannot be copied to Redis.
     peer.run("FLUSHALL").await;
     let notices = Migration::copy(&flin, peer.target(), Method::Scan).result().await.unwrap();
     assert!(notices.iter().all(|notice| notice.contains("only the pending ids")), "{notices:?}");
@@ -147,7 +150,7 @@ async fn write_of_a_whole_database_or_slot_is_followed_or_ends_the_import() {
             source.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
             source.wait_for("CLUSTER INFO", "cluster_state:ok").await;
         }
-        // The key is in the slot 7629.
+        // The key hashes to slot 7629.
         source.run("SET k v").await;
         flin.run("FLUSHALL").await;
         let migration =
