@@ -121,7 +121,7 @@ impl Node {
         }
 
         match &shared.failure {
-            // If another request tried and failed to connect while this one was waiting, share its
+            // If an attempt to connect began after this request arrived and has failed, share its
             // error instead of trying again.
             Some((began, error)) if *began >= requested_at => return Err(error.clone()),
             _ => {}

@@ -18,6 +18,7 @@ mod files;
 mod flush;
 mod large_values;
 mod manifest;
+mod partial_blobs;
 mod read;
 mod replace;
 mod replacements;
@@ -199,8 +200,10 @@ impl RocksEngine {
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
 
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
+        let partial_blobs = partial_blobs::PartialBlobs::find(&db);
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
+        partial_blobs.remove(&db).map_err(|e| EngineError::new(act(), e))?;
 
         // RocksDB syncs its own directory, but not the parent directories.
         for dir in [path.to_owned(), path.join("..")] {

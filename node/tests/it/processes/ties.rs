@@ -63,6 +63,10 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     let requests = vec![script(&keys), "MGET k1 k2 k3 k4 k5 k6 k7 k8".into()];
     let _load = repeat(&cluster.redis(1).await, requests);
     cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+
+    // A new cluster starts with one group for each partition, so the first scripts may span groups.
+    cluster.ask(1, |answer| answer.raft_groups.len() == 1).await;
+    let spanning = cluster.metric(1, "flin_spanning_transactions_total").await;
     (0..3).for_each(|_| _ = cluster.add());
 
     let answer = cluster.ask(0, |answer| settled(answer, 6)).await;
@@ -71,7 +75,7 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
     assert!(answer.last_scale_up.contains("stores from 100% to 5"), "{}", answer.last_scale_up);
 
-    assert_eq!(cluster.metric(1, "flin_spanning_transactions_total").await, 0.0);
+    assert_eq!(cluster.metric(1, "flin_spanning_transactions_total").await, spanning);
     assert_keys(&mut cluster.redis(5).await, "k", 500).await;
 }
 
