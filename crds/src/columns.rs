@@ -4,22 +4,22 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 
 pub(crate) fn clusters() -> Vec<Column> {
     vec![
-        string("Ready", ".status.ready", "Ready and desired nodes, as in 3/3"),
+        string("Ready", ".status.ready", "Ready and desired nodes, such as 3/3"),
         integer("Replicas", ".spec.replicas", "Desired nodes"),
         integer("Partitions", ".spec.partitions", "Partitions"),
         string("Phase", ".status.phase", "State of the cluster"),
         string(
             "Scale",
             ".status.scale.phase",
-            "State of a change of the number of nodes or replicas",
+            "Phase of a change to the number of nodes or replicas",
         ),
-        string("Version", ".status.version", "Version of the nodes; the lowest while they differ"),
+        string("Version", ".status.version", "Lowest version that any node runs"),
         integer("Groups", ".status.raftGroups.count", "Raft groups that own the partitions"),
         condition(
             "Status",
             "Ready",
             "reason",
-            "Reason of the condition Ready, which is true with Settled",
+            "Reason for the Ready condition; Settled when the condition is true",
         ),
         age(),
         date("Lag", ".status.standby.followedUntil", "How far a standby is behind its source"),
@@ -30,11 +30,11 @@ pub(crate) fn clusters() -> Vec<Column> {
 
 pub(crate) fn queues() -> Vec<Column> {
     vec![
-        ready("Whether the queue is as its spec says"),
+        ready("Whether the queue matches its spec"),
         string("Cluster", ".spec.cluster", "FlinCluster of the queue"),
-        integer("Waiting", ".status.messages.ready", "Messages that are waiting"),
+        integer("Waiting", ".status.messages.ready", "Messages that are waiting for a consumer"),
         integer("Leased", ".status.messages.leased", "Messages that are leased by consumers"),
-        integer("Delayed", ".status.messages.delayed", "Messages that are delivered later"),
+        integer("Delayed", ".status.messages.delayed", "Messages scheduled for later delivery"),
         integer("Dead", ".status.messages.dead", "Messages that reached maxDeliveries"),
         age(),
         message("Message", "Ready"),
@@ -43,12 +43,12 @@ pub(crate) fn queues() -> Vec<Column> {
 
 pub(crate) fn topics() -> Vec<Column> {
     vec![
-        ready("Whether the topic is as its spec says"),
+        ready("Whether the topic matches its spec"),
         string("Cluster", ".spec.cluster", "FlinCluster of the topic"),
         integer("Shards", ".spec.shards", "Number of shards"),
         integer("Entries", ".status.entries", "Entries in all shards"),
         integer("Bytes", ".status.bytes", "Approximate size of the entries in bytes"),
-        integer("Lag", ".status.lag", "Entries left to read for the slowest group"),
+        integer("Lag", ".status.lag", "Entries that the slowest consumer group has yet to read"),
         age(),
         message("Message", "Ready"),
     ]
@@ -56,10 +56,10 @@ pub(crate) fn topics() -> Vec<Column> {
 
 pub(crate) fn users() -> Vec<Column> {
     vec![
-        ready("Whether the user is as its spec says"),
+        ready("Whether the user matches its spec"),
         string("Cluster", ".spec.cluster", "FlinCluster of the user"),
         string("Access", ".spec.access", "Role of the user"),
-        string("Secret", ".status.secretName", "Secret with its credentials"),
+        string("Secret", ".status.secretName", "Secret that holds the user's credentials"),
         age(),
         message("Message", "Ready"),
     ]
@@ -69,16 +69,16 @@ pub(crate) fn backups() -> Vec<Column> {
     vec![
         string("Cluster", ".spec.cluster", "FlinCluster that is backed up"),
         string("Phase", ".status.phase", "State of the backup"),
-        string("Backup", ".status.backup.name", "Name in the store"),
-        integer("Bytes", ".status.backup.storedBytes", "Size in the store"),
+        string("Backup", ".status.backup.name", "Name of the backup in the store"),
+        integer("Bytes", ".status.backup.storedBytes", "Size of the backup in the store"),
         age(),
-        wide(string("Message", ".status.message", "Progress, or the reason of a failure")),
+        wide(string("Message", ".status.message", "Progress, or the reason for a failure")),
     ]
 }
 
 pub(crate) fn schedules() -> Vec<Column> {
     vec![
-        ready("Whether backups are made and succeed"),
+        ready("Whether backups are running successfully"),
         string("Cluster", ".spec.cluster", "FlinCluster that is backed up"),
         string("Schedule", ".spec.schedule", "When backups start"),
         column("boolean", "Suspend", ".spec.suspend", "Whether backups are suspended"),
@@ -97,7 +97,7 @@ fn ready(description: &str) -> Column {
 }
 
 fn message(name: &str, type_: &str) -> Column {
-    wide(condition(name, type_, "message", &format!("Message of the condition {type_}")))
+    wide(condition(name, type_, "message", &format!("Message of the {type_} condition")))
 }
 
 /// Returns a column that shows one field of the condition with the given type.

@@ -48,14 +48,14 @@ pub enum BootstrapError {
     )]
     Unreadable { path: PathBuf, source: io::Error },
     /// The file is far too large.
-    #[error("the bootstrap file {path} has {bytes} bytes; the largest has {FILE_BYTES_MAX}")]
+    #[error("the bootstrap file {path} is {bytes} bytes long; the limit is {FILE_BYTES_MAX}")]
     TooLarge { path: PathBuf, bytes: u64 },
     /// The file is not UTF-8. For example, the Windows shell writes UTF-16.
     #[error("the bootstrap file {path} is not UTF-8 text; convert UTF-16 to UTF-8")]
     NotUtf8 { path: PathBuf, source: std::str::Utf8Error },
     /// The file is not the expected JSON. The source error describes the problem and gives its
     /// line.
-    #[error("the bootstrap file {path} is malformed; correct it where the cause says")]
+    #[error("the bootstrap file {path} is malformed; fix the error described in the cause")]
     Malformed { path: PathBuf, source: serde_json::Error },
     /// The file describes an invalid cluster.
     #[error("the bootstrap file {path} does not describe a valid cluster; correct it")]
@@ -134,7 +134,7 @@ pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapErr
 pub(crate) fn to_json(genesis: &Genesis, phase: Phase) -> String {
     let Genesis { cluster_id, partitions, replication_factor, members } = genesis.clone();
     let file = File { cluster_id, partitions, replication_factor, phase, members };
-    serde_json::to_string_pretty(&file).expect("strings, numbers and lists are always JSON") + "\n"
+    serde_json::to_string_pretty(&file).expect("strings, numbers and lists serialize") + "\n"
 }
 
 #[cfg(test)]

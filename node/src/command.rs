@@ -33,12 +33,12 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The text at the end of `flin-node server --help`.
 const EXIT_CODES: &str = "\
 Exit codes:
-   0  it was told to stop, and stopped in order
-  64  a flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.4.0
-  70  something failed inside or on the machine
+   0  the node was asked to stop and shut down cleanly
+  64  a flag, setting, secret or bootstrap file is invalid, or an upgrade skips 0.4.0
+  70  the node or its host failed
   73  the data volume is full
-  78  the data directory is not this node's, or is damaged and cannot be repaired now
-  79  the cluster removed or replaced the node; started again, it joins as a new one";
+  78  the data directory is not this node's, or is corrupted and cannot be repaired yet
+  79  the node was removed or replaced; after a restart it joins as a new node";
 
 const MARKDOWN: &str = "markdown";
 const END_WITH_PARENT: &str = "end_with_parent";
@@ -76,14 +76,14 @@ fn command() -> Command {
         Command::new("server").about("Run one node of a cluster").args(settings::flags()).arg(
             Arg::new(END_WITH_PARENT)
                 .long("end-with-parent")
-                .help("Stop, as if by SIGTERM, when the parent process ends")
+                .help("Stop, as if by SIGTERM, when the parent process exits")
                 .action(ArgAction::SetTrue)
                 .hide(true),
         );
     let server = server.after_help(EXIT_CODES);
 
     let dev = DevOptions::augment_args(Command::new("dev"))
-        .about("Run a whole cluster on this machine, without any password");
+        .about("Run a whole cluster on this machine, without authentication");
 
     let config = Command::new("config")
         .about("Print the settings in effect with their sources, and whether a node would start")
@@ -96,7 +96,7 @@ fn command() -> Command {
         );
 
     Command::new("flin-node")
-        .about("A Flin node: keys, replicated and durable, for any Redis client")
+        .about("A Flin node: a replicated, durable key-value store for any Redis client")
         .version(env!("CARGO_PKG_VERSION"))
         .subcommand_required(true)
         .arg_required_else_help(true)

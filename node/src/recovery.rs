@@ -149,7 +149,7 @@ impl Survivors for RecoveryCoordinator {
 
     async fn send_order(&self, order: &Order) -> Result<(), String> {
         let node = order.node();
-        let json = serde_json::to_vec(order).expect("an order is always JSON");
+        let json = serde_json::to_vec(order).expect("an order always serializes to JSON");
         let call = async {
             if node == self.cluster_view.node() {
                 return self.take_order(&json).await;

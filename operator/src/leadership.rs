@@ -80,7 +80,7 @@ impl Candidate {
                 biased;
                 () = stop.cancelled() => {}
                 () = self.hold(acquired_at) => warn!("lost the lease"),
-                () = work() => warn!("the controllers ended unexpectedly"),
+                () = work() => warn!("the controllers stopped unexpectedly"),
             }
             metrics.set_leading(false);
         }
@@ -187,7 +187,7 @@ async fn attempt<T>(action: &str, requests: impl Future<Output = kube::Result<T>
         Ok(Err(error)) => error_chain(&error),
         Err(elapsed) => elapsed.to_string(),
     };
-    warn!(action, error, "request for the lease failed");
+    warn!(action, error, "lease request failed");
     None
 }
 

@@ -138,7 +138,7 @@ impl Collector for Stores<FlinCluster> {
 /// behind.
 impl Collector for Stores<FlinQueue> {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let help = "Messages of each FlinQueue, by state";
+        let help = "Messages in each FlinQueue, by state";
         let mut family =
             encoder.encode_descriptor("queue_messages", help, None, MetricType::Gauge)?;
 

@@ -53,7 +53,7 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     let address = settings.http_address;
     servers.spawn(http::serve(address, Arc::clone(&metrics), ready, stop_http.clone()));
 
-    let client = Client::try_default().await.context("configure the client of the API server")?;
+    let client = Client::try_default().await.context("configure the API server client")?;
     let server = client.apiserver_version().await.context("connect to the API server")?;
     info!(kubernetes = %server.git_version, "connected to the API server");
     set_ready.send_replace(true);
@@ -128,7 +128,7 @@ async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
 async fn restart_when_ended<F: Future<Output = ()>>(controller: &'static str, run: impl Fn() -> F) {
     loop {
         let panicked = AssertUnwindSafe(run()).catch_unwind().await.is_err();
-        error!(controller, panicked, "controller ended unexpectedly, starting it again");
+        error!(controller, panicked, "controller stopped unexpectedly, restarting it");
         sleep(RESTART_AFTER).await;
     }
 }

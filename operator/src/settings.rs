@@ -105,7 +105,8 @@ fn dns_label(name: &str) -> Result<String, String> {
         Ok(name.to_owned())
     } else {
         Err(format!(
-            "{name:?} must have 1 to 63 lower-case letters, digits, and dashes between them"
+            "{name:?} must consist of 1 to 63 lower-case letters, digits and dashes, and must not \
+             begin or end with a dash"
         ))
     }
 }

@@ -134,7 +134,7 @@ pub(crate) fn configuration(config: &Config, layer: &str, architecture: Architec
 pub(crate) fn sha256sum(file: &Path) -> Result<String> {
     let output = run("sha256sum").arg("--binary").arg(file).output()?;
     let digest = output.trim_start_matches('\\').split_whitespace().next();
-    digest.map(str::to_owned).context("sha256sum said nothing")
+    digest.map(str::to_owned).context("sha256sum printed nothing")
 }
 
 #[cfg(test)]

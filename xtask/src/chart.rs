@@ -138,8 +138,8 @@ pub(crate) fn compare_snapshots(workspace: &Workspace) -> Result<()> {
         if committed != rendered {
             let line = committed.lines().zip(rendered.lines()).take_while(|(a, b)| a == b).count();
             bail!(
-                "the chart renders to something else than {} from line {} on; if that is meant, \
-                 run `cargo xtask generate` and look at the difference",
+                "the rendered chart differs from {} starting at line {}; if that is intended, run \
+                 `cargo xtask generate` and review the diff",
                 file.display(),
                 line + 1
             );

@@ -100,7 +100,8 @@ fn choose(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
         }
         "" | "own" => NodeImageSource::Own(NodeImage::choose(workspace, step)?),
         other => bail!(
-            "FLIN_NODE_IMAGE is `{other}`: say `public` or `own`, or nothing to let us choose"
+            "FLIN_NODE_IMAGE is `{other}`: set it to `public` or `own`, or unset it to choose \
+             automatically"
         ),
     };
     step.note(source.image());
@@ -141,14 +142,14 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
     if clusters.lines().any(|name| name == NAME) {
         let recorded = std::fs::read_to_string(&marker).unwrap_or_default();
         if !recorded.starts_with(&made_from) {
-            note = "created again: its configuration changed";
+            note = "recreated: its configuration changed";
         } else if recorded != mark_now() {
-            note = "created again: its nodes were restarted";
+            note = "recreated: its nodes were restarted";
         } else if is_whole(workspace) {
             step.note("running");
             return Ok(());
         } else {
-            note = "created again: it was broken";
+            note = "recreated: it was broken";
         }
         delete(workspace)?;
     }
@@ -157,8 +158,8 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
     for port in HOST_PORTS {
         TcpListener::bind((loopback, port)).with_context(|| {
             format!(
-                "port {port} of {loopback} is taken, and the cluster needs it: end what uses it \
-                 (perhaps `cargo xtask dev`)"
+                "port {port} of {loopback} is in use, but the cluster needs it: stop the process \
+                 that uses it (perhaps `cargo xtask dev`)"
             )
         })?;
     }

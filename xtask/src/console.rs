@@ -59,7 +59,7 @@ pub(crate) fn test(
     servers: &ServerOptions,
     screenshots: Option<&Path>,
 ) -> Result<Tests> {
-    let chromium = find("chromium").context("chromium was there a moment ago")?;
+    let chromium = find("chromium").context("chromium has disappeared")?;
     let tests = with_cluster(workspace, step, servers, "test")?.env("CHROMIUM", chromium);
     let tests = tests.env("SCREENSHOTS", screenshots.unwrap_or(Path::new("")));
     libtest::run_to_end(tests, step, read_tap)
@@ -73,7 +73,7 @@ pub(crate) fn test_manual(
     site: &Path,
     screenshots: &Path,
 ) -> Result<Tests> {
-    let chromium = find("chromium").context("chromium was there a moment ago")?;
+    let chromium = find("chromium").context("chromium has disappeared")?;
     let tests = script(workspace, step, "test-manual")?.env("CHROMIUM", chromium);
     libtest::run_to_end(tests.env("SITE", site).env("SCREENSHOTS", screenshots), step, read_tap)
 }

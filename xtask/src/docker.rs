@@ -27,15 +27,16 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
         step.note(if daemon_pid(workspace).is_some() {
             "ours, running"
         } else {
-            "the machine's own"
+            "the host's daemon"
         });
         return Ok(());
     }
 
     if !is_root() {
         bail!(
-            "no Docker daemon answers. Start one (for example: sudo systemctl start docker) and \
-             make sure that you may use it (sudo usermod -aG docker $USER, then log in again)"
+            "no Docker daemon is responding. Start one (for example: sudo systemctl start docker) \
+             and make sure that you have permission to use it (sudo usermod -aG docker $USER, then \
+             log in again)"
         );
     }
 
@@ -89,7 +90,7 @@ fn wait_until_it_answers(log: &Path) -> Result<()> {
     while !docker_answers() {
         if Instant::now() > deadline {
             bail!(
-                "the Docker daemon does not answer after {} s; the end of {}:\n{}",
+                "the Docker daemon is not responding after {} s; the end of {}:\n{}",
                 START_TIMEOUT.as_secs(),
                 log.display(),
                 tail_of_file(log)
@@ -109,7 +110,7 @@ pub(crate) fn stop(workspace: &Workspace) -> Result<bool> {
     let deadline = Instant::now() + START_TIMEOUT;
     while daemon_pid(workspace).is_some() {
         if Instant::now() > deadline {
-            bail!("the Docker daemon (process {pid}) does not end");
+            bail!("the Docker daemon (process {pid}) does not exit");
         }
         std::thread::sleep(Duration::from_millis(100));
     }

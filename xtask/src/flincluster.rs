@@ -103,7 +103,7 @@ pub(crate) fn restart_nodes(workspace: &Workspace, step: &Step) -> Result<()> {
         flin(workspace).args(["delete", pod, "--wait=true", "--timeout=90s"]).logged(step.log())?;
         wait_ready(workspace, step, pod)?;
     }
-    step.note(format!("{} nodes, one after the other", pods.lines().count()));
+    step.note(format!("{} nodes, one at a time", pods.lines().count()));
     Ok(())
 }
 

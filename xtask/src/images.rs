@@ -102,7 +102,7 @@ pub(crate) fn build(
     let mut key = Key::default();
     for binary in binaries {
         let digest = run("sha256sum").arg(binary).output()?;
-        key = key.add(digest.split_whitespace().next().context("sha256sum said nothing")?);
+        key = key.add(digest.split_whitespace().next().context("sha256sum printed nothing")?);
     }
     let key = key
         .add(serde_json::to_vec(&config)?)
@@ -177,7 +177,7 @@ fn furnish(root: &Path) -> Result<()> {
 
 /// Copies a binary and the libraries that it links into the image.
 fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
-    let name = binary.file_name().context("a program has a name")?;
+    let name = binary.file_name().context("the binary's path has no file name")?;
     let place = inside(root, PROGRAMS_DIR).join(name);
     // Keep function names for backtraces, but strip the line tables, which would make up most of
     // the image.
@@ -198,7 +198,7 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
             (Some(folder), Some(name)) if is_beside_rocksdb => inside(root, folder).join(name),
             _ => inside(root, &library.path),
         };
-        std::fs::create_dir_all(copy.parent().context("a library has a folder")?)?;
+        std::fs::create_dir_all(copy.parent().context("the library has no parent directory")?)?;
         std::fs::copy(&library.file, &copy)
             .with_context(|| format!("copy {}", library.file.display()))?;
     }

@@ -282,7 +282,7 @@ fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tes
         Err(_) if counts.failed == 0 && only_skips_failed(&log) => Ok(counts),
         Err(error) if counts.failed == 0 => Err(match unfinished(&log)[..] {
             [] => error,
-            ref names => error.context(format!("not ended: {}", names.join(", "))),
+            ref names => error.context(format!("still running: {}", names.join(", "))),
         }),
         // The caller prints the names of the failed tests, so only print their output here.
         Err(error) => {

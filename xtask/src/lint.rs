@@ -45,7 +45,7 @@ fn with_linter(
 ) -> Result<Tests> {
     let tests = Tests { programs: 1, ..Tests::default() };
     let Some(programs) = conda::programs(workspace) else {
-        let skipped = vec![format!("{linter}: it is missing; {}", conda::REMEDY)];
+        let skipped = vec![format!("{linter}: not installed; {}", conda::REMEDY)];
         return Ok(Tests { skipped, ..tests });
     };
     run(programs.join(linter)).dir(&workspace.root).args(arguments).logged(step.log())?;

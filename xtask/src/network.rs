@@ -26,9 +26,9 @@ const IPV6_SUBNET: &str = "fc00:f853:ccd:e793::/64";
 pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
     if !is_root() {
         bail!(
-            "a cluster of our own node image is isolated from the network, which takes root: run \
-             this as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be \
-             pulled"
+            "a cluster that uses our own node image is isolated from the network, which requires \
+             root: run this as root, or set FLIN_NODE_IMAGE=public if kind's public node image can \
+             be pulled"
         );
     }
 
@@ -68,7 +68,7 @@ pub(crate) fn remove_isolation(workspace: &Workspace) -> Result<()> {
             Some(("reject6", rule)) => {
                 run("ip6tables").arg("-D").args(rule.split(' ')).succeeds();
             }
-            _ => bail!("{} holds a line that was not written here: {line}", record.display()),
+            _ => bail!("{} contains a line that xtask did not write: {line}", record.display()),
         }
     }
 
@@ -150,7 +150,7 @@ fn make_network(family: IpFamily) -> Result<()> {
             Err(error) => last_error = Some(error),
         }
     }
-    Err(last_error.context("no subnet was tried")?.context("make the Docker network of kind"))
+    Err(last_error.context("no subnet was tried")?.context("create kind's Docker network"))
 }
 
 fn record(workspace: &Workspace) -> PathBuf {

@@ -39,7 +39,7 @@ const BUILD: &[Requirement] = &[
     Requirement {
         present: || find("protoc").is_some(),
         package: "protobuf-compiler",
-        purpose: "compiling the messages of the raft library",
+        purpose: "compiling the raft library's protobuf messages",
     },
     Requirement {
         present: || find("zstd").is_some(),
@@ -69,7 +69,7 @@ const CLUSTER: &[Requirement] = &[
     Requirement {
         present: || find("debootstrap").is_some(),
         package: "debootstrap",
-        purpose: "making a node image where no registry is reachable",
+        purpose: "building a node image when no registry is reachable",
     },
     Requirement {
         present: || find("redis-cli").is_some(),
@@ -88,7 +88,7 @@ const TEST: &[Requirement] = &[
     Requirement {
         present: || find("prometheus-redis-exporter").is_some(),
         package: "prometheus-redis-exporter",
-        purpose: "testing what INFO tells to monitoring",
+        purpose: "testing the INFO fields that monitoring reads",
     },
 ];
 
@@ -120,7 +120,7 @@ const CLIENTS: &[Requirement] = &[
     Requirement {
         present: || find("redis-cli").is_some(),
         package: "redis-tools",
-        purpose: "making a Redis Cluster to compare with",
+        purpose: "creating a Redis Cluster to compare with",
     },
     Requirement {
         present: || run("python3").args(["-m", "pip", "--version"]).succeeds(),
@@ -246,8 +246,8 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
             .map(|requirement| format!("\n  {:<16} {}", requirement.package, requirement.purpose))
             .collect();
         bail!(
-            "this machine lacks what follows (names of Debian's packages):{purposes}\n\
-             install it, for example with: sudo apt-get install {}",
+            "these Debian packages are missing:{purposes}\ninstall them, for example with: sudo \
+             apt-get install {}",
             packages.join(" ")
         );
     }
@@ -259,7 +259,7 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
 
     if let Some(requirement) = missing.iter().find(|requirement| !(requirement.present)()) {
         bail!(
-            "{} was installed but does not bring what is needed ({})",
+            "{} was installed but does not provide what is needed ({})",
             requirement.package,
             requirement.purpose
         );
@@ -289,14 +289,14 @@ fn ensure_go() -> Result<()> {
         Some(go) => run(go).arg("version").output()?,
         None => bail!(
             "Go is missing: kind, helm, the cluster's programs and a client are built from their \
-             Go modules.\nInstall Go {}.{} or newer and put its folder `bin` on PATH.",
+             Go modules.\nInstall Go {}.{} or newer and put its `bin` directory on PATH.",
             GO_OLDEST.0,
             GO_OLDEST.1
         ),
     };
     match go_version(&output) {
         Some(version) if version >= GO_OLDEST => Ok(()),
-        _ => bail!("Go {}.{} or newer is needed; here is: {output}", GO_OLDEST.0, GO_OLDEST.1),
+        _ => bail!("Go {}.{} or newer is required; found: {output}", GO_OLDEST.0, GO_OLDEST.1),
     }
 }
 

@@ -82,7 +82,8 @@ fn unpack_debian_package(step: &Step, name: &str, folder: &Path) -> Result<()> {
         let package = packages
             .into_iter()
             .find(|path| path.extension().is_some_and(|extension| extension == "deb"));
-        let package = package.with_context(|| format!("apt-get brought no package {name}"))?;
+        let package =
+            package.with_context(|| format!("apt-get did not download the package {name}"))?;
         run("dpkg-deb").arg("--extract").arg(package).arg(folder).logged(step.log())
     })
 }

@@ -114,7 +114,10 @@ impl Record {
     /// Returns the message to print at the start of a resuming run.
     pub(crate) fn introduction(&self) -> String {
         match &self.sources {
-            Ok(sources) => format!("What has passed on commit {} is skipped.", sources.short()),
+            Ok(sources) => format!(
+                "Skipping everything that has already passed on commit {}.",
+                sources.short()
+            ),
             Err(why) => format!("Nothing is recorded or skipped: {why}."),
         }
     }
@@ -237,7 +240,7 @@ impl Sources {
     fn read(root: &Path) -> Result<Self> {
         // Don't lock the index, so that a concurrent `git commit` does not fail.
         let git = || run("git").dir(root).arg("--no-optional-locks");
-        let commit = git().args(["rev-parse", "HEAD"]).output().context("git names no commit")?;
+        let commit = git().args(["rev-parse", "HEAD"]).output().context("git reports no commit")?;
 
         let changes = git().args(["status", "--porcelain", "--untracked-files=normal"]).output()?;
         if let Some(change) = changes.lines().next() {

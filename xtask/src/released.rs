@@ -83,7 +83,7 @@ fn read_list(workspace: &Workspace) -> Result<String> {
 pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
     let numbers: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
     let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
-    numbers.with_context(|| format!("{version} is not a version of three numbers"))
+    numbers.with_context(|| format!("{version} is not of the form major.minor.patch"))
 }
 
 /// Builds the latest release's binaries, unless they are cached.

@@ -180,7 +180,7 @@ impl Server {
                 return Ok(());
             }
 
-            ensure!(Instant::now() < deadline, "six nodes are not balanced in time: {printed}");
+            ensure!(Instant::now() < deadline, "the six nodes did not balance in time: {printed}");
             std::thread::sleep(Duration::from_millis(500));
         }
     }
@@ -206,7 +206,7 @@ impl Drop for Server {
 fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
     // Debian's binary only runs as a server when it is invoked by this name.
     let program = data.join("redis-server");
-    let installed = packages::redis_server().context("a Redis server was there a moment ago")?;
+    let installed = packages::redis_server().context("the Redis server has disappeared")?;
     symlink(&installed, &program).with_context(|| format!("link {}", installed.display()))?;
 
     // Reserve a client port for each server, and a cluster bus port for each cluster member.

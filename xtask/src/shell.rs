@@ -111,7 +111,7 @@ impl Run {
             return Ok(ended.out.trim().to_owned());
         }
         let output = if ended.err.trim().is_empty() { &ended.out } else { &ended.err };
-        bail!("{self} ended with {}\n{}", ended.status, tail(output, TAIL_LINES))
+        bail!("{self} exited with {}\n{}", ended.status, tail(output, TAIL_LINES))
     }
 
     /// Runs the command, and only shows its output if it fails.
@@ -130,7 +130,7 @@ impl Run {
         if status.success() {
             return Ok(());
         }
-        bail!("{self} ended with {status}; the end of {}:\n{}", log.display(), tail_of_file(log))
+        bail!("{self} exited with {status}; the end of {}:\n{}", log.display(), tail_of_file(log))
     }
 
     /// Runs the command like [`Run::logged`], but returns the exit status.
@@ -155,7 +155,7 @@ impl Run {
     pub(crate) fn shown(self) -> Result<()> {
         let mut child = self.spawn(self.command())?;
         let status = self.wait(&mut child, None)?;
-        if status.success() { Ok(()) } else { bail!("{self} ended with {status}") }
+        if status.success() { Ok(()) } else { bail!("{self} exited with {status}") }
     }
 
     /// Starts the command in its own session, so that it outlives this process.

@@ -53,12 +53,13 @@ impl Workspace {
         // run by cargo, fall back to the checkout that xtask was built in.
         let package = std::env::var_os("CARGO_MANIFEST_DIR");
         let package = package.unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-        let root = Path::new(&package).parent().context("xtask has no parent folder")?.to_owned();
+        let root =
+            Path::new(&package).parent().context("xtask has no parent directory")?.to_owned();
 
         let cache = match std::env::var_os("FLIN_CACHE_DIR").filter(|dir| !dir.is_empty()) {
             Some(dir) => std::path::absolute(dir)?,
             None => std::env::home_dir()
-                .context("no home folder is known: set FLIN_CACHE_DIR")?
+                .context("the home directory is unknown: set FLIN_CACHE_DIR")?
                 .join(".cache/flin"),
         };
         for dir in ["bin", "log", "docker", "nodeimage", "images", "rocksdb"] {
@@ -125,7 +126,7 @@ impl Workspace {
             .open(&path)
             .with_context(|| format!("open {}", path.display()))?;
         if file.try_lock().is_err() {
-            println!("waiting for another cargo xtask to end (it holds {})", path.display());
+            println!("waiting for another cargo xtask to finish (it holds {})", path.display());
             file.lock().with_context(|| format!("lock {}", path.display()))?;
         }
         Ok(file)

@@ -21,7 +21,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Ready and desired nodes, as in 3/3
+    - description: Ready and desired nodes, such as 3/3
       jsonPath: .status.ready
       name: Ready
       type: string
@@ -37,11 +37,11 @@ spec:
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: State of a change of the number of nodes or replicas
+    - description: Phase of a change to the number of nodes or replicas
       jsonPath: .status.scale.phase
       name: Scale
       type: string
-    - description: Version of the nodes; the lowest while they differ
+    - description: Lowest version that any node runs
       jsonPath: .status.version
       name: Version
       type: string
@@ -49,7 +49,7 @@ spec:
       jsonPath: .status.raftGroups.count
       name: Groups
       type: integer
-    - description: Reason of the condition Ready, which is true with Settled
+    - description: Reason for the Ready condition; Settled when the condition is true
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
@@ -60,12 +60,12 @@ spec:
       jsonPath: .status.standby.followedUntil
       name: Lag
       type: date
-    - description: Message of the condition Available
+    - description: Message of the Available condition
       jsonPath: .status.conditions[?(@.type=="Available")].message
       name: Message
       priority: 1
       type: string
-    - description: Message of the condition Progressing
+    - description: Message of the Progressing condition
       jsonPath: .status.conditions[?(@.type=="Progressing")].message
       name: Progress
       priority: 1
@@ -1593,7 +1593,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the queue is as its spec says
+    - description: Whether the queue matches its spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -1601,7 +1601,7 @@ spec:
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Messages that are waiting
+    - description: Messages that are waiting for a consumer
       jsonPath: .status.messages.ready
       name: Waiting
       type: integer
@@ -1609,7 +1609,7 @@ spec:
       jsonPath: .status.messages.leased
       name: Leased
       type: integer
-    - description: Messages that are delivered later
+    - description: Messages scheduled for later delivery
       jsonPath: .status.messages.delayed
       name: Delayed
       type: integer
@@ -1620,7 +1620,7 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Message of the condition Ready
+    - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       priority: 1
@@ -1837,7 +1837,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the topic is as its spec says
+    - description: Whether the topic matches its spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -1857,14 +1857,14 @@ spec:
       jsonPath: .status.bytes
       name: Bytes
       type: integer
-    - description: Entries left to read for the slowest group
+    - description: Entries that the slowest consumer group has yet to read
       jsonPath: .status.lag
       name: Lag
       type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Message of the condition Ready
+    - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       priority: 1
@@ -2061,7 +2061,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the user is as its spec says
+    - description: Whether the user matches its spec
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -2073,14 +2073,14 @@ spec:
       jsonPath: .spec.access
       name: Access
       type: string
-    - description: Secret with its credentials
+    - description: Secret that holds the user's credentials
       jsonPath: .status.secretName
       name: Secret
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Message of the condition Ready
+    - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       priority: 1
@@ -2303,18 +2303,18 @@ spec:
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: Name in the store
+    - description: Name of the backup in the store
       jsonPath: .status.backup.name
       name: Backup
       type: string
-    - description: Size in the store
+    - description: Size of the backup in the store
       jsonPath: .status.backup.storedBytes
       name: Bytes
       type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Progress, or the reason of a failure
+    - description: Progress, or the reason for a failure
       jsonPath: .status.message
       name: Message
       priority: 1
@@ -2601,7 +2601,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether backups are made and succeed
+    - description: Whether backups are running successfully
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -2624,7 +2624,7 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Message of the condition Ready
+    - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       priority: 1

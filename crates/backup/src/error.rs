@@ -70,9 +70,9 @@ pub enum Error {
     /// Replaying a section on a standby produced a different digest, which leaves the standby's
     /// partitions without a common point in time.
     #[error(
-        "partition {0} of the standby has computed another result than the source, so the standby \
-         cannot be promoted: make a full backup, with which it begins again, or restore an earlier \
-         time into another cluster"
+        "partition {0} of the standby computed a different result from the source, so the standby \
+         cannot be promoted: take a full backup, from which the standby starts over, or restore an \
+         earlier time into another cluster"
     )]
     StandbyDiverged(PartitionId),
     /// The key is wrong or missing, or was given for an unencrypted backup.
@@ -81,8 +81,8 @@ pub enum Error {
     /// The named backup uses a different key from the running archiver, so the archiver's key may
     /// be outdated.
     #[error(
-        "the new backup {0} does not have the key of this archive: start the archive again with \
-         the current passphrase"
+        "the new backup {0} is not encrypted with this archive's key: restart the archive with the \
+         current passphrase"
     )]
     KeyChanged(String),
     /// The request is not valid for this store or cluster.

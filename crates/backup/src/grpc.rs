@@ -76,7 +76,7 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
                 .runtime
                 .block_on(async { tokio::time::timeout(CALL_TIMEOUT, call(channel)).await });
             match result
-                .unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer")))
+                .unwrap_or_else(|_| Err(Status::deadline_exceeded("the node is not responding")))
             {
                 Err(status) if is_transient(&status) && Instant::now() < deadline => {
                     std::thread::sleep(RETRY_PAUSE)
@@ -98,8 +98,9 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             .parse::<ClusterId>()
             .map_err(|error| Error::Refused(error.to_string()))?;
 
-        let key_families = KeyFamilies::new(&response.key_families)
-            .map_err(|error| Error::Refused(format!("use a newer program: {error}")))?;
+        let key_families = KeyFamilies::new(&response.key_families).map_err(|error| {
+            Error::Refused(format!("use a newer version of this tool: {error}"))
+        })?;
         Ok(Positions {
             layout: Layout {
                 key_families,
@@ -261,13 +262,13 @@ impl From<Status> for Error {
                 Error::Refused("backups need version 0.2.0 or later on all nodes".into())
             }
             Code::Unauthenticated => Error::Denied(format!(
-                "the cluster refuses the password: {}\nstart again with the current one; a changed \
-                 password can take a minute to reach all nodes",
+                "the cluster rejected the password: {}\nstart again with the current one; a \
+                 changed password can take a minute to reach all nodes",
                 status.message()
             )),
             Code::PermissionDenied => Error::Denied(format!(
-                "the cluster refuses the user: {}\n\
-                 start again as a user with the role `admin`, whom --user names",
+                "the cluster rejected the user: {}\nstart again with --user set to a user who has \
+                 the role `admin`",
                 status.message()
             )),
             Code::InvalidArgument => Error::Refused(status.message().into()),

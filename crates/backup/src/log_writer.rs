@@ -124,7 +124,9 @@ impl LogWriter {
     fn positions(&mut self, source: &dyn Source) -> Result<Positions> {
         let positions = source.positions()?;
         if positions.cluster_id != self.cluster_id || positions.ends.len() != self.stored.len() {
-            return Err(Error::Unavailable("another cluster answers at this address now".into()));
+            return Err(Error::Unavailable(
+                "this address now belongs to a different cluster".into(),
+            ));
         }
         self.require_level(positions.feature_level.of_data())?;
         Ok(positions)

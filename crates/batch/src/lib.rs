@@ -113,8 +113,8 @@ impl Batch {
         let info = FrameInfo::new().content_checksum(true).content_size(Some(content.len() as u64));
         let mut encoder =
             FrameEncoder::with_frame_info(info, Vec::with_capacity(content.len() / 2));
-        encoder.write_all(&content).expect("memory takes all that is written");
-        let frame = encoder.finish().expect("memory takes all that is written").into();
+        encoder.write_all(&content).expect("writing to memory cannot fail");
+        let frame = encoder.finish().expect("writing to memory cannot fail").into();
         Ok(Batch { count, frame })
     }
 

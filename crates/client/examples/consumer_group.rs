@@ -9,7 +9,7 @@ async fn main() -> Result<()> {
     run(Client::connect_from_env().await?).await
 }
 
-/// Does as many orders as it has published; yours will go on.
+/// Stops after processing the orders that it published. A real consumer would keep running.
 pub async fn run(client: Client) -> Result<()> {
     let orders = client.topic("example/orders");
     orders.create(4, Retention::default()).await?;
@@ -27,7 +27,7 @@ pub async fn run(client: Client) -> Result<()> {
                 order.done();
                 left -= 1;
             }
-            // Others do again what they do not know to be done.
+            // The shard's new owner reprocesses the entries that were not committed.
             Err(error @ Error::ShardLost { .. }) => println!("{error}"),
             Err(error) => return Err(error),
         }

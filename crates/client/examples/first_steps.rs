@@ -20,7 +20,7 @@ pub async fn run(url: &str) -> Result<()> {
     mails.push("welcome ada").await?;
     while let Some(mail) = mails.take(Take::default()).await? {
         println!("sending {:?}", mail.payload);
-        mail.ack().await?; // without it the mail is there again after 30 seconds
+        mail.ack().await?; // otherwise the mail is redelivered after 30 seconds
     }
 
     // A lock that is released automatically if its owner dies.

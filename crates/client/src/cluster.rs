@@ -170,7 +170,7 @@ impl Cluster {
         };
         match from_redis_value(answer) {
             Ok(ranges) => self.replace_slots(ranges),
-            Err(error) => debug!(%error, "no map of the cluster"),
+            Err(error) => debug!(%error, "cannot fetch the cluster's slot map"),
         }
     }
 

@@ -11,7 +11,7 @@
 //! mails.push("welcome ada").await?;
 //! while let Some(mail) = mails.take(Take::default()).await? {
 //!     println!("sending {:?}", mail.payload);
-//!     mail.ack().await?; // without it the mail is there again after 30 seconds
+//!     mail.ack().await?; // otherwise the mail is redelivered after 30 seconds
 //! }
 //! # Ok(())
 //! # }

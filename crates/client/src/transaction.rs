@@ -34,7 +34,7 @@ return 1";
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "nothing is sent before `commit`"]
+#[must_use = "nothing is sent until `commit` is called"]
 pub struct Transaction {
     client: Client,
     keys: Vec<Vec<u8>>,

@@ -141,7 +141,7 @@ async fn settle(
     if let Err(error) =
         tokio::time::timeout(lease, report).await.unwrap_or_else(|elapsed| Err(elapsed.to_string()))
     {
-        tracing::warn!(id = message.id, error, "a job could not be settled, and will run again");
+        tracing::warn!(id = message.id, error, "could not settle a job, so it will run again");
     }
 }
 

@@ -45,6 +45,6 @@ pub fn main() -> Result<()> {
         println!("after start {start}: {computed} squares computed");
     }
 
-    anyhow::ensure!(computed == 100, "the second start finds all of them");
+    anyhow::ensure!(computed == 100, "every key is cached after the second start");
     Ok(())
 }

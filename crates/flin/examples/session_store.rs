@@ -50,9 +50,9 @@ pub fn main() -> Result<()> {
     }
 
     anyhow::ensure!(sessions.user("4711")?.as_deref() == Some("ada"), "ada is still logged in");
-    anyhow::ensure!(sessions.user("4712")?.is_none(), "grace is not");
+    anyhow::ensure!(sessions.user("4712")?.is_none(), "grace is logged out");
     let Some(Ttl::Left(left)) = sessions.0.ttl(key("4711"))? else {
-        anyhow::bail!("a session without an end");
+        anyhow::bail!("the session has no expiry");
     };
     println!("ada is logged out in {} minutes", left.as_secs().div_ceil(60));
     Ok(())

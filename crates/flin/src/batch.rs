@@ -144,7 +144,7 @@ pub(crate) fn bytes(bytes: impl AsRef<[u8]>) -> Bytes {
 /// the key.
 pub(crate) fn ttl_ms(ttl: Duration) -> i64 {
     let ms = ttl.as_nanos().div_ceil(1_000_000).clamp(1, TTL_MS_MAX);
-    i64::try_from(ms).expect("it is at most half of that")
+    i64::try_from(ms).expect("the clamped TTL fits in an i64")
 }
 
 /// Returns the engine key of the record for `key`.

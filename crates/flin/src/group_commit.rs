@@ -154,7 +154,7 @@ mod tests {
     fn await_followers(group: &GroupCommit<&str>, count: usize) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while group.queue().followers.len() < count {
-            assert!(Instant::now() < deadline, "waited for {count} threads to write");
+            assert!(Instant::now() < deadline, "timed out waiting for {count} threads to write");
             thread::yield_now();
         }
     }
@@ -162,7 +162,7 @@ mod tests {
     fn await_leader(group: &GroupCommit<&str>) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while !group.queue().has_leader {
-            assert!(Instant::now() < deadline, "waited for the first thread to write");
+            assert!(Instant::now() < deadline, "timed out waiting for the first thread to write");
             thread::yield_now();
         }
     }
@@ -199,7 +199,7 @@ mod tests {
             let write = || {
                 group.write(1, "any", |_| {
                     await_followers(&group, waiting);
-                    panic!("as the test wants it")
+                    panic!("deliberate panic")
                 })
             };
             catch_unwind(AssertUnwindSafe(write))

@@ -158,9 +158,9 @@ fn tidy_before_closing(database: &Database) -> Result<()> {
 /// necessary because further writes would fill the disk if the log cannot be truncated.
 fn report(database: &Database, error: Error) {
     if let Error::TryLater(_) = error {
-        warn!(%error, "maintenance of an embedded database has to wait");
+        warn!(%error, "maintenance of an embedded database was postponed");
     } else {
-        warn!(%error, "an embedded database stops");
+        warn!(%error, "an embedded database is stopping");
         database.stop(error);
     }
 }

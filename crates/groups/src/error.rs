@@ -20,10 +20,10 @@ pub enum Fatal {
     #[error("the engine failed")]
     Engine(#[from] EngineError),
     /// A replica failed.
-    #[error("raft of group {group} failed")]
+    #[error("Raft failed in group {group}")]
     Replica { group: GroupId, source: flin_replica::Error },
     /// The log no longer contains entries that this node had acknowledged.
-    #[error("the log of group {group} lost what it had acknowledged; the disk cannot be trusted")]
+    #[error("the log of group {group} lost acknowledged entries; the disk cannot be trusted")]
     LostLog {
         /// The group.
         group: GroupId,
@@ -33,7 +33,7 @@ pub enum Fatal {
     },
     /// The node confirmed the freeze of a partition that it no longer has, for example because its
     /// disk was rolled back. The replica would never be able to apply the takeover.
-    #[error("group {group} takes over partition {partition}, which this disk has lost")]
+    #[error("group {group} is taking over partition {partition}, which this disk has lost")]
     LostPartition { group: GroupId, partition: PartitionId },
     /// Raft accepted a snapshot whose content is not staged in the engine. This is a bug.
     #[error("the snapshot of group {group} was accepted before it was staged")]
@@ -42,7 +42,7 @@ pub enum Fatal {
     #[error("host a group")]
     Host(#[from] HostError),
     /// An executor or the installer stopped first. Its own result contains the cause.
-    #[error("the executor ended")]
+    #[error("the executor stopped")]
     ExecutorGone,
     /// A thread panicked because of a bug.
     #[error("the {0} thread panicked")]

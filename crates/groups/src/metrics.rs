@@ -55,54 +55,64 @@ impl RaftMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let mut new = Registration(registry);
         RaftMetrics {
-            proposals: new.metric("raft_proposals", "Runs of writes proposed by leaders here"),
-            entries_committed: new
-                .metric("raft_entries_committed", "Log entries committed in groups here"),
-            entries_applied: new.metric("raft_entries_applied", "Log entries applied here"),
+            proposals: new
+                .metric("raft_proposals", "Write batches proposed by leaders on this node"),
+            entries_committed: new.metric(
+                "raft_entries_committed",
+                "Log entries committed in this node's Raft \
+                    groups",
+            ),
+            entries_applied: new.metric("raft_entries_applied", "Log entries applied on this node"),
             digest_mismatches: new.metric(
                 "raft_digest_mismatches",
-                "Log entries with another result here than on their leader",
+                "Log entries whose result on this node differed from the leader's",
             ),
-            keys_evicted: new
-                .metric("keys_evicted", "Keys that leaders here removed before their time"),
+            keys_evicted: new.metric("keys_evicted", "Keys evicted by leaders on this node"),
             keys_expired: new
-                .metric("keys_expired", "Keys that leaders here removed after their time"),
+                .metric("keys_expired", "Expired keys removed by leaders on this node"),
             follower_reads: new
-                .metric("follower_reads", "Linearizable reads that followers here answered"),
-            log_syncs: new.metric("log_syncs", "Times the log was brought to stable storage"),
-            messages_sent: new.metric("raft_messages_sent", "Raft messages given to the transport"),
-            messages_dropped: new
-                .metric("raft_messages_dropped", "Raft messages lost to full outboxes"),
+                .metric("follower_reads", "Linearizable reads served by followers on this node"),
+            log_syncs: new.metric("log_syncs", "Syncs of the log to stable storage"),
+            messages_sent: new
+                .metric("raft_messages_sent", "Raft messages passed to the transport"),
+            messages_dropped: new.metric(
+                "raft_messages_dropped",
+                "Raft messages dropped because an outbox was \
+                    full",
+            ),
             messages_refused: new
-                .metric("raft_messages_refused", "Raft messages received and not accepted"),
+                .metric("raft_messages_refused", "Raft messages received but rejected"),
             snapshots_sent: new.metric("snapshots_sent", "Snapshots delivered to followers"),
             snapshot_bytes_sent: new
                 .metric("snapshot_bytes_sent", "Bytes of keys and values sent in snapshots"),
             snapshots_resumed: new
-                .metric("snapshots_resumed", "Times a snapshot went on over a new connection"),
-            snapshots_installed: new.metric("snapshots_installed", "Snapshots installed here"),
+                .metric("snapshots_resumed", "Snapshot transfers resumed on a new connection"),
+            snapshots_installed: new
+                .metric("snapshots_installed", "Snapshots installed on this node"),
             leaders: new.metric("raft_leaders", "Groups that this node leads"),
             replicas: new.metric("raft_replicas", "Replicas that this node hosts"),
             log_bytes: new.metric("log_bytes", "Bytes of log files on disk"),
             data_damaged: new
                 .metric("data_damaged", "1 if this node has found a file that it cannot read"),
-            replica_differs: new
-                .metric("replica_differs", "1 if a replica here has differed from its leader"),
+            replica_differs: new.metric(
+                "replica_differs",
+                "1 if a replica on this node has diverged from its \
+                    leader",
+            ),
             clock_offset_seconds: new.metric(
                 "clock_offset_seconds",
-                "How far the machine's clock is ahead of the median of all nodes",
+                "How far this node's clock is ahead of the median of all nodes",
             ),
             time_ahead_seconds: new.metric(
                 "partition_time_ahead_seconds",
-                "How far the time of a partition that is led here is ahead, if that is too far",
+                "How far the time of a partition that this node leads is ahead, if it exceeds the \
+                 tolerance",
             ),
-            log_sync_seconds: new.latencies(
-                "log_sync_seconds",
-                "How long it took to bring the log to stable storage",
-            ),
+            log_sync_seconds: new
+                .latencies("log_sync_seconds", "Time taken to sync the log to stable storage"),
             commit_seconds: new.latencies(
                 "raft_commit_seconds",
-                "How long entries that were proposed here waited for a majority",
+                "Time that entries proposed on this node waited for a majority",
             ),
         }
     }

@@ -55,7 +55,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub async fn prove_spare(network: &impl Network, name: &str) -> Result<(), String> {
     let seeds = network.seeds().await.addresses;
     let states = join_all(seeds.iter().map(|address| state_at(network, address))).await;
-    let known = newest(states.into_iter().flatten()).ok_or("no other node answers")?;
+    let known = newest(states.into_iter().flatten()).ok_or("no other node is responding")?;
 
     let others = known.members.values();
     let others =
@@ -67,7 +67,7 @@ pub async fn prove_spare(network: &impl Network, name: &str) -> Result<(), Strin
     let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
 
     // A group may have been created since the first state was read.
-    let state = newest(answers.iter().flat_map(state_in)).ok_or("no other node answers")?;
+    let state = newest(answers.iter().flat_map(state_in)).ok_or("no other node is responding")?;
     if state.rebalance.paused {
         return Err("rebalancing is paused".into());
     }

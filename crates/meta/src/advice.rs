@@ -37,7 +37,7 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
     let from = before.peak;
     let to = state.peak();
     let gain = |what: &str, from: usize, to: usize| {
-        (to < from).then(|| format!("the share of the {what} from {from}% to {to}%"))
+        (to < from).then(|| format!("the share of {what} from {from}% to {to}%"))
     };
 
     // Without weights, the placement is based on partition counts rather than load.
@@ -46,18 +46,18 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
     let stored = gain("partitions that one node stores", from.held_percent, to.held_percent);
 
     Some(match (led.filter(|_| !has_one_busy_leader(state, usage)), stored, &plan.uneven) {
-        (Some(led), Some(stored), _) => format!("{subject} cut {led}, and {stored}"),
+        (Some(led), Some(stored), _) => format!("{subject} reduced {led}, and {stored}"),
         (Some(led), None, _) => format!("{subject} cut {led}"),
         (None, Some(stored), _) => format!(
-            "{subject} cut {stored}, but did not relieve the busiest node, whose keys cannot be \
-             spread"
+            "{subject} reduced {stored}, but did not relieve the busiest node, whose keys cannot \
+             be spread"
         ),
         (None, None, Some(uneven)) => {
-            format!("{subject} spread no work or data, because {}", uneven.message)
+            format!("{subject} did not spread any work or data, because {}", uneven.message)
         }
         (None, None, None) => format!(
-            "{subject} did not relieve the busiest node: add equally many nodes to each zone, and \
-             spread the load over more keys"
+            "{subject} did not relieve the busiest node: add the same number of nodes to each \
+             zone, and spread the load over more keys"
         ),
     })
 }
@@ -103,12 +103,15 @@ fn separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
         _ if state.raft_groups.is_some() => {
             "unset spec.raftGroups so that Flin keeps them together"
         }
-        Some(Separation::TooRecent) => "wait: Flin gathers them if the load lasts",
+        Some(Separation::TooRecent) => {
+            "wait: Flin moves them into one Raft group if the load \
+            persists"
+        }
         _ => return None,
     };
     Some(format!(
         "many transactions and scripts span Raft groups, which is slower: give keys that are used \
-         together one hash tag, as in {{jobs}}:wait, or {remedy}"
+         together the same hash tag, as in {{jobs}}:wait, or {remedy}"
     ))
 }
 
@@ -120,8 +123,8 @@ fn hot_name(state: &ClusterState, usage: &Usage) -> Option<String> {
     let has_other_leaders = state.serving().count() > usize::from(state.replication_factor);
     (has_other_leaders && total >= MEASURABLE_OPERATIONS).then(|| {
         format!(
-            "{name} gets most requests, and only one leader can serve it: more nodes do not help \
-             until you spread these requests over more names"
+            "{name} receives most requests, and only one leader can serve it: adding nodes will \
+             not help until you spread these requests over more names"
         )
     })
 }
@@ -138,7 +141,7 @@ fn outgrown_name(state: &ClusterState, usage: &Usage) -> Option<String> {
     let name = describe_name(state, largest).unwrap_or_else(|| format!("partition {partition}"));
     (is_outlier && largest.bytes > capacity / 2).then(|| {
         format!(
-            "{name} takes more than half of a node's disk, and cannot be spread over more nodes: \
+            "{name} uses more than half of a node's disk, and cannot be spread over more nodes: \
              delete its old data, or grow the volumes"
         )
     })
@@ -178,8 +181,8 @@ fn unused_nodes(state: &ClusterState, usage: &Usage) -> Option<String> {
 
     let is_unused = !new.is_empty() && average(&old) >= 8.0 && average(&new) < average(&old) / 4.0;
     is_unused.then(|| {
-        "the new nodes have few connections, because clients stay where they have connected: \
-         restart the clients, or limit the lifetime of their connections"
+        "the new nodes have few connections, because clients stay on the node that they first \
+         connected to: restart the clients, or limit the lifetime of their connections"
             .to_owned()
     })
 }

@@ -309,7 +309,7 @@ impl Change {
     /// Encodes the change as a version byte followed by JSON.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![CHANGE_VERSION];
-        serde_json::to_writer(&mut out, self).expect("strings, numbers and lists are always JSON");
+        serde_json::to_writer(&mut out, self).expect("strings, numbers and lists serialize");
         Bytes::from(out)
     }
 

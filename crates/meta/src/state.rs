@@ -332,7 +332,7 @@ impl ClusterState {
 
     /// Encodes the state as JSON, which is used both on disk and between nodes.
     pub fn to_json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("strings, numbers and lists are always JSON")
+        serde_json::to_vec(self).expect("strings, numbers and lists serialize")
     }
 
     /// Decodes a state that was encoded by [`ClusterState::to_json`].

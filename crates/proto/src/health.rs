@@ -25,7 +25,7 @@ impl Cluster {
         let partitions = counted(self.partitions, "partition");
 
         if !self.formed {
-            let advice = "Wait until all of its first nodes run.";
+            let advice = "Wait until all of its initial nodes are running.";
             add("it is still forming and serves no clients".to_owned(), advice);
         }
         if !self.meta_led {
@@ -36,7 +36,7 @@ impl Cluster {
         }
         if self.under_replicated > 0 {
             let factor = counted(self.replication_factor, "live replica");
-            let advice = "Stop no other node until they have all their replicas again.";
+            let advice = "Do not stop another node until they have all their replicas again.";
             add(
                 format!("{} of {partitions} with fewer than {factor}", self.under_replicated),
                 advice,
@@ -48,13 +48,13 @@ impl Cluster {
         let silent: Vec<_> =
             self.members.iter().filter(is_missed).map(|member| member.name.as_str()).collect();
         if !silent.is_empty() {
-            let advice = "Check that they run and can be reached, and read their logs.";
-            add(format!("not heard of: {}", silent.join(", ")), advice);
+            let advice = "Check that they are running and reachable, and read their logs.";
+            add(format!("not responding: {}", silent.join(", ")), advice);
         }
 
         if let Some(rebalance) = self.rebalance.as_ref().filter(|state| !state.stalled.is_empty()) {
-            let advice = "It goes on by itself once the cause is gone. `flin cluster rebalance` \
-                lists all transfers.";
+            let advice = "It resumes automatically once the cause is fixed. `flin cluster \
+                rebalance` lists all transfers.";
             add(rebalance.stalled.clone(), advice);
         }
 

@@ -106,7 +106,7 @@ pub(crate) fn encode(group: GroupId, message: &eraftpb::Message) -> Message {
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + message.encoded_len());
     bytes.put_u8(VERSION);
     bytes.put_u8(message.msg_type as u8);
-    message.encode(&mut bytes).expect("a growing buffer has room");
+    message.encode(&mut bytes).expect("writing to a growable buffer cannot fail");
     let from = ReplicaId(message.from);
     let to = ReplicaId(message.to);
     Message { group, from, to, bytes: bytes.freeze() }
@@ -138,7 +138,7 @@ pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
 /// Encodes a head as a Raft snapshot. Raft's own configuration field is left empty for the receiver
 /// to fill in ([`fill_conf_state`]).
 pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
-    let data = serde_json::to_vec(&head.configuration).expect("sets of numbers become JSON");
+    let data = serde_json::to_vec(&head.configuration).expect("sets of numbers serialize");
     let metadata =
         eraftpb::SnapshotMetadata { conf_state: None, index: head.index.0, term: head.term.0 };
     eraftpb::Snapshot { data, metadata: Some(metadata) }

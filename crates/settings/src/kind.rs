@@ -11,10 +11,10 @@ use crate::Value;
 #[expect(missing_docs, reason = "`min` and `max` are the lowest and the highest allowed value")]
 pub enum Kind {
     /// A non-empty string.
-    #[display("a text")]
+    #[display("a string")]
     Text,
     /// A string, which is empty if the setting is unset.
-    #[display("a text, or empty for none")]
+    #[display("a string, or empty for none")]
     OptionalText,
     /// A non-empty path.
     #[display("a path")]

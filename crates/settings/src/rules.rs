@@ -20,7 +20,7 @@ impl Settings {
         if heartbeat_ticks >= election_ticks {
             return Err(format!(
                 "heartbeat_ticks = {heartbeat_ticks} must be less than election_ticks = \
-                 {election_ticks}: a follower would stand for election between two heartbeats"
+                 {election_ticks}: a follower would start an election between two heartbeats"
             ));
         }
 
@@ -28,7 +28,8 @@ impl Settings {
         if *log_budget_bytes < LOG_SEGMENTS_MIN * log_segment_bytes {
             return Err(format!(
                 "log_budget_bytes = {log_budget_bytes} must be at least four times \
-                 log_segment_bytes = {log_segment_bytes}: the log is cut a segment at a time"
+                 log_segment_bytes = {log_segment_bytes}: the log is truncated one segment at a \
+                 time"
             ));
         }
 
@@ -49,7 +50,7 @@ impl Settings {
                 addresses[..i].iter().find(|(_, taken)| overlap(taken, address))
             {
                 return Err(format!(
-                    "{key} = {address} and {other} = {taken} are the same port: give each its own"
+                    "{key} = {address} and {other} = {taken} use the same port: give each its own"
                 ));
             }
         }

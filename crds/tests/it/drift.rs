@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 fn committed(path: &str) -> String {
     // Read the variable at run time, because several checkouts may share one build.
-    let package = env::var("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
+    let package = env::var("CARGO_MANIFEST_DIR").expect("cargo sets the package directory");
     let path = Path::new(&package).join("..").join(path);
     fs::read_to_string(path).expect("the file is committed")
 }

@@ -74,7 +74,7 @@ impl Connection {
         let _permit = CONNECTING.acquire().await?;
         let target = peer.map_or_else(|| address.to_owned(), |peer| peer.to_string());
         let connect = timeout(CONNECT_TIMEOUT, TcpStream::connect(target));
-        let stream = connect.await.context("no connection in time")??;
+        let stream = connect.await.context("timed out connecting")??;
         stream.set_nodelay(true)?;
         let peer = Some(stream.peer_addr()?);
 
@@ -83,7 +83,7 @@ impl Connection {
             let stream = secure(stream, host, credentials.ca.as_deref()).await?;
             Self::log_in(stream, credentials).await.map_err(anyhow::Error::msg)
         };
-        Ok(Self { peer, ..timeout(LOGIN_TIMEOUT, log_in).await.context("no login in time")?? })
+        Ok(Self { peer, ..timeout(LOGIN_TIMEOUT, log_in).await.context("timed out logging in")?? })
     }
 
     /// Creates a connection from an open stream, and authenticates if there is a password.
@@ -101,9 +101,7 @@ impl Connection {
         if let Some(command) = credentials.auth_command() {
             let reply = connection.exchange(&encode(&command)).await?;
             if reply != Value::Okay {
-                return Err(reply
-                    .error()
-                    .unwrap_or_else(|| format!("AUTH was answered {reply:?}")));
+                return Err(reply.error().unwrap_or_else(|| format!("AUTH returned {reply:?}")));
             }
         }
         Ok(connection)
@@ -141,7 +139,9 @@ impl Connection {
     ) -> Result<Value, Fault> {
         match timeout(time_limit, self.exchange(bytes)).await {
             Ok(answer) => answer.map_err(Fault::Unanswered),
-            Err(_) => Err(Fault::Unanswered(format!("no answer in {} ms", time_limit.as_millis()))),
+            Err(_) => {
+                Err(Fault::Unanswered(format!("no reply within {} ms", time_limit.as_millis())))
+            }
         }
     }
 

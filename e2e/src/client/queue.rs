@@ -33,7 +33,7 @@ impl Message {
             Value::Array(messages) => messages.iter().map(Self::parse).collect(),
             _ => None,
         };
-        messages.ok_or_else(|| format!("{answer:?} was answered where messages belong"))
+        messages.ok_or_else(|| format!("expected messages, got {answer:?}"))
     }
 
     fn parse(value: &Value) -> Option<Self> {
@@ -73,7 +73,7 @@ impl Lengths {
             let alive = count("ready")? + count("leased")? + count("delayed")?;
             Some(Self { alive, dead: count("dead")? })
         };
-        counts().ok_or_else(|| format!("{answer:?} was answered where lengths belong"))
+        counts().ok_or_else(|| format!("expected lengths, got {answer:?}"))
     }
 }
 

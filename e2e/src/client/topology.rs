@@ -78,7 +78,7 @@ impl Topology {
 /// # Errors
 /// Fails if the reply is malformed.
 pub(crate) fn parse_slots(answer: &Value) -> Result<Vec<(u16, u16, String)>, String> {
-    let strange = || format!("CLUSTER SLOTS was answered {answer:?}");
+    let strange = || format!("CLUSTER SLOTS returned {answer:?}");
     let Value::Array(ranges) = answer else { return Err(strange()) };
     ranges.iter().map(|range| parse_range(range).ok_or_else(strange)).collect()
 }
@@ -124,7 +124,7 @@ mod tests {
         let topology = Topology::default();
         assert_eq!(topology.owner(0), None);
         let answer = Value::Array(vec![range(0, 99, "a"), range(100, 16_383, "b")]);
-        topology.learn(&answer).expect("a fit answer");
+        topology.learn(&answer).expect("a valid reply");
         assert_eq!(topology.owner(99).as_deref(), Some("a:6384"));
         topology.moved(99, "c:6384");
         assert_eq!(topology.owner(99).as_deref(), Some("c:6384"));

@@ -62,7 +62,7 @@ where
             Ok(Ok(Poll::Ready(value))) => return Ok(value),
             Ok(Ok(Poll::Pending(instead))) => instead,
             Ok(Err(error)) => format!("error: {error:#}"),
-            Err(_) => format!("no answer in {} s", POLL_TIMEOUT.as_secs()),
+            Err(_) => format!("no response within {} s", POLL_TIMEOUT.as_secs()),
         };
 
         if observations.last().is_none_or(|(_, last)| *last != observation) {
@@ -83,7 +83,7 @@ fn history(observations: &[(Duration, String)]) -> String {
     let mut text = String::from("\n  what was seen instead, and since when:");
     for (since, observation) in observations {
         write!(text, "\n  {:7.1} s  {observation}", since.as_secs_f64())
-            .expect("strings take everything");
+            .expect("writing to a string cannot fail");
     }
     text
 }
@@ -101,7 +101,7 @@ mod tests {
             polls.set(polls.get() + 1);
             Ok(if polls.get() == 3 { Poll::Ready(7) } else { Poll::Pending("not three".into()) })
         });
-        assert_eq!(found.await.expect("comes true"), 7);
+        assert_eq!(found.await.expect("the condition becomes true"), 7);
     }
 
     #[tokio::test(start_paused = true)]

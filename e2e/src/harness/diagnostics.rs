@@ -131,7 +131,7 @@ fn container_words(container: &ContainerStatus) -> String {
     }
     if let Some(ended) = container.last_state.as_ref().and_then(|state| state.terminated.as_ref()) {
         let reason = ended.reason.as_deref().unwrap_or("?");
-        text += &format!(" ended before: {reason}, exit code {}", ended.exit_code);
+        text += &format!(" previously terminated: {reason}, exit code {}", ended.exit_code);
     }
     text
 }

@@ -37,7 +37,7 @@ impl FlinCluster {
         let command = [&["flin"], arguments].concat();
         let what = format!("`{}` in {}-0", command.join(" "), self.name);
         let output = timeout(time_limit, self.exec_in(&format!("{}-0", self.name), &command)).await;
-        output.with_context(|| format!("{what} takes too long"))?.context(what)
+        output.with_context(|| format!("{what} timed out"))?.context(what)
     }
 
     /// Works like [`FlinCluster::flin`], but requests JSON output and parses it.
@@ -56,9 +56,9 @@ impl FlinCluster {
     pub(crate) async fn exec_in(&self, pod: &str, command: &[&str]) -> Result<String> {
         let pods = self.namespace.api::<Pod>();
         let mut process = pods.exec(pod, command.to_vec(), &AttachParams::default()).await?;
-        let mut out = process.stdout().context("it has an output")?;
-        let mut error = process.stderr().context("it has a standard error")?;
-        let exit = process.take_status().context("the status is taken once")?;
+        let mut out = process.stdout().context("stdout is missing")?;
+        let mut error = process.stderr().context("stderr is missing")?;
+        let exit = process.take_status().context("the status was already taken")?;
 
         let mut output = String::new();
         let mut error_output = String::new();

@@ -63,7 +63,8 @@ pub(crate) async fn with_failpoints<T>(
     let failpoints = Failpoints { kubernetes, api, original: plain(original) };
 
     let result = timeout(time_limit, body(&failpoints)).await;
-    let result = result.unwrap_or_else(|_| Err(anyhow!("not in {} s", time_limit.as_secs())));
+    let result =
+        result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", time_limit.as_secs())));
 
     match (result, failpoints.restore().await) {
         (result, Ok(())) => result,
@@ -88,7 +89,10 @@ impl Failpoints {
         let at = failpoints.join(",");
         let armed = Patch::Strategic(armed(&at));
         let parameters = PatchParams::default();
-        self.api.patch(OPERATOR, &parameters, &armed).await.context("give it failpoints")?;
+        self.api
+            .patch(OPERATOR, &parameters, &armed)
+            .await
+            .context("set the operator's failpoints")?;
         let pod = self.await_operator(Some(&at)).await?;
 
         let (value, ()) = futures::try_join!(body(), self.ended(&pod, failpoints))?;
@@ -105,7 +109,7 @@ impl Failpoints {
 
     /// Waits until the operator in this pod has exited at all of these failpoints.
     async fn ended(&self, pod: &Pod, failpoints: &[&str]) -> Result<()> {
-        let name = pod.metadata.name.as_deref().context("a pod has a name")?;
+        let name = pod.metadata.name.as_deref().context("the pod has no name")?;
         let pods = self.kubernetes.api::<Pod>(OPERATOR_NAMESPACE);
         let seen = RefCell::new(BTreeSet::<&str>::new());
         let what = format!("the operator exits at {}", failpoints.join(", "));
@@ -115,7 +119,10 @@ impl Failpoints {
             seen.extend(failpoints.iter().copied().filter(|failpoint| ended_at(&pod, failpoint)));
             let missing = failpoints.iter().copied().filter(|failpoint| !seen.contains(failpoint));
             let missing: Vec<_> = missing.collect();
-            Ok(Poll::when(missing.is_empty(), format!("it has not at {}", missing.join(", "))))
+            Ok(Poll::when(
+                missing.is_empty(),
+                format!("it has not exited at {}", missing.join(", ")),
+            ))
         })
         .await
     }
@@ -125,20 +132,23 @@ impl Failpoints {
         let what = format!("an operator runs with the failpoints {}", at.unwrap_or("none"));
         await_condition(&what, OPERATOR_TIMEOUT, async || {
             let Some(pod) = operator::active_pod(&self.kubernetes).await? else {
-                return Ok(Poll::Pending("none runs".to_owned()));
+                return Ok(Poll::Pending("no operator is running".to_owned()));
             };
             let actual = failpoints_of(&pod);
             Ok(if actual == at {
                 Poll::Ready(pod)
             } else {
-                Poll::Pending(format!("one with the failpoints {}", actual.unwrap_or("none")))
+                Poll::Pending(format!(
+                    "the operator has the failpoints {}",
+                    actual.unwrap_or("none")
+                ))
             })
         })
         .await
     }
 
     async fn restore(&self) -> Result<()> {
-        await_condition("the operator's Deployment is as it was", RESTORE_TIMEOUT, async || {
+        await_condition("the operator's Deployment is restored", RESTORE_TIMEOUT, async || {
             let mut deployment = self.api.get(OPERATOR).await?;
             // Overwriting unconditionally is safe because other writers only change the status.
             deployment.metadata.resource_version = None;

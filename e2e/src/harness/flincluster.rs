@@ -194,7 +194,10 @@ impl FlinCluster {
     /// # Errors
     /// Fails if the object or its pods are not removed in time.
     pub(crate) async fn delete(&self) -> Result<()> {
-        self.api.delete(&self.name, &DeleteParams::default()).await.context("delete it")?;
+        self.api
+            .delete(&self.name, &DeleteParams::default())
+            .await
+            .context("delete the FlinCluster")?;
         if self.has_user {
             self.user().delete().await?;
         }
@@ -238,7 +241,8 @@ impl FlinCluster {
         let members = status.pointer("/status/members").and_then(Value::as_array);
         let leading = members.into_iter().flatten().max_by_key(|m| m["leaders"].as_i64());
         let name = leading.and_then(|member| member["name"].as_str()).map(str::to_owned);
-        let name = name.with_context(|| format!("no member leads: {}", summary(&status)))?;
+        let name =
+            name.with_context(|| format!("no member is the leader: {}", summary(&status)))?;
         self.pod(&name).await
     }
 
@@ -274,7 +278,7 @@ impl FlinCluster {
         status: &str,
         reason: &str,
     ) -> Result<String> {
-        let what = format!("its condition {kind} is {status} for the reason {reason}");
+        let what = format!("its {kind} condition is {status} with reason {reason}");
         let object = self.await_status(&what, Duration::from_secs(60), |object| {
             let condition = condition(object, kind);
             condition["status"] == status && condition["reason"] == reason
@@ -300,7 +304,7 @@ impl FlinCluster {
             if current && holds(&object.data) {
                 return Ok(Poll::Ready(object.data));
             }
-            let old = if current { "" } else { "(of an earlier generation) " };
+            let old = if current { "" } else { "(from an earlier generation) " };
             Ok(Poll::Pending(format!("{old}{}", summary(&object.data))))
         })
         .await

@@ -96,7 +96,7 @@ impl TestNamespace {
         })
         .await?;
 
-        let pod = pod.context("a pod has a name")?;
+        let pod = pod.context("the pod has no name")?;
         Ok(Job { namespace: self.clone(), pod, log: None, taken: 0, ended: None, deadline })
     }
 
@@ -120,7 +120,7 @@ impl Job {
             if let Some(log) = &mut self.log {
                 let mut line = String::new();
                 let read = timeout_at(self.deadline, log.read_line(&mut line)).await;
-                let read = read.with_context(|| format!("{} takes too long", self.pod))?;
+                let read = read.with_context(|| format!("{} timed out", self.pod))?;
                 // An incomplete line is not counted, so it is read again later.
                 if let Some(line) = line.strip_suffix('\n').filter(|_| read.is_ok()) {
                     self.taken += 1;
@@ -140,7 +140,7 @@ impl Job {
             }
 
             if Instant::now() > self.deadline {
-                bail!("{} takes too long", self.pod);
+                bail!("{} timed out", self.pod);
             }
             self.log = Some(self.follow().await?);
         }
@@ -194,7 +194,9 @@ impl Job {
         let stream = stream.with_context(|| format!("follow {}", self.pod))?;
         let mut log: Log = Box::pin(stream);
         for _ in 0..self.taken {
-            log.read_line(&mut String::new()).await.context("read what was read before")?;
+            log.read_line(&mut String::new())
+                .await
+                .context("skip the lines that were already read")?;
         }
         Ok(log)
     }

@@ -35,18 +35,20 @@ impl TestNamespace {
     /// # Errors
     /// Fails if the pod has no processes.
     pub(crate) async fn terminate(&self, pod: &Pod) -> Result<()> {
-        self.signal(pod, "term").await.context("end a pod of ours")
+        self.signal(pod, "term").await.context("terminate the pod")
     }
 
     async fn signal(&self, pod: &Pod, signal: &str) -> Result<()> {
         let name = pod.metadata.name.clone().unwrap_or_default();
-        let uid = pod.metadata.uid.clone().context("a pod has a uid")?;
+        let uid = pod.metadata.uid.clone().context("the pod has no uid")?;
         let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let args = ["traffic", "signal", "--pod-uid", &uid, "--signal", signal];
         let options = JobOptions {
             name: format!("sig{signal}-{name}-{}", unix_us() % 1_000_000_000),
             args: args.map(str::to_owned).into(),
-            machine: Some(machine.with_context(|| format!("{name} runs nowhere"))?),
+            machine: Some(
+                machine.with_context(|| format!("{name} is not scheduled on any machine"))?,
+            ),
             sees_processes: true,
             ..JobOptions::default()
         };
@@ -60,7 +62,7 @@ impl TestNamespace {
     /// Fails if the API server rejects the request.
     pub(crate) async fn delete_by_force(&self, pods: &[Pod]) -> Result<()> {
         for pod in pods {
-            let name = pod.metadata.name.as_deref().context("a pod has a name")?;
+            let name = pod.metadata.name.as_deref().context("the pod has no name")?;
             let namespace = pod.metadata.namespace.as_deref().unwrap_or(&self.name);
             let api = self.kubernetes.api::<Pod>(namespace);
             let deleted = api.delete(name, &DeleteParams::default().grace_period(0)).await;

@@ -30,8 +30,7 @@ impl Kubernetes {
     /// Fails if the context does not exist or the API server does not respond.
     pub(crate) async fn connect(context: &str, image: String, keep: bool) -> Result<Self> {
         let options = KubeConfigOptions { context: Some(context.to_owned()), ..Default::default() };
-        let hint =
-            || format!("use the context {context} of the kubeconfig; `cargo xtask up` makes it");
+        let hint = || format!("use the kubeconfig context {context}; `cargo xtask up` creates it");
         let config = Config::from_kubeconfig(&options).await.with_context(hint)?;
         let client = Client::try_from(config).with_context(hint)?;
         client.apiserver_version().await.with_context(hint)?;

@@ -67,7 +67,7 @@ pub(crate) async fn await_all_removed(kubernetes: &Kubernetes) -> Result<()> {
 }
 
 async fn create(kubernetes: &Kubernetes, name: &str) -> Result<()> {
-    let (key, value) = LABEL.split_once('=').context("a label has a value")?;
+    let (key, value) = LABEL.split_once('=').context("the label has no value")?;
     let namespace: Namespace =
         serde_json::from_value(json!({"metadata": {"name": name, "labels": {key: value}}}))?;
     let api: Api<Namespace> = Api::all(kubernetes.client.clone());

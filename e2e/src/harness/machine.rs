@@ -47,7 +47,11 @@ impl Machine {
     /// Fails if the API server does not respond, or if there is not exactly one control plane node.
     pub(crate) async fn control_plane(kubernetes: &Kubernetes) -> Result<Self> {
         let mut machines = Self::labelled(kubernetes, CONTROL_PLANE).await?;
-        ensure!(machines.len() == 1, "{} machines are control planes, not one", machines.len());
+        ensure!(
+            machines.len() == 1,
+            "expected one control plane machine, found {}",
+            machines.len()
+        );
         machines.pop().context("there is one")
     }
 
@@ -86,7 +90,7 @@ impl Machine {
                     !belongs_to_daemon_set(pod) && (self.hosts(pod) || phase != Some("Running"))
                 };
                 let missing = all.iter().filter(missing).count();
-                Ok(Poll::when(missing == 0, format!("{missing} do not")))
+                Ok(Poll::when(missing == 0, format!("{missing} have not moved")))
             })
             .await?;
         }
@@ -195,7 +199,8 @@ impl Machine {
     /// Fails if less space is free.
     pub(crate) async fn require_free_disk(&self, gib: u64) -> Result<()> {
         let script = format!("test $(df --output=avail -k /var | tail -n 1) -ge {}", gib << 20);
-        let remedy = || format!("{} has less than {gib} GiB of free disk: make room", self.name);
+        let remedy =
+            || format!("{} has less than {gib} GiB of free disk space: free some up", self.name);
         self.run(&script).await.with_context(remedy)
     }
 
@@ -224,7 +229,7 @@ async fn docker(args: &[&str]) -> Result<()> {
     let mut command = Command::new("docker");
     let command = command.args(args).stdin(Stdio::null()).kill_on_drop(true);
     let output = timeout(SWITCHING, command.output()).await;
-    let output = output.with_context(|| format!("{what} takes too long"))?;
+    let output = output.with_context(|| format!("{what} timed out"))?;
     let output = output.with_context(|| what.clone())?;
     ensure!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())

@@ -39,11 +39,11 @@ impl FlinCluster {
         credentials: &Credentials,
     ) -> Result<(String, u64)> {
         let pod = pod.metadata;
-        let (uid, pod) = pod.uid.zip(pod.name).context("a pod has a uid and a name")?;
+        let (uid, pod) = pod.uid.zip(pod.name).context("the pod has no uid or no name")?;
         let text = self.namespace.scrape(&pod, credentials).await;
         let text = text.with_context(|| format!("read the metrics of {pod}"))?;
-        let value =
-            metric_value(&text, name).with_context(|| format!("{pod} does not count {name}"))?;
+        let value = metric_value(&text, name)
+            .with_context(|| format!("{pod} does not report the metric {name}"))?;
         Ok((uid, value))
     }
 }

@@ -40,7 +40,8 @@ impl TestNamespace {
         loop {
             let (mut client, _) = listener.accept().await?;
             let mut forwarder = self.api::<Pod>().portforward(pod, &[PORT_RESP]).await?;
-            let mut node = forwarder.take_stream(PORT_RESP).context("the port is forwarded")?;
+            let mut node =
+                forwarder.take_stream(PORT_RESP).context("the port was not forwarded")?;
             connections.spawn(async move { copy_bidirectional(&mut client, &mut node).await });
         }
     }
@@ -70,7 +71,7 @@ impl TestNamespace {
         credentials: &Credentials,
     ) -> Result<Box<dyn Stream>> {
         let mut forwarder = self.api::<Pod>().portforward(pod, &[port]).await?;
-        let stream = forwarder.take_stream(port).context("the port is forwarded")?;
+        let stream = forwarder.take_stream(port).context("the port was not forwarded")?;
         secure(stream, "localhost", credentials.ca.as_deref()).await
     }
 }

@@ -47,7 +47,7 @@ impl Release<'_> {
     pub(crate) async fn pod(&self) -> Result<Pod> {
         let selector = ListParams::default().labels("app.kubernetes.io/component=operator");
         let mut pods = self.0.api::<Pod>().list(&selector).await?.items;
-        ensure!(pods.len() == 1, "there are {} operators", pods.len());
+        ensure!(pods.len() == 1, "expected one operator, found {}", pods.len());
         Ok(pods.remove(0))
     }
 

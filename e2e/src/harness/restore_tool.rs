@@ -35,7 +35,7 @@ const CLONES: &str = "/var/e2e-clones";
 pub(crate) async fn copy_objects(from: &TestNamespace, to: &TestNamespace) -> Result<()> {
     for collection in COLLECTIONS {
         let list = from.kubernetes.get(&from.path(collection), "application/json").await?;
-        for object in list["items"].as_array().context("a list has items")? {
+        for object in list["items"].as_array().context("the list has no items")? {
             if !AUTOMATIC.iter().any(|name| object["metadata"]["name"] == *name) {
                 to.post(collection, restored(object)).await?;
             }
@@ -89,7 +89,7 @@ pub(crate) async fn clone_volumes(cluster: &FlinCluster, to: &TestNamespace) -> 
              trap 'kill -CONT $pids' EXIT
              kill -STOP $pids; cp -a {source} {CLONES}/{name}"
         );
-        machine.context("the pod is on no worker")?.run(&script).await?;
+        machine.context("the pod is not on a worker")?.run(&script).await?;
 
         spec[kind]["path"] = json!(format!("{CLONES}/{name}"));
         spec["claimRef"] = json!({"namespace": to.name, "name": claim});

@@ -159,7 +159,7 @@ impl SmallDisks {
         }))?;
 
         let created = volumes.create(&PostParams::default(), &volume).await;
-        created.map(drop).with_context(|| format!("make volume {name}"))
+        created.map(drop).with_context(|| format!("create volume {name}"))
     }
 
     fn volumes(&self) -> Api<PersistentVolume> {

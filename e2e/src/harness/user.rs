@@ -66,7 +66,10 @@ impl FlinUser {
         await_condition(&format!("FlinUser {} is gone", self.name), TIMEOUT, async || {
             let user = self.api.get_opt(&self.name).await?;
             let secret = self.namespace.api::<Secret>().get_opt(&self.name).await?;
-            Ok(Poll::when(user.is_none() && secret.is_none(), "it or its Secret is there"))
+            Ok(Poll::when(
+                user.is_none() && secret.is_none(),
+                "the user or its Secret still exists",
+            ))
         })
         .await
     }

@@ -92,7 +92,7 @@ impl Ledger {
 
         let last = entry.acknowledged;
         let key = &entry.key;
-        Err(format!("{key} holds {seen:?}; acknowledged last was version {last:?}"))
+        Err(format!("{key} holds {seen:?}; the last acknowledged version is {last:?}"))
     }
 
     /// Checks the final reads, all of which began after the last write in every ledger had
@@ -152,7 +152,7 @@ mod tests {
             key: key.to_owned(),
             value: tag.map(|tag| Tagged::expand(tag, 32)),
         });
-        Ledger::judge(&[ledger()], seen.into(), 32).expect("a fit history").is_clean()
+        Ledger::judge(&[ledger()], seen.into(), 32).expect("a valid history").is_clean()
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
     let mut waits: Vec<_> = writers.iter().map(|writer| writer.longest).collect();
     waits.sort_unstable();
-    let longest = *waits.last().context("there is at least one writer")?;
+    let longest = *waits.last().context("there are no writers")?;
     let checked = check(writers.into_iter().map(|writer| writer.worker).collect()).await?;
     note::print(&Note::Outage(Outage {
         store: checked.store,
@@ -154,7 +154,7 @@ async fn leader(members: &[String]) -> Result<String> {
             return Ok(member.clone());
         }
     }
-    Err(anyhow!("none of {members:?} leads"))
+    Err(anyhow!("none of {members:?} is the leader"))
 }
 
 fn ms(duration: Duration) -> u64 {

@@ -76,7 +76,10 @@ struct Connection {
 /// # Errors
 /// Fails if a member cannot be reached, or if a key cannot be written while filling the store.
 pub(super) async fn run(options: Options) -> Result<()> {
-    ensure!(options.connections > 0 && options.keys > 0, "a load has connections and keys");
+    ensure!(
+        options.connections > 0 && options.keys > 0,
+        "a load needs at least one connection and one key"
+    );
     let options = Arc::new(options);
     let connect = connect(&options).await?;
     if options.fill {

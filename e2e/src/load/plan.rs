@@ -83,7 +83,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for round in 1..=options.rounds {
         for workload in Workload::ALL {
             for system in order(&systems, round) {
-                let dataset = datasets.get_mut(system.store()).context("every store was filled")?;
+                let dataset = datasets.get_mut(system.store()).context("a store was not filled")?;
                 let run = measure(dataset, &options, system, workload, round).await;
                 let run = run.with_context(|| format!("{workload:?} on {system:?}"))?;
                 note::print(&Note::Run(run));

@@ -117,7 +117,7 @@ impl Requester for CheckingClient {
             let key = worker.ledger.key(at).to_owned();
             let found = worker.read(&key).await?;
             let checked = worker.ledger.expect(at, found.as_deref(), worker.value_bytes);
-            checked.map_err(|why| anyhow!("a read saw what it must not: {why}"))?;
+            checked.map_err(|why| anyhow!("a read returned an invalid value: {why}"))?;
             Response::Read { found: found.is_some() }
         };
 
@@ -207,7 +207,7 @@ mod tests {
         sleep(ms(30)).await;
         assert_eq!(meter.end(routed, true, 2), ms(30));
         sleep(ms(40)).await;
-        assert_eq!(meter.end(proxied, false, 0), ms(75), "it was without one before the read");
+        assert_eq!(meter.end(proxied, false, 0), ms(75), "the stall began before the read");
         let second = *meter.second.lock().expect("nobody panics");
         let counts = (second.writes, second.reads, second.retries);
         assert_eq!((counts, second.routed_ms, second.proxied_ms), ((1, 1, 2), 30, 75));

@@ -44,7 +44,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let credentials = demo_credentials(kubernetes).await?;
     let mut client = Connection::open(DEMO_RESP, &credentials).await?;
     let set = client.call(&[b"SET", b"bad:input", b"no number"], TIMEOUT).await?;
-    ensure!(set == Value::Okay, "SET was answered {set:?}");
+    ensure!(set == Value::Okay, "SET returned {set:?}");
 
     for (request, words) in COMMANDS {
         let reply = client.call(request, TIMEOUT).await?;
@@ -62,7 +62,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let binary: &[u8] = &[0, 255, b'\r', b'\n', 128];
     for key in [binary, b""] {
         let set = client.call(&[b"SET", key, binary], TIMEOUT).await?;
-        ensure!(set == Value::Okay, "SET of the key {key:?} was answered {set:?}");
+        ensure!(set == Value::Okay, "SET of the key {key:?} returned {set:?}");
         let found = client.call(&[b"GET", key], TIMEOUT).await?;
         ensure!(found.bytes() == Some(binary), "the key {key:?} holds {found:?}");
         client.call(&[b"DEL", key], TIMEOUT).await?;
@@ -71,13 +71,13 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
     let after = self::restarts(&demo).await?;
     ensure!(after == restarts, "nodes restarted: {restarts:?} before, {after:?} after");
-    Ok(format!("{} requests refused with an error", COMMANDS.len() + FRAMES.len()))
+    Ok(format!("{} requests rejected with an error", COMMANDS.len() + FRAMES.len()))
 }
 
 fn expect_error(request: &str, reply: &Value, words: &str) -> Result<()> {
     let is_expected =
         reply.error().is_some_and(|text| text.to_lowercase().contains(&words.to_lowercase()));
-    ensure!(is_expected, "{request} was answered {reply:?}, not an error about {words:?}");
+    ensure!(is_expected, "{request} returned {reply:?}, not an error about {words:?}");
     Ok(())
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         two_changes_in_a_second(&cluster).await.context("3 -> 5 -> 4 in a second")?;
         Ok(format!(
-            "{} changes refused with the reason; of two within a second the last counted",
+            "{} changes rejected with a reason; of two changes within a second, the last one won",
             refused.len() + 1
         ))
     })
@@ -66,7 +66,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 fn expect_refusal(what: &Value, result: Result<()>, words: &str) -> Result<()> {
     let Err(error) = result else { bail!("{what} was accepted") };
     let message = format!("{error:#}");
-    ensure!(message.contains(words), "{what} was refused without {words:?}: {message}");
+    ensure!(message.contains(words), "{what} was rejected without mentioning {words:?}: {message}");
     Ok(())
 }
 
@@ -85,7 +85,7 @@ async fn two_changes_in_a_second(cluster: &FlinCluster) -> Result<()> {
                 && condition(object, "Progressing")["reason"] == "Settled"
         })
         .await?;
-    await_condition("4 pods are there", TIMEOUT, async || {
+    await_condition("there are 4 pods", TIMEOUT, async || {
         let pods = cluster.pods().await?.len();
         Ok(Poll::when(pods == 4, format!("{pods} pods")))
     })

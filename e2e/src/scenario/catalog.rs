@@ -62,7 +62,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "external-access",
         tier: Tier::Default,
         time_max: TIME_MAX,
-        about: "a client outside of Kubernetes reaches every key; a wrong password is refused",
+        about: "a client outside Kubernetes reaches every key; a wrong password is rejected",
         run: |kubernetes| external_access::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -76,7 +76,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "invalid-specs",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a FlinCluster that breaks a rule is refused with the reason",
+        about: "an invalid FlinCluster is rejected with a reason",
         run: |kubernetes| invalid_specs::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -91,7 +91,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "topology",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a Redis Cluster client inside the cluster routes itself",
+        about: "a Redis Cluster client inside the cluster routes its own requests",
         run: |kubernetes| topology::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -105,30 +105,31 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "backup",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a backup under load is restored into another shape, to a moment between two writes",
+        about: "a backup taken under load is restored into a different topology, at a point \
+                between two writes",
         run: |kubernetes| backup::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "backup-settings",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "Secrets and store change under writes; the newest settings alone restore the last \
-                write",
+        about: "the Secrets and the store change during writes; the newest settings alone restore \
+                the last write",
         run: |kubernetes| backup::settings::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "standby",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a standby follows a source that scales, takes over by plan, and is replaced by it \
-                after its loss",
+        about: "a standby follows a source that scales, takes over in a planned switchover, and \
+                fails back when it is lost",
         run: |kubernetes| backup::standby::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "overload",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "2,500 connections and 16 values of 16 MiB at once: nothing lost, no node out of \
+        about: "2,500 connections and 16 concurrent values of 16 MiB: nothing lost, no node out of \
                 memory",
         run: |kubernetes| overload::run(kubernetes).boxed_local(),
     },
@@ -152,8 +153,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "scale-large",
         tier: Tier::Long,
         time_max: scale_large::TIME_MAX,
-        about: "3 -> 5 -> 3 nodes with 2 GiB; senders of snapshots are killed and receivers \
-                deleted: balanced, with every key",
+        about: "3 -> 5 -> 3 nodes with 2 GiB; snapshot senders are killed and receivers deleted: \
+                balanced, no key lost",
         run: |kubernetes| scale_large::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -176,24 +177,24 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "bad-scale",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "invalid numbers of nodes are refused; of two changes within a second the last \
-                counts",
+        about: "invalid node counts are rejected; of two changes within a second, the last one \
+                wins",
         run: |kubernetes| bad_scale::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "no-room",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "more replicas than the disks hold are refused with the sizes; an unschedulable \
-                node is waited for",
+        about: "a replication factor that the disks cannot hold is rejected with the sizes; the \
+                operator waits for an unschedulable node",
         run: |kubernetes| no_room::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "refusals",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "each kind of object is refused while a cluster forms, scales and restarts: the \
-                status says so, and no node is lost",
+        about: "the API server rejects each kind of object while a cluster forms, scales and \
+                restarts: the status reports it, and no node is lost",
         run: |kubernetes| refusals::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -208,32 +209,32 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "upgrade",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "from the released version half of the way, back, and forward under load; final, it \
-                cannot go back",
+        about: "under load, upgrade halfway from the released version, roll back, then upgrade \
+                fully; a finalized upgrade cannot be rolled back",
         run: |kubernetes| upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "security",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "plain clients, wrong passwords and missing rights are refused; CA and passwords \
-                change under load",
+        about: "plaintext clients, wrong passwords and missing permissions are rejected; the CA \
+                and passwords change under load",
         run: |kubernetes| security::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "tls-on",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a plain cluster under load comes to require TLS, without a restart or a client \
-                error",
+        about: "a plaintext cluster under load switches to requiring TLS, without a restart or a \
+                client error",
         run: |kubernetes| security::run_switch_on(kubernetes).boxed_local(),
     },
     Scenario {
         name: "own-certificate",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a certificate from a Secret is replaced by one of another issuer, without a client \
-                error",
+        about: "a certificate from a Secret is replaced by one from another issuer, without a \
+                client error",
         run: |kubernetes| security::run_own_certificate(kubernetes).boxed_local(),
     },
     Scenario {
@@ -241,7 +242,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         tier: Tier::Long,
         time_max: TIME_MAX,
         about: "queues, topics and transactions through 3 -> 5 -> 3 -> 4 -> 3 nodes and a restart \
-                of each: every message done once, or dead",
+                of each: every message is processed once or dead-lettered",
         run: |kubernetes| workers::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -255,8 +256,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "volume-lost",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a node whose volume is deleted is replaced by a new one, which gets its replicas \
-                again",
+        about: "a node whose volume is deleted is replaced by a new node, which receives its \
+                replicas",
         run: |kubernetes| volume_lost::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -310,8 +311,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "volumes",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "volumes grow without a restart; a class that cannot is named, and the request is \
-                withdrawn",
+        about: "volumes grow without a restart; a StorageClass that cannot expand is reported, and \
+                the request is withdrawn",
         run: |kubernetes| operations::volumes::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -326,16 +327,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "lifecycle",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "data outlives hibernation, its StatefulSet and its status; a protected cluster \
-                cannot be deleted",
+        about: "data survives hibernation and the loss of the StatefulSet and the status; a \
+                protected cluster cannot be deleted",
         run: |kubernetes| operations::lifecycle::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "pod-template",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a forming cluster shrinks; other units restart nothing; mistakes in the pod \
-                template are named",
+        about: "a forming cluster shrinks; a change of units restarts nothing; mistakes in the pod \
+                template are reported",
         run: |kubernetes| operations::pod_template::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -359,30 +360,30 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         tier: Tier::Long,
         time_max: TIME_MAX,
         about: "every machine is drained in turn without a client error; a second eviction is \
-                refused",
+                rejected",
         run: |kubernetes| operations::evictions::run_drain(kubernetes).boxed_local(),
     },
     Scenario {
         name: "unhealthy-evicted",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a pod that cannot start does not hold up the drain of its machine",
+        about: "a pod that cannot start does not block the drain of its machine",
         run: |kubernetes| operations::evictions::run_unhealthy(kubernetes).boxed_local(),
     },
     Scenario {
         name: "out-of-service",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the taint frees the pod of a stopped machine; with its volume it returns as the \
-                same node",
+        about: "the taint frees the pod on a stopped machine; the pod keeps its volume and returns \
+                as the same node",
         run: |kubernetes| worker_stopped::run_out_of_service(kubernetes).boxed_local(),
     },
     Scenario {
         name: "worker-stopped",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a machine is stopped for good: its replicas, then its node, are replaced on other \
-                machines",
+        about: "a machine is stopped permanently: its replicas, then its node, are replaced on \
+                other machines",
         run: |kubernetes| worker_stopped::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -397,15 +398,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "lease",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the clock of another operator does not matter; a leader that cannot renew its \
-                lease steps down",
+        about: "another operator's clock does not matter; a leader that cannot renew its lease \
+                steps down",
         run: |kubernetes| lease::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "openshift",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "operator and nodes run where admission assigns their ids and refuses others",
+        about: "the operator and nodes run where admission assigns their user ids and rejects all \
+                others",
         run: |kubernetes| openshift::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -419,7 +421,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "many-clusters",
         tier: Tier::Long,
         time_max: many_clusters::TIME_MAX,
-        about: "1,000 hibernated FlinClusters: little memory, quick passes, no writes at rest",
+        about: "1,000 hibernated FlinClusters: low memory use, fast passes, no writes while idle",
         run: |kubernetes| many_clusters::run(kubernetes).boxed_local(),
     },
 ];

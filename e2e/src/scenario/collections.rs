@@ -19,9 +19,9 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
     queue.create(json!({"cluster": DEMO, "maxDeliveries": 3, "deletionPolicy": "Delete"})).await?;
     topic.create(json!({"cluster": DEMO, "shards": 2, "deletionPolicy": "Delete"})).await?;
-    queue.await_ready("it is there", |_| true).await?;
+    queue.await_ready("it exists", |_| true).await?;
     topic.await_ready("it is empty", |status| status["entries"] == 0).await?;
-    ensure!(max_deliveries(&mut client).await? == 3, "the queue has not the settings of its spec");
+    ensure!(max_deliveries(&mut client).await? == 3, "the queue's settings do not match its spec");
 
     let () = redis::cmd("Q.PUSH")
         .arg(&["e2e-mails", "VALUES", "to ada", "to bob"])
@@ -32,8 +32,11 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     queue
         .await_ready("its messages are counted", |status| status["messages"]["ready"] == 2)
         .await?;
-    ensure!(max_deliveries(&mut client).await? == 2, "the changed setting did not arrive");
-    ensure!(topic.change(json!({"shards": 3})).await.is_err(), "the shards could be changed");
+    ensure!(max_deliveries(&mut client).await? == 2, "the changed setting was not applied");
+    ensure!(
+        topic.change(json!({"shards": 3})).await.is_err(),
+        "a change to the number of shards was accepted"
+    );
 
     queue.delete().await?;
     topic.delete().await?;

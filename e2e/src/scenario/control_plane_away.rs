@@ -64,7 +64,8 @@ async fn alone(loaded: &LoadedCluster, control_plane: &Machine) -> Result<String
 
     // Older measurements arrive first, so wait for one that was taken after the outage.
     let is_after_outage = |observation: &Observation| observation.probe.at_us >= back_us;
-    let observation = loaded.observer.until("it is seen again", TIMEOUT, is_after_outage).await?;
+    let observation =
+        loaded.observer.until("the cluster is observed again", TIMEOUT, is_after_outage).await?;
     let moved = observation.cluster().map_or(0, |cluster| cluster.replicas_moved) - before;
     ensure!(moved > 4, "replicas did not move without Kubernetes: {}", observation.summary());
     ensure!(
@@ -73,5 +74,8 @@ async fn alone(loaded: &LoadedCluster, control_plane: &Machine) -> Result<String
         observation.summary()
     );
     loaded.settled(4, TIMEOUT).await.context("after Kubernetes was back")?;
-    Ok(format!("Kubernetes was away for {} s, {moved} replicas moved meanwhile", AWAY.as_secs()))
+    Ok(format!(
+        "Kubernetes was down for {} s, and {moved} replicas moved in that time",
+        AWAY.as_secs()
+    ))
 }

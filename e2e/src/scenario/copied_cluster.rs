@@ -87,7 +87,7 @@ async fn make_independent(copy: &FlinCluster) -> Result<()> {
     copy.await_status("it runs", TIMEOUT, |object| object["status"]["phase"] == "Running").await?;
 
     let owner = copy.flin(&["kv", "get", "owner"]).await?;
-    ensure!(owner.trim() == "original", "the copy lacks the last write before the cloning");
+    ensure!(owner.trim() == "original", "the copy is missing the last write before the clone");
     copy.flin(&["kv", "set", "owner", "copy"]).await?;
 
     await_condition("its members have their own addresses", TIMEOUT, async || {

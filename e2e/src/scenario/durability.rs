@@ -27,7 +27,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         history.extend(traffic.write_through_a_kill(namespace).await?.records);
         history.extend(traffic.read("read-1").await.context("read after the first kill")?.records);
         let first = check(&history)?;
-        ensure!(first.is_clean(), "after the kill of a leading node: {first}");
+        ensure!(first.is_clean(), "after killing a leader: {first}");
         ensure!(
             first.counts.keys_acknowledged == KEYS,
             "only {} keys",
@@ -39,11 +39,14 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         history.extend(traffic.read("read-2").await.context("read after all kills")?.records);
         let served_again = begin.elapsed().as_secs();
         let second = check(&history)?;
-        ensure!(second.is_clean(), "after the kill of all nodes: {second}");
+        ensure!(second.is_clean(), "after killing all nodes: {second}");
         cluster.await_available().await?;
         let restarts = restarts(&cluster).await?;
         ensure!(restarts >= 4, "only {restarts} restarts were counted: were they killed at all?");
-        Ok(format!("{}; all read again {served_again} s after the last kill began", second.counts))
+        Ok(format!(
+            "{}; all keys were read back {served_again} s after the last kill began",
+            second.counts
+        ))
     })
     .await
 }
@@ -75,7 +78,7 @@ impl Traffic {
         let output = output.context("write through the kill")?;
 
         let later = |record: &Record| matches!(record, Record::Write(w) if w.from > killed_at);
-        ensure!(output.records.iter().any(later), "everything was written before the kill came");
+        ensure!(output.records.iter().any(later), "all keys were written before the kill");
         Ok(output)
     }
 

@@ -18,7 +18,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let credentials = demo_credentials(kubernetes).await?;
     plain_client(kubernetes).await.context("a plain Redis client")?;
     wrong_password(&credentials).await.context("a client with a wrong password")?;
-    Ok(format!("{KEYS} keys of all partitions through one port"))
+    Ok(format!("{KEYS} keys across all partitions through one port"))
 }
 
 async fn plain_client(kubernetes: &Kubernetes) -> Result<()> {
@@ -30,12 +30,12 @@ async fn plain_client(kubernetes: &Kubernetes) -> Result<()> {
     }
 
     let names: Vec<String> = (0..KEYS).map(|key| format!("external:{key}")).collect();
-    let found: Vec<Option<String>> = connection.mget(&names).await.context("MGET of them all")?;
+    let found: Vec<Option<String>> = connection.mget(&names).await.context("MGET of all keys")?;
     for (key, value) in found.into_iter().enumerate() {
         ensure!(value == Some(format!("value {key}")), "external:{key} holds {value:?}");
     }
 
-    let removed: u32 = connection.del(&names).await.context("DEL of them all")?;
+    let removed: u32 = connection.del(&names).await.context("DEL of all keys")?;
     ensure!(removed == KEYS, "{removed} of {KEYS} keys were removed");
     Ok(())
 }
@@ -53,14 +53,14 @@ async fn wrong_password(credentials: &Credentials) -> Result<()> {
     {
         let reply = anonymous.call(&request, TIMEOUT).await?;
         let refused = reply.error().is_some_and(|text| text.starts_with("NOAUTH"));
-        ensure!(refused, "without a password {:?} was answered {reply:?}", request[0]);
+        ensure!(refused, "without a password, {:?} returned {reply:?}", request[0]);
     }
 
     // The same connection can still authenticate.
-    let auth = credentials.auth_command().context("the user has a password")?;
+    let auth = credentials.auth_command().context("the user has no password")?;
     let reply = anonymous.call(&auth, TIMEOUT).await?;
-    ensure!(reply == Value::Okay, "the right password was answered {reply:?}");
+    ensure!(reply == Value::Okay, "the correct password returned {reply:?}");
     let reply = anonymous.call(&[b"PING"], TIMEOUT).await?;
-    ensure!(reply.text() == Some("PONG"), "PING was answered {reply:?}");
+    ensure!(reply.text() == Some("PONG"), "PING returned {reply:?}");
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         TestNamespace { kubernetes: kubernetes.clone(), name: DEMO_NAMESPACE.to_owned() };
     let demo = FlinCluster::named(&namespace, DEMO);
     demo.await_available().await?;
-    let status = demo.await_status("it is in balance", BALANCED, |object| {
+    let status = demo.await_status("it is balanced", BALANCED, |object| {
         condition(object, "Rebalancing")["status"] == "False"
     });
     let status = status.await?;
@@ -61,7 +61,7 @@ fn conditions(object: &Value) -> Result<()> {
         let current = &object["status"]["observedGeneration"];
         ensure!(
             seen.is_null() || seen == current,
-            "{kind} speaks of generation {seen}, not {current}"
+            "{kind} refers to generation {seen}, not {current}"
         );
     }
 
@@ -107,7 +107,10 @@ async fn scale_subresource(demo: &FlinCluster, kubernetes: &Kubernetes) -> Resul
     let path =
         format!("/apis/flin.io/v1alpha1/namespaces/{DEMO_NAMESPACE}/flinclusters/{DEMO}/scale");
     let scale = kubernetes.get(&path, "application/json").await?;
-    ensure!(scale["spec"]["replicas"] == 3 && scale["status"]["replicas"] == 3, "it says {scale}");
+    ensure!(
+        scale["spec"]["replicas"] == 3 && scale["status"]["replicas"] == 3,
+        "unexpected scale subresource: {scale}"
+    );
     let selector = scale["status"]["selector"].as_str().unwrap_or_default();
     ensure!(!selector.is_empty(), "an autoscaler finds no selector in {scale}");
     let selected = kube::api::ListParams::default().labels(selector);
@@ -123,10 +126,13 @@ async fn objects(demo: &FlinCluster) -> Result<()> {
     let owner = owner.context("the StatefulSet has no owner")?;
     ensure!(owner.kind == "FlinCluster" && owner.name == DEMO, "its owner is {owner:?}");
     let spec = set.spec;
-    ensure!(spec.pod_management_policy.as_deref() == Some("Parallel"), "it is not Parallel");
+    ensure!(
+        spec.pod_management_policy.as_deref() == Some("Parallel"),
+        "the pod management policy is not Parallel"
+    );
 
     let headless = demo.namespace.api::<Service>().get(&format!("{DEMO}-nodes")).await?;
-    let headless = headless.spec.context("a Service has a spec")?;
+    let headless = headless.spec.context("the Service has no spec")?;
     ensure!(headless.cluster_ip.as_deref() == Some("None"), "{DEMO}-nodes is not headless");
     let publishes_unready = headless.publish_not_ready_addresses;
     ensure!(publishes_unready == Some(true), "{DEMO}-nodes hides nodes that are not ready");
@@ -149,7 +155,7 @@ async fn pods(demo: &FlinCluster) -> Result<()> {
     let mut machines = Vec::new();
     for pod in demo.pods().await? {
         let name = pod.metadata.name.unwrap_or_default();
-        let spec = pod.spec.context("a pod has a spec")?;
+        let spec = pod.spec.context("the pod has no spec")?;
         machines.extend(spec.node_name);
         let context = spec.security_context.unwrap_or_default();
         ensure!(context.run_as_non_root == Some(true), "{name} may run as root");
@@ -172,7 +178,7 @@ async fn pods(demo: &FlinCluster) -> Result<()> {
 async fn from_inside(demo: &FlinCluster) -> Result<()> {
     let output = demo.flin(&["cluster", "status"]).await?;
     let healthy = output.lines().any(|line| line.split_whitespace().eq(["Health", "healthy"]));
-    ensure!(healthy, "seen from inside it is not healthy:\n{output}");
+    ensure!(healthy, "the cluster is not healthy when checked from inside:\n{output}");
     Ok(())
 }
 
@@ -180,23 +186,27 @@ async fn from_inside(demo: &FlinCluster) -> Result<()> {
 /// zones.
 async fn zones(demo: &FlinCluster) -> Result<()> {
     let members = demo.flin_json(&["cluster", "members"]).await?;
-    let members = members.as_array().context("a list of members")?;
+    let members = members.as_array().context("the list of members is missing")?;
     let mut zone_of = BTreeMap::new();
     for pod in demo.pods().await? {
         let name = pod.metadata.name.unwrap_or_default();
         let zone = pod.metadata.labels.unwrap_or_default().remove(ZONE);
         let zone = zone.with_context(|| format!("{name} has no label {ZONE}"))?;
         let member = members.iter().find(|member| member["name"] == *name);
-        let member = member.with_context(|| format!("{name} is no member"))?;
-        ensure!(member["zone"] == *zone, "{name} runs in zone {zone} and says {}", member["zone"]);
-        zone_of.insert(member["nodeId"].as_u64().context("a member has an id")?, zone);
+        let member = member.with_context(|| format!("{name} is not a member"))?;
+        ensure!(
+            member["zone"] == *zone,
+            "{name} runs in zone {zone} but reports {}",
+            member["zone"]
+        );
+        zone_of.insert(member["nodeId"].as_u64().context("a member has no id")?, zone);
     }
 
     let partitions = demo.flin_json(&["cluster", "partitions"]).await?;
-    let partitions = partitions.as_array().context("a list of partitions")?;
+    let partitions = partitions.as_array().context("the list of partitions is missing")?;
     ensure!(partitions.len() == 64, "there are {} partitions", partitions.len());
     for partition in partitions {
-        let nodes = partition["nodes"].as_array().context("a partition is on nodes")?;
+        let nodes = partition["nodes"].as_array().context("a partition lists no nodes")?;
         let ids = nodes.iter().filter_map(Value::as_u64);
         let zones: BTreeSet<_> = ids.filter_map(|id| zone_of.get(&id)).collect();
         ensure!(zones.len() == 3, "its replicas are in the zones {zones:?}: {partition}");

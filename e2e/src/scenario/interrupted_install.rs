@@ -26,11 +26,11 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let id = id.await?;
         namespace.kill_operator().await.context("after the bootstrap was recorded")?;
 
-        await_condition("pods are made", OPERATOR_TIMEOUT, async || {
+        await_condition("pods are created", OPERATOR_TIMEOUT, async || {
             Ok(Poll::when(!cluster.pods().await?.is_empty(), "no pods"))
         })
         .await?;
-        namespace.kill_operator().await.context("after pods were made")?;
+        namespace.kill_operator().await.context("after the pods were created")?;
 
         cluster.await_available().await?;
         let current_id = bootstrap(&cluster).await?;

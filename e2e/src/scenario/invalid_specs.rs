@@ -83,7 +83,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     ensure!(demo.get().await?.metadata.generation == generation, "the demo cluster was changed");
 
     let refused = creations.len() + changes.len();
-    Ok(format!("{refused} specs refused with the reason, {examples} objects of the examples taken"))
+    Ok(format!("{refused} specs rejected with a reason, {examples} example objects accepted"))
 }
 
 /// Applies the examples as a dry run and returns the number of objects.
@@ -106,7 +106,8 @@ async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
 /// Applies an object of any kind, like `kubectl apply --server-side --dry-run=server`.
 async fn take(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
     let word = |pointer: &str| object.pointer(pointer).and_then(Value::as_str);
-    let (version, kind) = word("/apiVersion").zip(word("/kind")).context("it names its kind")?;
+    let (version, kind) =
+        word("/apiVersion").zip(word("/kind")).context("the object has no kind")?;
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
     let client = kubernetes.client.clone();
@@ -115,7 +116,7 @@ async fn take(kubernetes: &Kubernetes, object: &Value) -> Result<()> {
         None => Api::all_with(client, &resource),
     };
 
-    let name = word("/metadata/name").context("it has a name")?;
+    let name = word("/metadata/name").context("the object has no name")?;
     // Force the apply, because another field manager has already applied the example.
     let params = PatchParams { field_manager: Some("flin-e2e".to_owned()), ..dry_run() }.force();
     let applied = api.patch(name, &params, &Patch::Apply(object)).await;
@@ -134,9 +135,9 @@ fn good() -> Value {
 /// Sets the value at a JSON pointer, whose last segment need not exist yet. A null value removes
 /// the field.
 fn put(object: &mut Value, pointer: &str, value: Value) -> Result<()> {
-    let (parent, field) = pointer.rsplit_once('/').context("a pointer has a slash")?;
+    let (parent, field) = pointer.rsplit_once('/').context("the JSON pointer has no slash")?;
     let parent = object.pointer_mut(parent).and_then(Value::as_object_mut);
-    let parent = parent.with_context(|| format!("{pointer} leads nowhere"))?;
+    let parent = parent.with_context(|| format!("{pointer} does not exist"))?;
     match value {
         Value::Null => parent.remove(field),
         value => parent.insert(field.to_owned(), value),
@@ -159,7 +160,7 @@ fn expect(what: &str, result: kube::Result<()>, words: &str) -> Result<()> {
     match result {
         Err(kube::Error::Api(status)) if status.message.contains(words) => Ok(()),
         Err(kube::Error::Api(status)) => {
-            bail!("{what} was refused without the words {words:?}: {}", status.message)
+            bail!("{what} was rejected without mentioning {words:?}: {}", status.message)
         }
         Err(error) => Err(error).with_context(|| what.to_owned()),
         Ok(()) => bail!("{what} was accepted"),
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn every_example_is_tried() {
-        let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
+        let package =
+            std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets the package directory");
         let folder = std::path::Path::new(&package).join("../examples");
         let files = std::fs::read_dir(folder).expect("there are examples");
         let files = files.map(|file| file.expect("it can be read"));

@@ -31,7 +31,10 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             sleep(RENEW_EVERY).await;
             let lease = namespace.api::<Lease>().get(LEASE).await?;
             let holder = lease.spec.and_then(|spec| spec.holder_identity);
-            ensure!(holder.as_deref() == Some(RIVAL), "{holder:?} took a lease that is renewed");
+            ensure!(
+                holder.as_deref() == Some(RIVAL),
+                "{holder:?} took a lease that was being renewed"
+            );
             renew_as_rival(namespace, -SKEW).await?;
         }
         release.await_leading(false, OPERATOR_TIMEOUT).await?;
@@ -43,8 +46,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             .delete("apis/rbac.authorization.k8s.io/v1/{ns}/rolebindings/own-operator-lease")
             .await?;
         release.await_leading(false, OPERATOR_TIMEOUT).await?;
-        Ok("a lease an hour behind was left alone, an abandoned one an hour ahead taken; \
-            a leader that cannot renew stepped down"
+        Ok("a lease an hour behind was left alone, an abandoned lease an hour ahead was taken \
+            over, and a leader that could not renew stepped down"
             .to_owned())
     })
     .await

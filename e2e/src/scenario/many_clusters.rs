@@ -123,7 +123,7 @@ async fn measure(release: &Release<'_>) -> Result<String> {
     let slow = all - quick;
     let writes = writes(&after) - writes(&before);
     let summary =
-        format!("{memory_mib} MiB, {slow} of {all} passes over 50 ms, {writes} writes at rest");
+        format!("{memory_mib} MiB, {slow} of {all} passes over 50 ms, {writes} writes while idle");
     ensure!(memory_mib < MEMORY_MIB_MAX && slow * 100 <= all && writes == 0, "{summary}");
     Ok(summary)
 }
@@ -141,12 +141,14 @@ async fn memory_bytes(release: &Release<'_>) -> Result<u64> {
     let container = container.context("the operator has no container")?;
     ensure!(container.restart_count == 0, "the operator restarted: {:?}", container.last_state);
 
-    let machine =
-        pod.spec.and_then(|spec| spec.node_name).context("the operator has no machine")?;
+    let machine = pod
+        .spec
+        .and_then(|spec| spec.node_name)
+        .context("the operator is not scheduled on any machine")?;
     let path = format!("/api/v1/nodes/{machine}/proxy/stats/summary?only_cpu_and_memory=true");
     let summary = release.0.kubernetes.get(&path, "application/json").await?;
     let mut pods = summary["pods"].as_array().into_iter().flatten();
     let usage = pods.find(|pod| pod["podRef"]["uid"].as_str() == uid.as_deref());
     let bytes = usage.and_then(|usage| usage["memory"]["workingSetBytes"].as_u64());
-    bytes.context("the kubelet does not report the memory of the operator")
+    bytes.context("the kubelet does not report the operator's memory")
 }

@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-no-room", async |namespace| {
         let disks = SmallDisks::make(kubernetes, CLASS, DISK_MIB).await;
-        let disks = disks.context("make small disks")?;
+        let disks = disks.context("create small disks")?;
         let result = try_changes(namespace, &disks).await;
         if result.is_ok() || !kubernetes.keep {
             let removed = disks.remove().await.context("remove the small disks");
@@ -63,7 +63,7 @@ async fn try_changes(namespace: &TestNamespace, disks: &SmallDisks) -> Result<St
     let numbers = more_replicas(&cluster).await.context("replicationFactor 1 -> 3")?;
     one_node_too_many(&cluster).await.context("replicas 3 -> 4")?;
     cluster.delete().await?;
-    Ok(format!("refused: {numbers}; an unschedulable node was waited for and removed"))
+    Ok(format!("rejected: {numbers}; an unschedulable node was waited for and removed"))
 }
 
 async fn write(cluster: &FlinCluster) -> Result<()> {
@@ -78,7 +78,7 @@ async fn write(cluster: &FlinCluster) -> Result<()> {
 /// Waits until every node reports its data size and disk usage. Nodes only measure their disks
 /// periodically, and the operator queries them when it plans a change.
 async fn await_known(cluster: &FlinCluster) -> Result<()> {
-    await_condition("every node knows its data and its disk", TIMEOUT, async || {
+    await_condition("every node reports its data size and disk size", TIMEOUT, async || {
         let members = cluster.flin_json(&["cluster", "members"]).await?;
         let nodes = members.as_array().map(Vec::as_slice).unwrap_or_default();
         let known = nodes.iter().filter(|node| {
@@ -97,13 +97,13 @@ async fn more_replicas(cluster: &FlinCluster) -> Result<String> {
     cluster.change(json!({"replicationFactor": 3})).await?;
     let message = cluster.await_reason("Progressing", "False", "InsufficientCapacity").await?;
     for part in ["spec.replicationFactor 3", "nothing was changed", "on 3 nodes cramped-"] {
-        ensure!(message.contains(part), "the refusal lacks {part:?}: {message}");
+        ensure!(message.contains(part), "the rejection does not mention {part:?}: {message}");
     }
     let numbers = numbers(&message).with_context(|| format!("no numbers in: {message}"))?;
 
     let status = cluster.flin_json(&["cluster", "status"]).await?;
-    ensure!(status["replicationFactor"] == 1, "the change was begun: {status}");
-    ensure!(status["healthy"] == true, "it is not healthy any more: {status}");
+    ensure!(status["replicationFactor"] == 1, "the change was started: {status}");
+    ensure!(status["healthy"] == true, "the cluster is no longer healthy: {status}");
     let object = cluster.get().await?.data;
     ensure!(is_available(&object), "the cluster is not available");
     ensure_only_disks_are_short(&object)?;
@@ -140,7 +140,10 @@ async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
 /// would take precedence as the reason.
 fn ensure_only_disks_are_short(object: &Value) -> Result<()> {
     let degraded = condition(object, "Degraded");
-    ensure!(degraded["reason"] == "DisksNearlyFull", "it is degraded otherwise: {degraded}");
+    ensure!(
+        degraded["reason"] == "DisksNearlyFull",
+        "the cluster is degraded for another reason: {degraded}"
+    );
     Ok(())
 }
 

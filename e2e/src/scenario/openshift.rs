@@ -112,7 +112,7 @@ async fn await_policies(namespace: &TestNamespace) -> Result<()> {
         result.err().map(|error| format!("{error:#}"))
     };
 
-    await_condition("only a pod with a fixed id is refused", OPERATOR_TIMEOUT, async || {
+    await_condition("only a pod with a fixed id is rejected", OPERATOR_TIMEOUT, async || {
         let fixed = admit(Some(65_532)).await;
         let open = admit(None).await;
         let is_refused = fixed.as_ref().is_some_and(|error| error.contains("ids out of range"));
@@ -124,7 +124,8 @@ async fn await_policies(namespace: &TestNamespace) -> Result<()> {
 /// Starts an operator that detects OpenShift. The API group only exists while this operator starts,
 /// so that no other operator mistakes kind for OpenShift.
 async fn start_operator(namespace: &TestNamespace, owner: &Value) -> Result<()> {
-    let (plural, group) = CONSTRAINTS.split_once('.').context("it has a group")?;
+    let (plural, group) =
+        CONSTRAINTS.split_once('.').context("the resource name has no API group")?;
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let spec = json!({
         "group": group, "scope": "Cluster",

@@ -164,7 +164,7 @@ async fn reverted(failpoints: &Failpoints, loaded: &LoadedCluster) -> Result<()>
 
     let uids = loaded.observer.pods().uids;
     let untouched = uids.values().all(|uids| uids.len() == 1);
-    ensure!(untouched, "a pod was restarted for nothing; uids by name: {uids:?}");
+    ensure!(untouched, "a pod was restarted unnecessarily; uids by name: {uids:?}");
     Ok(())
 }
 

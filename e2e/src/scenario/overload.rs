@@ -51,7 +51,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let keys = u64::from(MANY.keys + LARGE.keys);
         ensure!(verdict.counts.keys_acknowledged == keys, "{} keys", verdict.counts.keys_acknowledged);
         let restarts = restarts(&cluster).await?;
-        ensure!(restarts == 0, "nodes ended {restarts} times");
+        ensure!(restarts == 0, "nodes restarted {restarts} times");
 
         let peaks = cluster.metric_by_pod("flin_process_resident_peak_bytes").await?;
         let peak = peaks.into_values().max().unwrap_or_default() >> 20;

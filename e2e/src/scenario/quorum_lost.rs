@@ -28,7 +28,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let cluster = FlinCluster::create_available(namespace, "bereft", small_spec()).await?;
         let written = namespace.run_job(options(&cluster, "write", epoch_us), TIMEOUT).await?;
         history.extend(written.records);
-        cluster.await_status("it is whole", TIMEOUT, is_whole).await?;
+        cluster.await_status("it is complete", TIMEOUT, is_whole).await?;
 
         for victim in VICTIMS {
             lose(namespace, victim).await?;
@@ -36,17 +36,21 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let message = cluster.await_reason("Available", "False", "PartitionsLeaderless").await?;
         ensure!(message.contains("flin cluster recover"), "the remedy is missing: {message}");
         let recover = ["cluster", "recover", VICTIMS[0], VICTIMS[1]];
-        let refused = cluster.flin(&recover).await.err().context("it recovered without consent")?;
+        let refused = cluster
+            .flin(&recover)
+            .await
+            .err()
+            .context("the cluster recovered without confirmation")?;
         let refused = format!("{refused:#}");
         ensure!(refused.contains("--accept-data-loss"), "the option is missing: {refused}");
         ensure!(
             cluster.flin(&["cluster", "status"]).await.is_err(),
-            "it is healthy without consent"
+            "the cluster is healthy without confirmation"
         );
 
         let accept = [&recover[..], &["--accept-data-loss"]].concat();
         let output = cluster.flin_within(TIMEOUT, &accept).await?;
-        ensure!(output.contains("went on with one replica each"), "the output is: {output}");
+        ensure!(output.contains("continued with one replica each"), "the output is: {output}");
         cluster.await_available().await.context("after the recovery")?;
         let whole = "every node is back and every replica restored";
         cluster.await_status(whole, TIMEOUT, is_whole).await?;
@@ -56,7 +60,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let verdict = check(&history)?;
         ensure!(verdict.is_clean(), "after the recovery: {verdict}");
         let members = cluster.flin_json(&["cluster", "members"]).await?;
-        let members = members.as_array().context("a list of members")?;
+        let members = members.as_array().context("the list of members is missing")?;
         let ids: Vec<u64> = members.iter().filter_map(|member| member["nodeId"].as_u64()).collect();
         ensure!(ids.len() == 3, "the members are {ids:?}");
         ensure!(!ids.contains(&2) && !ids.contains(&3), "a lost node is a member again: {ids:?}");

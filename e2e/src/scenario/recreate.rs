@@ -27,7 +27,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         cluster.delete().await?;
         let claims = namespace.api::<PersistentVolumeClaim>().list(&ListParams::default()).await?;
-        ensure!(claims.items.len() == 3, "{} volumes stayed, not 3", claims.items.len());
+        ensure!(claims.items.len() == 3, "{} volumes remain, not 3", claims.items.len());
 
         let cluster = FlinCluster::create(namespace, "again", small_spec()).await?;
         let message = cluster.await_reason("Available", "False", "FoundExistingData").await?;

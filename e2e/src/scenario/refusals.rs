@@ -59,7 +59,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let found = cluster.flin(&["kv", "get", "greeting"]).await?;
         ensure!(found.trim() == "hello", "the key has the value {found:?}");
         Ok(format!(
-            "{} refusals were named, and cost no node",
+            "{} rejections were reported, and no node was lost",
             FORMING.len() + SCALING.len() + ROLLOUT.len()
         ))
     })
@@ -74,7 +74,10 @@ async fn in_turn(cluster: &FlinCluster, kinds: &[&str]) -> Result<()> {
         let words = words(kind);
         let names_it = |object: &Value| object["status"]["conditions"].to_string().contains(&words);
         cluster.await_status(&format!("the status says: {words}"), NAMED, names_it).await?;
-        ensure!(pod_uids(cluster).await?.is_superset(&before), "a pod is gone while {words}");
+        ensure!(
+            pod_uids(cluster).await?.is_superset(&before),
+            "a pod disappeared while the status said: {words}"
+        );
     }
 
     label(&cluster.namespace, "nothing").await?;

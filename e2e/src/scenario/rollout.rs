@@ -28,7 +28,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let (impact, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES, TIMEOUT).await?;
             let impact = loaded.restart_all(NODES, TIMEOUT).await.context("another log level")?;
-            blocked(loaded).await.context("an image that is nowhere")?;
+            blocked(loaded).await.context("an image that does not exist")?;
             Ok(impact)
         })
         .await?;
@@ -60,7 +60,7 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     );
     ensure!(
         observation.is("Available", "True"),
-        "it does not serve any more: {}",
+        "the cluster is no longer available: {}",
         observation.summary()
     );
 
@@ -80,14 +80,17 @@ async fn blocked(loaded: &LoadedCluster) -> Result<()> {
         .observer
         .until("the status says that 4 nodes wait for the rollout", TIMEOUT, waits)
         .await?;
-    ensure!(loaded.cluster.pods().await?.len() == NODES as usize, "a node came in spite of it");
+    ensure!(
+        loaded.cluster.pods().await?.len() == NODES as usize,
+        "a node was added despite the blocked rollout"
+    );
 
     loaded.cluster.change(json!({"image": null})).await?;
-    loaded.settled(NODES + 1, TIMEOUT).await.context("after the image was set back")?;
+    loaded.settled(NODES + 1, TIMEOUT).await.context("after the image was reverted")?;
     let after = loaded.observer.pods().uids;
     let untouched = before.iter().filter(|(name, _)| **name != current);
     for (name, uids) in untouched {
-        ensure!(after.get(name) == Some(uids), "{name} was restarted for nothing");
+        ensure!(after.get(name) == Some(uids), "{name} was restarted unnecessarily");
     }
     Ok(())
 }

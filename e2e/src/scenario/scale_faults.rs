@@ -36,9 +36,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             revert_draining(loaded).await.context("4 -> 3, reverted while it drains")?;
             let down =
                 scale_killing_operators(loaded, 3).await.context("4 -> 3, killing the operator")?;
-            scale_killing_nodes(loaded)
-                .await
-                .context("3 -> 5, killing nodes, reverted half way")?;
+            scale_killing_nodes(loaded).await.context("3 -> 5, killing nodes, reverted halfway")?;
             Ok(up + down)
         })
         .await?;
@@ -97,9 +95,10 @@ async fn scale_killing_nodes(loaded: &LoadedCluster) -> Result<()> {
     kill(loaded, &leader).await?;
 
     let has_resumed = |observation: &Observation| observation.is_moving() && observation.probe.silent == 0;
-    loaded.observer.until("moving goes on without the leader", OPERATOR_TIMEOUT, has_resumed).await?;
+    loaded.observer.until("replicas keep moving without the leader", OPERATOR_TIMEOUT, has_resumed).await?;
     let other = loaded.cluster.pods().await?.into_iter().filter_map(|pod| pod.metadata.name);
-    let other = other.into_iter().find(|name| *name != leader).context("there are other pods")?;
+    let other =
+        other.into_iter().find(|name| *name != leader).context("there are no other pods")?;
     kill(loaded, &other).await?;
 
     loaded.cluster.scale(3).await?;

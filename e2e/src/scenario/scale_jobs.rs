@@ -73,7 +73,7 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
         let storage = json!({"size": "1Gi", "storageClassName": SMALL_CLASS, "retain": "Delete"});
         let spec = json!({"keyFamilies": [], "storage": storage});
         scale_up_and_down(namespace, spec, async |loaded, seen| {
-            let members = &seen.cluster().context("the nodes were seen")?.members;
+            let members = &seen.cluster().context("the nodes were never observed")?.members;
             let empty = members.iter().filter(|member| member.replicas == 0).count();
             ensure!(reason(&seen.object) == "KeysUsedTogether" && empty == 3, "{}", seen.summary());
             grow_until_split(loaded).await
@@ -160,7 +160,7 @@ async fn grow_until_split(loaded: &LoadedCluster) -> Result<String> {
         if reason(&loaded.observer.now().object) == "SplitForSpace" {
             let written_mib = (step * keys * VALUE_BYTES) >> 20;
             return Ok(format!(
-                "tied partitions left after {written_mib} MiB more in {:.0?}",
+                "tied partitions moved after another {written_mib} MiB in {:.0?}",
                 began.elapsed()
             ));
         }
@@ -189,7 +189,7 @@ async fn with_bullmq(
         .context("start BullMQ")?;
 
     let work = async {
-        let mut lines = BufReader::new(program.stdout.take().context("it has an output")?).lines();
+        let mut lines = BufReader::new(program.stdout.take().context("stdout is missing")?).lines();
         lines.next_line().await?.context("BullMQ has completed no job")?;
         let summary = changes.await?;
 

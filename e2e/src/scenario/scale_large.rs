@@ -85,7 +85,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         bulk(&cluster, "verify").await.context("read the data")?;
         let keys = DATA_BYTES / VALUE_BYTES;
-        Ok(format!("{changes}; all {keys} values are right; {}", summarize(&settled)))
+        Ok(format!("{changes}; all {keys} values are correct; {}", summarize(&settled)))
     })
     .await
 }
@@ -119,7 +119,7 @@ async fn scale_with_faults(loaded: &LoadedCluster, nodes: u32) -> Result<String>
     let rate = SLOW_BYTES_PER_SECOND.to_string();
     cluster.change(json!({"rebalance": {"bytesPerSecond": rate}})).await?;
     let is_slow = |seen: &Observation| seen.cluster().is_some_and(|info| info.bytes_per_second > 0);
-    loaded.observer.until("the nodes know the slow pace", FAULT_TIMEOUT, is_slow).await?;
+    loaded.observer.until("the nodes have the reduced rate limit", FAULT_TIMEOUT, is_slow).await?;
     cluster.scale(nodes).await?;
 
     strike(loaded, Fault::DeleteReceiver).await.context("delete a receiving pod")?;
@@ -165,7 +165,7 @@ async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
     let seconds_left = (bytes_total - bytes_done) / SLOW_BYTES_PER_SECOND;
     ensure!(found.elapsed().as_secs() < seconds_left, "the fault may have missed the transfer");
 
-    await_condition(&format!("{name} runs again"), FAULT_TIMEOUT, async || {
+    await_condition(&format!("{name} is running again"), FAULT_TIMEOUT, async || {
         let container_id = running_container(&cluster.pod(name).await?);
         Ok(Poll::when(container_id.is_some() && container_id != running_container(&pod), format!("{container_id:?}")))
     })

@@ -117,7 +117,7 @@ async fn unnoticed(
         change(loaded).await?;
 
         let impact = loaded.impact(begin_us, after_reconnect_us()).await?;
-        ensure!(impact.retries == 0 && impact.writes > 0, "clients noticed it: {impact}");
+        ensure!(impact.retries == 0 && impact.writes > 0, "clients were affected: {impact}");
         let uids = loaded.observer.pods().uids;
         ensure!(uids.values().all(|uids| uids.len() == 1), "a pod was replaced: {uids:?}");
         ensure!(restarts(&loaded.cluster).await? == 0, "a node has restarted");
@@ -138,7 +138,7 @@ async fn refusals(cluster: &FlinCluster) -> Result<()> {
 
     let scraper = namespace.credentials(&format!("{NAME}-metrics")).await?;
     let Err(refusal) = namespace.scrape(NODE, &scraper.with_password(None)).await else {
-        bail!("metrics need no password");
+        bail!("metrics are served without a password");
     };
     ensure!(refusal.to_string().contains("401"), "metrics without a password: {refusal}");
     let metrics = namespace.scrape(NODE, &scraper).await?;
@@ -167,7 +167,7 @@ async fn rights(cluster: &FlinCluster) -> Result<()> {
     user.delete().await?;
     await_login(cluster, &credentials, "WRONGPASS").await?;
     let reply = call(&mut connection, "GET shop:1").await;
-    ensure!(!reply.contains("Ok(nil)"), "the connection of a deleted user still reads");
+    ensure!(!reply.contains("Ok(nil)"), "a deleted user's connection can still read");
     Ok(())
 }
 
@@ -233,7 +233,10 @@ async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
             pods.patch(&name, &PatchParams::default(), &Patch::Merge(touch)).await?;
             let mounted =
                 cluster.exec_in(&name, &["flin-e2e", "--linger-seconds=0", "credentials"]).await?;
-            Ok(Poll::when(serde_json::from_str::<Credentials>(&mounted)? == current, "the old one"))
+            Ok(Poll::when(
+                serde_json::from_str::<Credentials>(&mounted)? == current,
+                "it still has the old Secret",
+            ))
         })
         .await?;
     }
@@ -252,7 +255,7 @@ async fn await_login(
     credentials: &Credentials,
     expected: &str,
 ) -> Result<()> {
-    await_condition(&format!("a login ends with {expected}"), TIMEOUT, async || {
+    await_condition(&format!("a login returns {expected}"), TIMEOUT, async || {
         let outcome = match cluster.namespace.connect(NODE, credentials).await {
             Ok(mut connection) => call(&mut connection, "PING").await,
             Err(error) => format!("{error:#}"),

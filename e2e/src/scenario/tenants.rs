@@ -82,7 +82,7 @@ async fn roles(namespace: &TestNamespace) -> Result<()> {
             anyhow::Ok(review.await?["status"]["allowed"] == true)
         };
 
-        await_condition(&format!("{role} has its rights"), OPERATOR_TIMEOUT, async || {
+        await_condition(&format!("{role} has its permissions"), OPERATOR_TIMEOUT, async || {
             let permissions =
                 [may("list", "").await?, may("create", "").await?, may("patch", "status").await?];
             Ok(Poll::when(

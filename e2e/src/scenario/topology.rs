@@ -35,7 +35,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
                 _ => None,
             })
             .collect();
-        ensure!(output_lines.len() == 3, "the client said {output_lines:?}");
+        ensure!(output_lines.len() == 3, "the client printed {output_lines:?}");
         Ok(output_lines.join("; "))
     })
     .await

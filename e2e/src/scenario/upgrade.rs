@@ -48,19 +48,19 @@ async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<S
             loaded.settled(NODES, TIMEOUT).await?;
             let begin_us = unix_us();
             half_way(loaded).await.context("upgrade half of the nodes")?;
-            roll_out(loaded, released).await.context("go back")?;
+            roll_out(loaded, released).await.context("roll back")?;
             roll_out(loaded, CURRENT).await.context("upgrade all nodes")?;
             if known_level(&loaded.cluster).await? > release.level {
                 finalize(loaded).await.context("finalize the upgrade")?;
-                refuse(loaded, released).await.context("go back after the upgrade is final")?;
+                refuse(loaded, released).await.context("roll back after the upgrade is finalized")?;
             } else {
-                return_to(loaded, release).await.context("go back with nothing to finalize")?;
+                return_to(loaded, release).await.context("roll back with nothing to finalize")?;
             }
             loaded.impact(begin_us, unix_us()).await
         })
         .await?;
         Ok(format!(
-            "{released} -> {CURRENT}, once half of the way and back: {impact}; {}",
+            "{released} -> {CURRENT}, with one rollback from halfway: {impact}; {}",
             summarize(&settled)
         ))
     })
@@ -76,7 +76,7 @@ async fn half_way(loaded: &LoadedCluster) -> Result<()> {
     loaded.cluster.change(json!({"image": image(CURRENT)})).await?;
     let second = format!("{}-{}", loaded.cluster.name, NODES - 2);
     let is_next = |observation: &Observation| observation.word("/status/rollout/current") == second;
-    loaded.observer.until(&format!("{second} is restarted next"), TIMEOUT, is_next).await?;
+    loaded.observer.until(&format!("{second} will be restarted next"), TIMEOUT, is_next).await?;
     Ok(())
 }
 
@@ -112,7 +112,7 @@ async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<
     };
     loaded.observer.until("nothing waits to be finalized", DECISION_TIMEOUT, is_unchanged).await?;
     let finalized = loaded.cluster.flin_json(&["cluster", "finalize"]).await?;
-    ensure!(finalized["raised"] == false, "the feature level has risen: {finalized}");
+    ensure!(finalized["raised"] == false, "the feature level was raised: {finalized}");
     loaded.cluster.change(json!({"upgrade": {"finalizeVersion": CURRENT}})).await?;
     roll_out(loaded, &release.version).await
 }

@@ -24,7 +24,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (result, settled) = with_load(&cluster, &options, async |loaded| {
             let before = loaded.settled(NODES, TIMEOUT).await?;
-            let old = node_id(&before).with_context(|| format!("{VICTIM} is no member"))?;
+            let old = node_id(&before).with_context(|| format!("{VICTIM} is not a member"))?;
 
             let claim = format!("data-{VICTIM}");
             let claims = namespace.api::<PersistentVolumeClaim>();
@@ -37,12 +37,12 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             let replaced = |observation: &Observation| {
                 node_id(observation).is_some_and(|new| new != old) && observation.is_settled(NODES)
             };
-            let what = "another node of that name holds its share";
+            let what = "a new node with that name holds its share";
             let after = loaded.observer.until(what, TIMEOUT, replaced).await?;
 
             ensure!(claims.get(&claim).await?.metadata.uid != lost, "the volume was not deleted");
             let new = node_id(&after).unwrap_or_default();
-            ensure!(new > old, "node {old} was replaced by {new}: ids are never used again");
+            ensure!(new > old, "node {old} was replaced by {new}, but ids must never be reused");
             Ok(format!("node {old} was replaced by node {new}"))
         })
         .await?;

@@ -93,7 +93,7 @@ pub(super) async fn run_out_of_service(kubernetes: &Kubernetes) -> Result<String
 /// name.
 async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
     let pods = cluster.pods().await?;
-    let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine has a node")?;
+    let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine hosts no node")?;
     let name = pod.name_any();
 
     victim.stop().await?;
@@ -126,9 +126,9 @@ async fn choose(cluster: &FlinCluster) -> Result<(Machine, Machine)> {
 async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> {
     let before = loaded.settled(NODES, TIMEOUT).await?;
     let pods = loaded.cluster.pods().await?;
-    let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine has a node")?;
+    let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine hosts no node")?;
     let name = pod.metadata.name.clone().unwrap_or_default();
-    let old = node_id(&before, &name).with_context(|| format!("{name} is no member"))?;
+    let old = node_id(&before, &name).with_context(|| format!("{name} is not a member"))?;
 
     let stopped_us = unix_us();
     victim.stop().await?;
@@ -148,25 +148,25 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
         observation.summary()
     );
 
-    scale_up(loaded).await.context("one node more while one is away")?;
-    scale_down_waits(loaded, &name).await.context("one node fewer while one is away")?;
+    scale_up(loaded).await.context("add a node while another is down")?;
+    scale_down_waits(loaded, &name).await.context("remove a node while another is down")?;
 
     delete_node(loaded, &name).await.context("delete the node")?;
     let replaced = |observation: &Observation| {
         node_id(observation, &name).is_some_and(|new| new != old) && observation.is_settled(NODES)
     };
-    let what = format!("another node of the name {name} holds its share");
+    let what = format!("a new node named {name} holds its share");
     let after = loaded.observer.until(&what, TIMEOUT, replaced).await?;
     let new = node_id(&after, &name).unwrap_or_default();
-    ensure!(new > old, "node {old} was replaced by {new}: ids are never used again");
+    ensure!(new > old, "node {old} was replaced by {new}, but ids must never be reused");
     let pod = loaded.cluster.pod(&name).await?;
-    ensure!(!victim.hosts(&pod), "{name} is said to run on a machine that is off");
+    ensure!(!victim.hosts(&pod), "{name} is reported as running on a machine that is off");
 
     victim.start().await?;
     loaded.settled(NODES, TIMEOUT).await.context("after the machine came back")?;
     Ok(format!(
-        "{seconds} s after {} was off the replicas of {name} were elsewhere; node {old} was \
-         replaced by {new}",
+        "{seconds} s after {} was turned off, the replicas of {name} were restored elsewhere; node \
+         {old} was replaced by {new}",
         victim.name
     ))
 }
@@ -197,7 +197,11 @@ async fn scale_down_waits(loaded: &LoadedCluster, missing: &str) -> Result<()> {
     };
     let what = format!("it waits for {missing} and says so");
     let observation = loaded.observer.until(&what, TIMEOUT, waits).await?;
-    ensure!(observation.scale_phase() == "Idle", "the change was begun: {}", observation.summary());
+    ensure!(
+        observation.scale_phase() == "Idle",
+        "the change was started: {}",
+        observation.summary()
+    );
     Ok(())
 }
 

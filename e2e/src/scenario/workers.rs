@@ -51,7 +51,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             .await
         })
         .await?;
-        Ok(format!("{}; beside it {}", results.join("; "), summarize(&settled)))
+        Ok(format!("{}; concurrently, {}", results.join("; "), summarize(&settled)))
     })
     .await
 }

@@ -137,7 +137,7 @@ pub(crate) async fn run(command: Command) -> Result<()> {
     // The default limit is too low for thousands of connections.
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    setrlimit(Resource::Nofile, all).context("raise the limit of open files")?;
+    setrlimit(Resource::Nofile, all).context("raise the open file limit")?;
 
     let result = match command {
         Command::Write(options) => write::run(options).await,

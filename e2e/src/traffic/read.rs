@@ -52,7 +52,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         problems.extend(problem);
     }
     match problems.first() {
-        Some(first) => bail!("{} of the connections gave up, the first: {first}", problems.len()),
+        Some(first) => {
+            bail!("{} connections gave up; the first error was: {first}", problems.len())
+        }
         None => Ok(()),
     }
 }
@@ -76,11 +78,11 @@ async fn until_answered(
                 let value = Some(Tagged::recognize(seen, keys.value_bytes));
                 return Ok(Read { key: name, value, from, to });
             }
-            Answer::Refused(why) => return Err(format!("reading {name} was refused: {why}")),
+            Answer::Refused(why) => return Err(format!("reading {name} was rejected: {why}")),
             Answer::NotDone(why) | Answer::Unknown(why) => why,
         };
         if Instant::now() > deadline {
-            return Err(format!("{name} was not answered in time: {why}"));
+            return Err(format!("reading {name} timed out: {why}"));
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -112,8 +112,8 @@ impl fmt::Display for QueueResult {
         let Self { messages, redeliveries, dead, unknown, longest_wait_ms } = self;
         write!(
             out,
-            "{messages} messages, each done once or among {dead} dead, {redeliveries} \
-             redeliveries, {unknown} requests without an answer, longest wait {longest_wait_ms} ms"
+            "{messages} messages, each processed once or among {dead} dead letters, {redeliveries} \
+             redeliveries, {unknown} requests without a reply, longest wait {longest_wait_ms} ms"
         )
     }
 }
@@ -121,6 +121,6 @@ impl fmt::Display for QueueResult {
 impl fmt::Display for TopicResult {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { entries, members } = self;
-        write!(out, "{entries} entries, each done once by one of {members} members in turn")
+        write!(out, "{entries} entries, each processed once by one of {members} members in turn")
     }
 }

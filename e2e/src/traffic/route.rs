@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn run(options: Options) -> Result<()> {
     let owners = owners(&options).await.context("ask for the topology")?;
     with_redis_cluster_client(&options).await.context("a Redis Cluster client")?;
-    without_redirections(&options).await.context("a client that goes by CLUSTER SLOTS")?;
+    without_redirections(&options).await.context("a client that routes by CLUSTER SLOTS")?;
     check_ports(&options, &owners).await.context("the ports of each node")
 }
 
@@ -46,7 +46,7 @@ async fn owners(options: &Options) -> Result<Vec<(u16, u16, String)>> {
     let mut next = 0;
     for (first, last, address) in &ranges {
         ensure!(*first == next, "slot {next} has no owner, or two, in {ranges:?}");
-        ensure!(address.ends_with(":6384"), "{address} is advertised, not a port 6384");
+        ensure!(address.ends_with(":6384"), "{address} is advertised, but its port is not 6384");
         next = last + 1;
     }
     ensure!(next == SLOTS, "the slots from {next} have no owner");
@@ -83,7 +83,7 @@ async fn without_redirections(options: &Options) -> Result<()> {
         let name = options.keys.name(key);
         match client.attempt(name.as_bytes(), &[b"GET", name.as_bytes()]).await {
             Answer::Done(Value::BulkString(_)) => {}
-            other => bail!("GET {name} was answered {other:?}"),
+            other => bail!("GET {name} returned {other:?}"),
         }
     }
     ensure!(client.redirections == 0, "{} redirections though nothing moved", client.redirections);
@@ -111,31 +111,34 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
             let slot = slot_of(name.as_bytes());
             let owner = owners.iter().find(|(first, last, _)| (*first..=*last).contains(&slot));
             let owner =
-                owner.map(|(_, _, address)| address.as_str()).context("every slot is owned")?;
+                owner.map(|(_, _, address)| address.as_str()).context("a slot has no owner")?;
 
             let reply = routed.call(&request, TIMEOUT).await?;
             if owner == *node {
                 ensure!(
                     matches!(reply, Value::BulkString(_)),
-                    "{node} leads {name} and said {reply:?}"
+                    "{node} leads {name} but replied {reply:?}"
                 );
             } else {
                 let expected = format!("MOVED {slot} {owner}");
                 let is_moved = reply.error().as_ref() == Some(&expected);
-                ensure!(is_moved, "{node} said {reply:?} about {name}, not {expected:?}");
+                ensure!(is_moved, "{node} replied {reply:?} for {name}, not {expected:?}");
                 moved += 1;
             }
 
             let reply = proxied.call(&request, TIMEOUT).await?;
             ensure!(
                 matches!(reply, Value::BulkString(_)),
-                "{proxying} said {reply:?} about {name}"
+                "{proxying} replied {reply:?} for {name}"
             );
             answered += 1;
         }
     }
 
-    say(format!("{} nodes: 6384 moved {moved} requests, 6380 answered {answered}", nodes.len()));
+    say(format!(
+        "{} nodes: port 6384 redirected {moved} requests, port 6380 answered {answered}",
+        nodes.len()
+    ));
     Ok(())
 }
 

@@ -132,7 +132,7 @@ async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration
         while let Err(error) = topic.publish_all_once(once, entries.clone()).await {
             ensure!(
                 Instant::now() < deadline,
-                "entries from {count} on are not published: {error}"
+                "the entries from {count} onward could not be published: {error}"
             );
             sleep(POLL_INTERVAL).await;
         }
@@ -177,12 +177,12 @@ impl Member {
             loop {
                 let next = tokio::select! {
                     _ = &mut stop => break,
-                    next = consumer.next() => next.context("the consumer of a member ended")?,
+                    next = consumer.next() => next.context("a member's consumer stopped")?,
                 };
                 match next {
                     Ok(delivery) => {
                         let number =
-                            delivery.entry.get("number").context("an entry without one")?;
+                            delivery.entry.get("number").context("an entry has no number")?;
                         state.note(std::str::from_utf8(number)?.parse()?, name);
                         delivery.done();
                     }
@@ -225,9 +225,12 @@ fn check(done: &[(u64, u64)], published: u64, members: u64) -> Result<()> {
     }
 
     // Each customer's numbers are strictly increasing, so there are no duplicates.
-    ensure!(done.len() as u64 == published, "{} entries of {published} were done", done.len());
+    ensure!(done.len() as u64 == published, "{} of {published} entries were processed", done.len());
     let turns = done.windows(2).filter(|pair| pair[0].1 != pair[1].1).count();
-    ensure!(turns as u64 > 2 * members, "{members} members worked one after the other");
+    ensure!(
+        turns as u64 > 2 * members,
+        "the {members} members worked sequentially instead of concurrently"
+    );
     Ok(())
 }
 

@@ -55,11 +55,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
         }
     }
 
-    ensure!(
-        reached > 0,
-        "no process here that may be signalled belongs to pod {}",
-        options.pod_uid
-    );
+    ensure!(reached > 0, "found no process of pod {} that can be signalled", options.pod_uid);
     Ok(())
 }
 
@@ -69,7 +65,7 @@ fn program(process: &Path) -> String {
 }
 
 fn send(signal: Signal, pid: i32) -> Result<()> {
-    let pid = process::Pid::from_raw(pid).context("a process id is not zero")?;
+    let pid = process::Pid::from_raw(pid).context("the process id is zero")?;
     let signal = match signal {
         Signal::Kill => process::Signal::KILL,
         Signal::Term => process::Signal::TERM,

@@ -52,7 +52,7 @@ async fn count(mut client: Client, number: u32, done: &AtomicU64) -> Result<()> 
                 ensure!(counts == [counts[0]; 3], "a transaction is torn: {counts:?}");
                 ensure!(
                     last < counts[0] && counts[0] <= upper_bound,
-                    "{a} is {} after {last}, and at most {upper_bound} scripts",
+                    "{a} is {} after being {last}, although at most {upper_bound} scripts ran",
                     counts[0]
                 );
                 last = counts[0];
@@ -60,7 +60,7 @@ async fn count(mut client: Client, number: u32, done: &AtomicU64) -> Result<()> 
             }
             Answer::Unknown(_) => upper_bound += 1,
             Answer::NotDone(_) => {}
-            Answer::Refused(why) => bail!("a script was refused: {why}"),
+            Answer::Refused(why) => bail!("a script was rejected: {why}"),
         }
         sleep(PAUSE).await;
     }

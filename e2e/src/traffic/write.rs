@@ -50,7 +50,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         problems.extend(problem);
     }
     match problems.first() {
-        Some(first) => bail!("{} of the connections gave up, the first: {first}", problems.len()),
+        Some(first) => {
+            bail!("{} connections gave up; the first error was: {first}", problems.len())
+        }
         None => Ok(()),
     }
 }
@@ -135,7 +137,7 @@ impl Writer {
             Answer::Done(_) => (Outcome::Acknowledged, String::new()),
             Answer::Unknown(why) => (Outcome::Unknown, why),
             Answer::NotDone(why) => (Outcome::Failed, why),
-            Answer::Refused(why) => return Err(format!("{name} was refused: {why}")),
+            Answer::Refused(why) => return Err(format!("{name} was rejected: {why}")),
         };
         self.records.push(Write { key: name, value: tag, from, to, outcome }.into());
         Ok((outcome, why))

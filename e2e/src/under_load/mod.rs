@@ -153,7 +153,9 @@ async fn collect(mut load: Job, seconds: &RefCell<Vec<Second>>) -> Result<Durabi
             OutputLine::Note(Note::Finished {}) => {
                 return durability.context("the load reported no result");
             }
-            OutputLine::Note(Note::Problem { text }) => bail!("the load: {text}"),
+            OutputLine::Note(Note::Problem { text }) => {
+                bail!("the load generator reported: {text}")
+            }
             OutputLine::Other(text) => eprintln!("    load: {text}"),
             OutputLine::Note(_) | OutputLine::Record(_) => {}
         }
@@ -172,7 +174,7 @@ impl LoadedCluster {
             let last = self.seconds.borrow().last().map_or(0, |second| second.at_us);
             Ok(Poll::when(
                 last >= to_us,
-                format!("{} s are missing", to_us.saturating_sub(last) / 1_000_000),
+                format!("{} s have not been reported yet", to_us.saturating_sub(last) / 1_000_000),
             ))
         })
         .await?;

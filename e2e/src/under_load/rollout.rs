@@ -27,7 +27,7 @@ impl LoadedCluster {
         self.check_restarted_once(nodes)?;
         let phases = self.observer.phases_since(begin_us);
         let shown = phases.iter().any(|phases| phases.phase == "RollingOut");
-        ensure!(shown, "the phase never was RollingOut: {phases:?}");
+        ensure!(shown, "the phase was never RollingOut: {phases:?}");
         self.impact(begin_us, unix_us()).await
     }
 
@@ -41,7 +41,7 @@ impl LoadedCluster {
         ensure!(pods.uids.len() == nodes as usize, "there were other pods: {:?}", pods.uids);
         let once = pods.uids.values().all(|uids| uids.len() == 2);
         ensure!(once, "every pod must be replaced once; uids by name: {:?}", pods.uids);
-        ensure!(pods.missing_max == 1, "{} pods were away at the same time", pods.missing_max);
+        ensure!(pods.missing_max == 1, "{} pods were down at the same time", pods.missing_max);
         Ok(())
     }
 }

@@ -90,7 +90,8 @@ impl LoadedCluster {
         let after = sent.count_during(self.settled(to, timeout)).await?;
         let end_us = unix_us();
 
-        let (old, new) = before.cluster().zip(after.cluster()).context("the cluster was seen")?;
+        let (old, new) =
+            before.cluster().zip(after.cluster()).context("the cluster was never observed")?;
         let from = u32::try_from(old.members.len())?;
         self.check_reported(begin_us, from, to).await?;
         self.await_no_leftovers(to).await?;
@@ -112,7 +113,7 @@ impl LoadedCluster {
         let moved = result.replicas_moved;
         ensure!(
             moved * 10 <= minimum * 11,
-            "{moved} replicas were moved, {minimum} would have done"
+            "{moved} replicas were moved, but {minimum} would have been enough"
         );
         Ok(result)
     }
@@ -151,7 +152,7 @@ impl LoadedCluster {
     /// # Errors
     /// Fails if the cluster does not settle in time.
     pub(crate) async fn settled(&self, nodes: u32, timeout: Duration) -> Result<Observation> {
-        let what = format!("{nodes} nodes are there and in balance, and the status says so");
+        let what = format!("there are {nodes} balanced nodes, and the status says so");
         self.observer.until(&what, timeout, |observation| observation.is_settled(nodes)).await
     }
 
@@ -170,10 +171,13 @@ impl LoadedCluster {
         let phases = self.observer.phases_since(begin_us);
         let is_shown = PhaseChange::has_scale_phases(&phases, steps)
             && phases.iter().any(|phases| phases.phase == "Scaling");
-        ensure!(is_shown, "{from} -> {to} was to show Scaling and {steps:?}; it showed {phases:?}");
+        ensure!(
+            is_shown,
+            "{from} -> {to} should have shown Scaling and {steps:?}, but showed {phases:?}"
+        );
 
         await_condition(
-            &format!("there are the events {expected_events:?}"),
+            &format!("the events {expected_events:?} are recorded"),
             EVENTS_LAG,
             async || {
                 let namespace = &self.cluster.namespace;
@@ -212,14 +216,10 @@ impl LoadedCluster {
         let factor = observation.cluster().context("no node has answered yet")?.replication_factor;
         // The meta group has as many replicas as each partition.
         let wanted = u64::from((self.partitions + 1) * factor);
-        await_condition(
-            "nodes host the replicas of the cluster and no others",
-            ORPHANS_GO,
-            async || {
-                let hosted = self.cluster.metric("flin_raft_replicas").await?;
-                Ok(Poll::when(hosted == wanted, format!("{hosted} replicas, not {wanted}")))
-            },
-        )
+        await_condition("the nodes host exactly the cluster's replicas", ORPHANS_GO, async || {
+            let hosted = self.cluster.metric("flin_raft_replicas").await?;
+            Ok(Poll::when(hosted == wanted, format!("{hosted} replicas, not {wanted}")))
+        })
         .await?;
 
         let has_own_certificate =
@@ -300,8 +300,8 @@ impl fmt::Display for ScaleResult {
         let Self { from, to, seconds, replicas_moved, replicas_minimum, impact, .. } = self;
         write!(
             out,
-            "{from} -> {to} in {seconds:.1} s: {replicas_moved} replicas moved ({replicas_minimum} \
-             at least), {:.1} MiB sent ({:.1} at least); {impact}",
+            "{from} -> {to} in {seconds:.1} s: {replicas_moved} replicas moved (minimum \
+             {replicas_minimum}), {:.1} MiB sent (minimum {:.1}); {impact}",
             mib(self.bytes_sent),
             mib(self.bytes_minimum)
         )

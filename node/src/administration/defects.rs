@@ -12,16 +12,15 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
     };
 
     if *differs {
-        let problem = format!("{name} has computed another result than its leader");
-        let remedy = "replace its volume, or first that of the leader if all followers say so. If \
-                      a disk was restored from a snapshot, copy all volumes first: this node may \
-                      have the only copy of some writes";
+        let problem = format!("{name} has computed a different result from its leader");
+        let remedy = "replace its volume, or replace the leader's volume first if all followers \
+            report this. If a disk was restored from a snapshot, copy all volumes first: this node \
+            may have the only copy of some writes";
         add("ReplicaDiffers", problem, remedy);
     }
     if !damage.is_empty() {
-        let remedy = "it repairs itself once the other replicas are a majority that is up to \
-                      date. If no such majority is left, stop the damaged nodes and run `flin \
-                      cluster recover`";
+        let remedy = "it repairs itself once the other replicas form an up-to-date majority. If no \
+            such majority is left, stop the damaged nodes and run `flin cluster recover`";
         add("DataDamaged", format!("{name} cannot read a file ({damage})"), remedy);
     }
     if *time_ahead_ms > 0 {
@@ -33,7 +32,7 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
     if *clock_skew_ms != 0 {
         let skew = roughly(clock_skew_ms.unsigned_abs());
         let side = if *clock_skew_ms > 0 { "ahead of" } else { "behind" };
-        let problem = format!("the clock of {name} is {skew} {side} those of the other nodes");
+        let problem = format!("the clock of {name} is {skew} {side} the other nodes' clocks");
         add("ClockSkew", problem, "correct it");
     }
     described

@@ -49,7 +49,7 @@ impl Account {
             error!(
                 user = name,
                 %error,
-                "this version cannot read the rules of a user, which is off here"
+                "this version cannot read a user's rules, so the user is disabled on this node"
             );
             User::default()
         });

@@ -178,7 +178,7 @@ impl Buffer {
             count: u64,
         }
         let line = Line { time: format!("{:.3}", jiff::Timestamp::now()), event, count };
-        self.lines += &serde_json::to_string(&line).expect("strings and numbers are always JSON");
+        self.lines += &serde_json::to_string(&line).expect("strings and numbers serialize");
         self.lines.push('\n');
     }
 }

@@ -21,8 +21,8 @@ impl AuthMetrics {
         }
         let AuthMetrics { logins, dropped_events, refusals } = metrics.clone();
         registry.register("auth_logins", "Successful logins", logins);
-        registry.register("auth_refusals", "Refused logins and requests", refusals);
-        registry.register("audit_dropped", "Events that the audit log left out", dropped_events);
+        registry.register("auth_refusals", "Rejected logins and requests", refusals);
+        registry.register("audit_dropped", "Events omitted from the audit log", dropped_events);
         metrics
     }
 

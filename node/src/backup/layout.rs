@@ -37,7 +37,7 @@ impl Layout {
     pub(super) async fn set_families(&self, families: &KeyFamilies) -> Result<(), Status> {
         let change = Change::SetKeyFamilies { families: families.clone(), is_standby: true };
         self.router.change(change).await.map_err(unavailable)?;
-        info!(%families, "this standby takes the key families of its source");
+        info!(%families, "this standby is adopting the key families of its source");
         Ok(())
     }
 

@@ -96,7 +96,7 @@ async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
             let address = &addresses[turn / lists % addresses.len()];
             match state_at(network, address).await {
                 Ok(state) => drop(view.set_cluster(Arc::new(state))),
-                Err(reason) => debug!(%address, reason, "cannot ask for the meta state here"),
+                Err(reason) => debug!(%address, reason, "cannot request the meta state here"),
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -12,9 +12,9 @@ use crate::settings::Settings;
 pub enum JoinError {
     /// The node does not know the addresses at which other nodes can reach it.
     #[error(
-        "{name} has an empty data directory and is not among the first members ({members}), so it \
-         must join the cluster; set advertised_peer_address and advertised_client_address to where \
-         others reach it, or check node_name"
+        "{name} has an empty data directory and is not among the initial members ({members}), so \
+         it must join the cluster; set advertised_peer_address and advertised_client_address to \
+         the addresses at which it can be reached, or check node_name"
     )]
     NoAddress { name: String, members: String },
     /// The node knows of no other node to contact.

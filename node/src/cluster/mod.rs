@@ -83,7 +83,7 @@ pub(crate) async fn distribute(
                     warn!(
                         %error,
                         %path,
-                        "cannot write the cluster state that a restart would need"
+                        "cannot save the cluster state for the next restart"
                     );
                 }
             }

@@ -188,7 +188,7 @@ mod tests {
         // `.invalid` never resolves.
         let found = seeds(&[("join_address", "nodes.invalid:6383")]).await;
         assert_eq!(found.addresses, ["n1:6383"]);
-        let lookup_error = found.lookup_error.expect("it leads to nobody");
+        let lookup_error = found.lookup_error.expect("the name does not resolve");
         assert!(lookup_error.starts_with("nodes.invalid:6383: "), "{lookup_error}");
     }
 

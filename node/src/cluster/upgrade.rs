@@ -67,7 +67,7 @@ impl UpgradeCoordinator {
         let change = Change::SetFeatureLevel { level, prepared: members };
         let changed = self.router.change(change).await;
         changed.map_err(|error| AdminError::from(error).with_node_names(state))?;
-        info!(%level, "the upgrade is finalized: older versions do not start any more");
+        info!(%level, "the upgrade is finalized: older versions can no longer start");
         Ok(level)
     }
 
@@ -136,7 +136,7 @@ impl UpgradeCoordinator {
                 if let Some(reason) = obstacle.filter(|reason| *reason != logged) {
                     warn!(
                         reason,
-                        "the data are of an older version, and their upgrade needs all nodes"
+                        "the data is from an older version, and upgrading it requires all nodes"
                     );
                     logged = reason;
                 }

@@ -88,5 +88,5 @@ impl Asset {
 
 fn gzip(content: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-    encoder.write_all(content).and_then(|()| encoder.finish()).expect("a vector takes any bytes")
+    encoder.write_all(content).and_then(|()| encoder.finish()).expect("a Vec accepts any write")
 }

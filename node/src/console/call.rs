@@ -68,7 +68,9 @@ impl Call {
 
     /// Returns the database with the given number, applying the same checks as `SELECT`.
     pub(super) fn select(&self, number: i64) -> ApiResult<Database> {
-        let unknown = || ApiError::invalid(format!("databases are 0 to {}", Database::COUNT - 1));
+        let unknown = || {
+            ApiError::invalid(format!("the database must be between 0 and {}", Database::COUNT - 1))
+        };
         let database = Database::new(number).ok_or_else(unknown)?;
         if database != Database::DEFAULT {
             self.check(&[b"select", number.to_string().as_bytes()])?;

@@ -66,7 +66,10 @@ impl From<OperationError> for ApiError {
         match error {
             OperationError::Refused(refusal) => ApiError::invalid(refusal),
             OperationError::Failed { error: RequestError::Unknown(message), is_write: true } => {
-                let message = format!("this may or may not have been done; look first: {message}");
+                let message = format!(
+                    "this may or may not have taken effect, so check before you \
+                    retry: {message}"
+                );
                 ApiError::new(StatusCode::GATEWAY_TIMEOUT, message)
             }
             OperationError::Failed { error: RequestError::Refused(message), .. } => {

@@ -68,7 +68,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     let delimiter = match request.delimiter.0[..] {
         [] => None,
         [byte] => Some(byte),
-        _ => return Err(ApiError::invalid("the delimiter is one ASCII character, or empty")),
+        _ => return Err(ApiError::invalid("the delimiter must be one ASCII character, or empty")),
     };
 
     let reader = &call.console.reader;
@@ -133,7 +133,8 @@ async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyP
         return (page, gaps.sentences());
     }
 
-    let gap = "There are too many keys that you may not see: enter a longer prefix.";
+    let gap = "There are too many keys that you do not have permission to see: enter a longer \
+               prefix.";
     (Page { items: Vec::new(), next: None }, vec![gap.to_owned()])
 }
 
@@ -163,7 +164,7 @@ pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<
     });
     match found {
         Some(Resp::Bulk(bytes)) => Ok(bytes),
-        _ => Err(ApiError::not_found("the value is not there any more")),
+        _ => Err(ApiError::not_found("the value no longer exists")),
     }
 }
 
@@ -180,7 +181,10 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
     if let Some(Expected { words, value }) = &request.expected {
         let (check, checked_key) = authorized(call, request.database, words)?;
         if checked_key != key || check.command.has(Flag::Write) {
-            return Err(ApiError::invalid("what is expected must be a read of the same key"));
+            return Err(ApiError::invalid(
+                "the expected value must come from a read of the same \
+                key",
+            ));
         }
         let version = reader.read(Read::Mark { key: key.clone() }).await?;
         watched

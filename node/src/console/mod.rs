@@ -202,7 +202,12 @@ async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
         "slowlog" => diagnostics::slow_log(call).await?,
         "clients" => diagnostics::clients(call, parse(body)?).await?,
         "users" => diagnostics::users(call)?,
-        _ => return Err(ApiError::not_found("this node does not have that call; reload the page")),
+        _ => {
+            return Err(ApiError::not_found(
+                "this node does not support that call; reload the \
+            page",
+            ));
+        }
     };
     call.console.respond("application/json", reply.to_string().into())
 }

@@ -102,8 +102,8 @@ pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
 /// Returns a page of the messages in one state, going through the shards in order.
 pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult {
     let state = MessageState::ALL.into_iter().find(|state| state.as_str() == request.state);
-    let state =
-        state.ok_or_else(|| ApiError::invalid("states are ready, leased, delayed and dead"))?;
+    let state = state
+        .ok_or_else(|| ApiError::invalid("the state must be ready, leased, delayed or dead"))?;
     let reader = &call.console.reader;
     let key = call.key_for(command_to_see(state), &request.queue)?;
 
@@ -201,9 +201,9 @@ impl MessageRequest {
         match keyspace.write(Write::Queue { key, write }).await? {
             Reply::Int(1) => Ok(json!({})),
             Reply::Int(-1) => {
-                Err(ApiError::invalid("its time to live is over, so it cannot run again"))
+                Err(ApiError::invalid("the message has expired, so it cannot run again"))
             }
-            _ => Err(ApiError::not_found("the message is not dead any more")),
+            _ => Err(ApiError::not_found("the message is no longer a dead letter")),
         }
     }
 
@@ -211,14 +211,14 @@ impl MessageRequest {
         let key = self.queue_key(call, "q.len").await?;
         let id = self.id()?;
         let reply = inspect(&call.console.reader, &key, self.shard, Inspection::Message { id });
-        let gone = || ApiError::not_found("the message is not in the queue any more");
+        let gone = || ApiError::not_found("the message is no longer in the queue");
         let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;
         call.key_for(command_to_see(message.state), &self.queue)?;
         Ok(message)
     }
 
     fn id(&self) -> ApiResult<u64> {
-        self.id.parse().map_err(|_| ApiError::invalid("the id of a message is a number"))
+        self.id.parse().map_err(|_| ApiError::invalid("a message id must be a number"))
     }
 
     /// Returns the queue's key, if the user may run `command` on it and the requested shard exists.

@@ -98,12 +98,17 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     let key = call.key_for("q.redrive", &queue)?;
     if !(1..=RATE_MAX).contains(&rate) || reason.0.len() > NAME_BYTES_MAX {
         return Err(ApiError::invalid(format!(
-            "the speed is 1 to {RATE_MAX} messages a second, and the text at most {NAME_BYTES_MAX} \
-             bytes"
+            "the rate must be 1 to {RATE_MAX} messages per second, and the text at most \
+             {NAME_BYTES_MAX} bytes"
         )));
     }
 
-    let busy = |_| ApiError::unavailable(format!("this node runs {JOBS_MAX} such jobs already"));
+    let busy = |_| {
+        ApiError::unavailable(format!(
+            "this node is already running {JOBS_MAX} such \
+        jobs"
+        ))
+    };
     let permit = call.console.redrives.clone().try_acquire_owned().map_err(busy)?;
     let job = Job {
         id: rand::random(),
@@ -120,7 +125,11 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     let record = Record::of(call, &key);
     let is_free = |last: Option<Job>| last.is_none_or(|last| last.state != State::Running);
     let job = record.update(|last| is_free(last).then(|| job.clone())).await?.ok_or_else(|| {
-        ApiError::new(StatusCode::CONFLICT, "another job runs for this queue; cancel it first")
+        ApiError::new(
+            StatusCode::CONFLICT,
+            "another job is running for this queue; cancel it \
+            first",
+        )
     })?;
 
     call.audit("q.redrive", &queue.name.0);

@@ -33,7 +33,7 @@ impl From<String> for Text {
 
 /// Encodes bytes as text. This is the inverse of [`Text::from`].
 pub(super) fn text(bytes: &[u8]) -> String {
-    let escape = |byte: u8| char::from_u32(ESCAPE + u32::from(byte)).expect("it is no surrogate");
+    let escape = |byte: u8| char::from_u32(ESCAPE + u32::from(byte)).expect("not a surrogate");
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {

@@ -185,7 +185,12 @@ impl Position {
             None => (text, Some(shard)),
         };
         let position = EntryId::parse(id.as_bytes(), sequence).ok().zip(shard);
-        let invalid = || ApiError::invalid("begin at an id, or at milliseconds since 1970");
+        let invalid = || {
+            ApiError::invalid(
+                "the start must be an id or a Unix time in \
+            milliseconds",
+            )
+        };
         position.map(|(id, shard)| Position(id, shard)).ok_or_else(invalid)
     }
 

@@ -65,7 +65,10 @@ impl Children {
             return;
         }
 
-        println!("Stopping {} (once more: at once)", super::plural(self.running.len(), "node"));
+        println!(
+            "Stopping {} (press Ctrl-C again to stop immediately)",
+            super::plural(self.running.len(), "node")
+        );
         for node in &self.running {
             node.terminate();
         }
@@ -81,7 +84,7 @@ impl Children {
         }
 
         for node in &mut self.running {
-            println!("Killing {}; its data are as after a power loss", node.name);
+            println!("Killing {}; this affects its data like a power loss", node.name);
             let _ = node.child.kill().await;
         }
     }

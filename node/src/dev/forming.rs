@@ -83,7 +83,7 @@ async fn not_ready_reason(plan: &Plan, node: &NodePlan) -> Option<String> {
     match call.await.map(|response| response.into_inner()) {
         Ok(Node { ready: true, .. }) => None,
         Ok(node) => Some(node.not_ready_reason),
-        Err(status) => Some(format!("it does not answer: {}", status.message())),
+        Err(status) => Some(format!("it is not responding: {}", status.message())),
     }
 }
 

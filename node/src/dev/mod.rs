@@ -58,14 +58,14 @@ pub struct DevOptions {
 pub enum DevError {
     /// The nodes would need ports above 65535.
     #[error(
-        "{nodes} nodes from port {base_port} on need ports up to {last}, and the last is 65535; \
-         choose a lower --base-port"
+        "{nodes} nodes starting at port {base_port} need ports up to {last}, but the highest port \
+         is 65535; choose a lower --base-port"
     )]
     Ports { nodes: u16, base_port: u16, last: u32 },
     /// Another process is listening on ports that the nodes need.
     #[error(
-        "{} in use; stop what listens there, such as another `flin-node dev`, or choose another \
-         --base-port",
+        "{} in use; stop the process that is listening there, such as another `flin-node dev`, or \
+         choose another --base-port",
         list(.ports)
     )]
     PortsInUse { ports: Vec<u16> },
@@ -77,7 +77,7 @@ pub enum DevError {
     )]
     OtherCluster { path: PathBuf, found: String },
     /// The directory is in use.
-    #[error("another `flin-node dev` runs in {path}; stop it, or choose another --data")]
+    #[error("another `flin-node dev` is running in {path}; stop it, or choose another --data")]
     InUse { path: PathBuf },
     /// The existing bootstrap file cannot be used.
     #[error(transparent)]
@@ -89,7 +89,7 @@ pub enum DevError {
     #[error("{act}")]
     Io { act: String, source: io::Error },
     /// A node exited unexpectedly.
-    #[error("{name} ended by itself ({status}); {log} ends with:\n{tail}")]
+    #[error("{name} exited unexpectedly ({status}); {log} ends with:\n{tail}")]
     NodeEnded { name: String, status: ExitStatus, log: PathBuf, tail: String },
     /// The nodes are running but did not become ready in time.
     #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIME.as_secs())]
@@ -139,8 +139,8 @@ async fn supervise(
 ) -> Result<(), DevError> {
     let plan = Plan::make(options)?;
     println!(
-        "Starting {} on this machine, WITHOUT a password or secret: whoever can reach the ports of \
-         127.0.0.1 may do everything.",
+        "Starting {} on this machine, WITHOUT a password or secret: anyone who can reach the ports \
+         on 127.0.0.1 has full access.",
         plural(plan.nodes.len(), "node")
     );
 
@@ -153,7 +153,7 @@ async fn supervise(
     if let Err(DevError::NodeEnded { name, status, .. }) = &outcome
         && children.running() > 0
     {
-        println!("{name} ended by itself ({status}): the others are stopped.");
+        println!("{name} exited unexpectedly ({status}): stopping the other nodes.");
     }
     children.stop(&mut stop).await;
     outcome

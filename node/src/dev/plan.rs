@@ -261,13 +261,13 @@ fn describe(genesis: &Genesis) -> String {
 /// Extends [`describe`] with the ports, which cannot be changed either.
 fn describe_found(genesis: &Genesis) -> String {
     let first = genesis.members.first().map_or("nobody", |member| &member.client_address);
-    format!("{}, clients of the first one at {first}", describe(genesis))
+    format!("{}, the first one serving clients at {first}", describe(genesis))
 }
 
 fn new_cluster_id() -> Result<ClusterId, DevError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
-        DevError::io("draw a random cluster id")(std::io::Error::other(error.to_string()))
+        DevError::io("generate a random cluster id")(std::io::Error::other(error.to_string()))
     })?;
     // Avoid zero, which means "no cluster".
     Ok(ClusterId(u128::from_be_bytes(bytes).max(1)))

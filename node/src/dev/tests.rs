@@ -150,7 +150,7 @@ async fn node_that_dies_while_starting_ends_it_all_and_is_quoted() {
     let (_stop, stopped) = mpsc::channel(2);
     let error = supervise(program, &options(&dir, 3, 1), stopped).await.unwrap_err();
     let text = error.to_string();
-    assert!(text.contains("ended by itself (exit status: 3)"), "{text}");
+    assert!(text.contains("exited unexpectedly (exit status: 3)"), "{text}");
     assert!(text.ends_with("the disk is full"), "{text}");
 }
 

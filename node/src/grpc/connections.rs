@@ -62,8 +62,8 @@ impl Admitted {
                 info!(
                     peer = %self.stream.origin().address,
                     bytes,
-                    reason = "it takes no replies",
-                    "let a client go"
+                    reason = "it is not reading its replies",
+                    "disconnected a client"
                 );
                 self.memory.record_slow_client();
                 return Err(io::ErrorKind::TimedOut.into());

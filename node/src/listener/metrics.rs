@@ -26,12 +26,16 @@ impl TlsMetrics {
         let metrics = TlsMetrics::default();
         let TlsMetrics { mode, expiry, reload_failed, plain, tls, refusals } = metrics.clone();
 
-        registry.register("tls_mode", "1 for the mode in effect", mode);
-        registry.register("tls_certificate_expiry_timestamp_seconds", "When it expires", expiry);
+        registry.register("tls_mode", "1 for the TLS mode in effect", mode);
+        registry.register(
+            "tls_certificate_expiry_timestamp_seconds",
+            "Expiry time of the TLS certificate",
+            expiry,
+        );
         registry.register("reload_failed", "1 while changed files cannot be used", reload_failed);
         registry.register("plain_connections", "Open connections without TLS", plain);
         registry.register("tls_connections", "Open connections with TLS", tls);
-        registry.register("tls_refusals", "Connections that either side refused", refusals);
+        registry.register("tls_refusals", "Connections that either side rejected", refusals);
 
         // Create initial series, because a family without any series is not listed. The node sets
         // the real values before it serves metrics.

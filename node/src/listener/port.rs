@@ -132,7 +132,7 @@ impl Origin {
                 client = %self.address,
                 total,
                 advice = %refusal,
-                "a connection was refused"
+                "a connection was rejected"
             );
         }
     }

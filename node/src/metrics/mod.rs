@@ -53,7 +53,7 @@ impl Metrics {
         let client_memory = ClientMemory::new(client_memory_bytes);
         let mut registry = Registry::with_prefix("flin");
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-        registry.register("build", "The version that runs", build);
+        registry.register("build", "The running version", build);
 
         let core = RaftMetrics::register(&mut registry);
         let auth = AuthMetrics::register(&mut registry);
@@ -68,12 +68,16 @@ impl Metrics {
         let running = running::RunningCollector::default();
         let leaderless = Gauge::default();
         registry.register_collector(Box::new(running.clone()));
-        let help = "Partitions of which this node knows no leader";
+        let help = "Partitions for which this node knows no leader";
         registry.register("partitions_leaderless", help, leaderless.clone());
         let scrubs = Counter::default();
-        registry.register("scrubs", "Times all data were read and found intact", scrubs.clone());
+        registry.register(
+            "scrubs",
+            "Full scans of the data that found no corruption",
+            scrubs.clone(),
+        );
         let loops_busy_seconds = Counter::default();
-        let help = "Time that the event loops were busy, on average";
+        let help = "Average time that the event loops were busy";
         registry.register("event_loop_busy_seconds", help, loops_busy_seconds.clone());
         let tls = TlsMetrics::register(&mut registry);
 

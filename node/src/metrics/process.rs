@@ -22,8 +22,8 @@ impl Collector for ProcessCollector {
         };
         let [resident, peak] = ["VmRSS:", "VmHWM:"].map(process_bytes);
         let open_files = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64);
-        gauge("process_resident_bytes", "Memory of the process that is in RAM", resident)?;
-        gauge("process_resident_peak_bytes", "The most of it there ever was", peak)?;
+        gauge("process_resident_bytes", "Resident memory of the process", resident)?;
+        gauge("process_resident_peak_bytes", "Peak resident memory of the process", peak)?;
         gauge("process_open_files", "Open file descriptors", open_files)
     }
 }

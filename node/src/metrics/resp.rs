@@ -28,17 +28,25 @@ impl Collector for RespCollector {
         };
         let connections = stats.connections();
         let reserved = memory.reserved_bytes();
-        gauge("front_connections", "Connections of RESP clients that are open", connections)?;
-        gauge("client_memory_bytes", "Memory of requests and replies of clients", reserved)?;
+        gauge("front_connections", "Open RESP client connections", connections)?;
+        gauge("client_memory_bytes", "Memory used by client requests and replies", reserved)?;
 
         let mut counter = |name, help, count: u64| {
             ConstCounter::new(count).encode(encoder.encode_descriptor(name, help, None, Counter)?)
         };
         for (name, help, count) in [
             ("front_connections_accepted", "Connections accepted", &stats.connections_accepted),
-            ("front_connections_refused", "Connections too many", &stats.connections_refused),
-            ("front_unknown_commands", "Requests with no such command", &stats.unknown_commands),
-            ("front_protocol_errors", "Connections ended for bad RESP", &stats.protocol_errors),
+            (
+                "front_connections_refused",
+                "Connections rejected at the connection limit",
+                &stats.connections_refused,
+            ),
+            ("front_unknown_commands", "Requests for unknown commands", &stats.unknown_commands),
+            (
+                "front_protocol_errors",
+                "Connections closed for protocol errors",
+                &stats.protocol_errors,
+            ),
             ("front_wrong_passwords", "Failed authentications", &stats.wrong_passwords),
             ("front_input_bytes", "Bytes received", &stats.input_bytes),
             ("front_output_bytes", "Bytes sent", &stats.output_bytes),
@@ -48,7 +56,7 @@ impl Collector for RespCollector {
 
         let refusals = memory.refusals();
         let slow_clients = memory.slow_clients();
-        counter("client_memory_refusals", "Requests refused for lack of client memory", refusals)?;
+        counter("client_memory_refusals", "Requests rejected for lack of client memory", refusals)?;
         counter("clients_let_go", "Clients disconnected for making no progress", slow_clients)?;
 
         self.encode_commands(&mut encoder)?;
@@ -61,7 +69,7 @@ impl RespCollector {
         type Count = fn(&crate::resp::CommandCounts) -> u64;
         let families: [(&str, &str, Count); 2] = [
             ("front_command_calls", "Calls by command", |counts| counts.calls),
-            ("front_command_errors", "Calls answered with an error", |counts| counts.errors),
+            ("front_command_errors", "Calls that returned an error", |counts| counts.errors),
         ];
         for (name, help, count) in families {
             let mut family = encoder.encode_descriptor(name, help, None, Counter)?;
@@ -74,7 +82,7 @@ impl RespCollector {
     }
 
     fn encode_latency(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
-        let help = "Seconds from a decoded pipeline to its answers";
+        let help = "Seconds from decoding a pipeline to having its replies";
         let pipelines =
             encoder.encode_descriptor("front_pipeline_seconds", help, None, Histogram)?;
         encode_histogram(pipelines, &self.stats.latency())?;

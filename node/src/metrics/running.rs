@@ -36,7 +36,7 @@ impl Collector for RunningCollector {
 
         for (name, help, value) in [
             ("disk_size_bytes", "Size of the data volume", disk.map(|disk| disk.total)),
-            ("disk_free_bytes", "Its free space", disk.map(|disk| disk.free)),
+            ("disk_free_bytes", "Free space on the data volume", disk.map(|disk| disk.free)),
             (
                 "disk_full",
                 "Whether only the reserve is free",
@@ -49,10 +49,14 @@ impl Collector for RunningCollector {
         }
 
         for (name, help, counter) in [
-            ("pubsub_published", "Messages published here", broker.map(|broker| &broker.published)),
+            (
+                "pubsub_published",
+                "Messages published on this node",
+                broker.map(|broker| &broker.published),
+            ),
             (
                 "pubsub_delivered",
-                "Messages for subscribers here",
+                "Messages for subscribers on this node",
                 broker.map(|broker| &broker.delivered),
             ),
         ] {

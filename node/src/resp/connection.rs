@@ -185,7 +185,7 @@ impl Connection<'_> {
                     }
                 }
                 () = async { sleep(progress_timeout).await }, if waiting_since.is_some() => {
-                    return Err(self.record_slow_client("it does not finish its request"));
+                    return Err(self.record_slow_client("it has not finished sending its request"));
                 }
                 () = pubsub::messages(&self.session) => {
                     if let Some(since) = waiting_since {
@@ -301,7 +301,7 @@ impl Connection<'_> {
                     tracing::info!(
                         peer = %self.session.info.peer,
                         %error,
-                        "a client broke the protocol"
+                        "a client violated the protocol"
                     );
                     pipeline.push_reply(None, self.session.protocol, errors::protocol(&error));
                     return (pipeline, Flow::Close);
@@ -405,7 +405,7 @@ impl Connection<'_> {
     /// Records that a client is being disconnected for being too slow, and returns the error that
     /// closes the connection.
     fn record_slow_client(&self, reason: &'static str) -> io::Error {
-        tracing::info!(peer = %self.session.info.peer, reason, "let a client go");
+        tracing::info!(peer = %self.session.info.peer, reason, "disconnected a client");
         self.port.options.memory.record_slow_client();
         io::ErrorKind::TimedOut.into()
     }

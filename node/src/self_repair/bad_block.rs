@@ -161,7 +161,7 @@ mod tests {
         for interruption in [None, Some((8, false)), Some((16, true))] {
             assert_eq!(verdict(&[fails, interruption, fails, fails]), Verdict::Failing);
         }
-        assert_eq!(verdict(&[Some((8, false)); 60]), Verdict::Failing, "the disk is away");
+        assert_eq!(verdict(&[Some((8, false)); 60]), Verdict::Failing, "the disk is unavailable");
     }
 
     #[test]

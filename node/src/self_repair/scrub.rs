@@ -88,7 +88,7 @@ impl Scrubber {
                 Pass::Damaged(step) => return step,
                 Pass::Aborted => sleep(PAUSE).await,
                 Pass::Clean if is_urgent => {
-                    info!("all data can be read: the node is not damaged any more");
+                    info!("all data is readable: the node is no longer damaged");
                     defects.clear_damage();
                     self.passes.inc();
                 }
@@ -189,7 +189,7 @@ pub(crate) fn note_corruption(cluster_view: &ClusterView, error: &(dyn Error + '
 
 fn note_damage(cluster_view: &ClusterView, cause: &str) {
     if cluster_view.defects.own().damage.is_empty() {
-        error!(cause, "a file is damaged: giving all leaderships away until the node is repaired");
+        error!(cause, "a file is damaged: transferring all leaderships until the node is repaired");
         cluster_view.defects.note_damage(cause);
     }
 }

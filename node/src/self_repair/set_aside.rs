@@ -53,7 +53,7 @@ fn delete_if_due(directory: &DataDir, view: &ClusterView, reserve_bytes: Option<
     let is_spare = before.is_some_and(|before| is_replaced(&state, &before, view.node()));
 
     let reason = if directory.has_room_for_set_aside(extra_bytes).is_ok_and(|has_room| !has_room) {
-        "the disk has no room for it"
+        "the disk has no space for it"
     } else if view.ready().is_ok() && is_spare {
         "all its replicas have been replaced"
     } else {

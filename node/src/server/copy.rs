@@ -50,7 +50,7 @@ pub(super) fn fence(
 
     let place = original.map(|address| format!(" at {address}")).unwrap_or_default();
     let mut reason = format!(
-        "this node is a copy from the cluster{place}, and stays out of it. To make the copy \
+        "this node is a copy from the cluster{place}, and will not join it. To make the copy \
          independent, list only its own nodes in the bootstrap file"
     );
     if book.has_seen_original() {

@@ -106,7 +106,7 @@ impl DamageHandler {
                     return Err(ServerError::Damaged { lacking, source: error.into() });
                 }
                 if last_lacking.as_ref() != Some(&lacking) {
-                    warn!(reason = lacking, "the repair waits for the other nodes");
+                    warn!(reason = lacking, "the repair is waiting for the other nodes");
                 }
                 last_lacking = Some(lacking);
             }
@@ -157,7 +157,7 @@ impl DamageHandler {
             _ => Mark::Damaged,
         };
         let cause = error_chain(failure);
-        error!(cause, "the data is damaged: the node stops");
+        error!(cause, "the data is damaged: stopping the node");
         save_mark(self.directory.clone(), mark, Some(cause)).await
     }
 
@@ -221,7 +221,10 @@ impl DamageHandler {
             return Ok(lacking);
         }
 
-        warn!("the other nodes have all data: emptying the data directory, to join as a new node");
+        warn!(
+            "the other nodes have all the data: emptying the data directory to join as a new \
+               node"
+        );
         let directory = self.directory.clone();
         run_blocking(move || Ok(directory.retire(&random_nonce())?)).await?;
         Err(ServerError::Restarting)
@@ -230,10 +233,10 @@ impl DamageHandler {
     fn check_repair_is_possible(&self) -> Result<(), String> {
         let state = load_cached(&self.directory.path().join(CLUSTER_STATE_FILE));
         if state.is_some_and(|state| state.replication_factor == 1) {
-            return Err("no other node has a replica of them: restore a backup".into());
+            return Err("no other node has a replica of it: restore a backup".into());
         }
         if !self.can_rejoin {
-            return Err("the node knows no way to join its cluster again".into());
+            return Err("the node has no way to rejoin its cluster".into());
         }
         Ok(())
     }

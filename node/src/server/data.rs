@@ -54,8 +54,8 @@ pub enum DataError {
     Read { path: PathBuf, source: io::Error },
     /// The data belongs to another cluster.
     #[error(
-        "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; \
-         give it the right volume, or an empty one"
+        "{path} holds data of cluster {found}, but this node is configured to serve cluster \
+         {wanted}; give it the right volume, or an empty one"
     )]
     OtherCluster { path: PathBuf, found: ClusterId, wanted: ClusterId },
     /// The data belongs to another node.
@@ -131,7 +131,7 @@ impl LockedDataDir {
             opened => (opened?, false),
         };
         if directory.was_emptied() {
-            info!(path = %path.display(), "emptied the data directory, to join as a new node");
+            info!(path = %path.display(), "emptied the data directory to join as a new node");
         }
 
         let nonce = directory.nonce()?;
@@ -181,7 +181,7 @@ impl LockedDataDir {
     /// Writes the identity of one of the cluster's initial members.
     pub(super) fn form_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<()> {
         self.write_identity(cluster, node, FeatureLevel::FIRST)?;
-        info!(%cluster, %node, "created the data of a first member");
+        info!(%cluster, %node, "created the data of an initial member");
         Ok(())
     }
 
@@ -267,9 +267,9 @@ impl OpenData {
             in_memory(memory.write_buffer_bytes),
             in_memory(memory.hot_record_bytes),
         );
-        let table = with_low_priority(|| Table::with_flusher(engine, options))
-            .flatten()
-            .map_err(|error| EngineError::new("start the thread that drains the table", error))?;
+        let table = with_low_priority(|| Table::with_flusher(engine, options)).flatten().map_err(
+            |error| EngineError::new("start the thread that flushes the row cache", error),
+        )?;
         let engine: Arc<dyn Engine> = Arc::new(match memory.last_uses_bytes {
             0 => table,
             bytes => table.with_last_uses(in_memory(bytes)),

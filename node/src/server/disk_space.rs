@@ -159,7 +159,12 @@ fn log_change(before: DiskSpace, now: DiskSpace) {
     let DiskSpace { free, total, is_short, .. } = now;
     match (before.is_short, is_short) {
         (false, true) => {
-            warn!(free, total, "the data volume is nearly full: writes that need space are refused")
+            warn!(
+                free,
+                total,
+                "the data volume is nearly full: writes that need space are \
+                rejected"
+            )
         }
         (true, false) => info!(free, total, "the data volume has space again"),
         _ => {}

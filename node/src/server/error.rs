@@ -32,12 +32,12 @@ pub enum ServerError {
     )]
     OtherKeyFamilies { wanted: KeyFamilies, actual: KeyFamilies },
     /// The cluster removed the node, and its data directory is marked to be emptied.
-    #[error("removed from the cluster; starts anew as a new node")]
+    #[error("removed from the cluster; restarting as a new node")]
     Removed,
     /// Another node took over this node's name while the cluster still relied on this node's data.
     #[error(
-        "another node took the name of this one; its data are kept until the cluster has replaced \
-         every replica elsewhere, then it is removed and joins as a new node"
+        "another node took this node's name; this node keeps its data until the cluster has \
+         replaced all its replicas, and is then removed and joins as a new node"
     )]
     Replaced,
     /// The node has to force the recovery of Raft groups that lost their quorum, which it does on
@@ -52,7 +52,7 @@ pub enum ServerError {
     Restarting,
     /// The data is too corrupted to open, and the other nodes cannot replace it. `lacking`
     /// describes what the other nodes are missing.
-    #[error("the data are damaged, and stay as they are because {lacking}")]
+    #[error("the data is damaged, and is left unchanged because {lacking}")]
     Damaged { lacking: String, source: Box<ServerError> },
     /// The node cannot listen on a port.
     #[error("listen on {address} ({port}_address)")]
@@ -64,7 +64,7 @@ pub enum ServerError {
     #[error("the engine failed")]
     Engine(#[from] EngineError),
     /// A server failed.
-    #[error("the {0} server ended")]
+    #[error("the {0} server stopped")]
     Port(&'static str),
     /// The operating system failed to create a thread or install a signal handler.
     #[error("start")]

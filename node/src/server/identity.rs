@@ -56,7 +56,8 @@ pub(super) async fn determine_identity(
                 return run_blocking(form).await;
             }
             warn!(
-                "the bootstrap file is old: the cluster is formed already, so this node joins it"
+                "the bootstrap file is outdated: the cluster is already formed, so this node will \
+                 join it"
             );
         }
         StartMode::JoinCluster => {}

@@ -54,7 +54,8 @@ pub(super) async fn watch(
                 partitions = state.partitions,
                 which = named(&leaderless),
                 not_heard_of = silent(),
-                "partitions have no leader, their keys are not served; bring the missing nodes back"
+                "some partitions have no leader, so their keys are unavailable; bring the missing \
+                 nodes back"
             ),
             Report::Over => info!("every partition has a leader again"),
         }

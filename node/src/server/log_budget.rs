@@ -72,7 +72,7 @@ pub(super) async fn enforce_log_budget(
         match flushed.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(error),
-            Err(error) => error!(%error, "the flush of the engine panicked"),
+            Err(error) => error!(%error, "the engine flush panicked"),
         }
     }
 }

@@ -395,7 +395,7 @@ impl Node {
         match final_flush.await {
             Ok(Ok(())) => info!("node stopped"),
             Ok(Err(error)) => {
-                error!(%error, "the last flush failed; the log still has what was not flushed")
+                error!(%error, "the final flush failed; the unflushed data is still in the log")
             }
             Err(error) => error!(%error, "the shutdown failed"),
         }

@@ -28,16 +28,13 @@ struct OpenFiles {
 pub(crate) fn fit_open_files(settings: &mut Settings) {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        warn!(%error, "cannot raise the limit of open files");
+        warn!(%error, "cannot raise the open file limit");
     }
 
     let files = limit();
     let max_connections = divide(files, settings.max_connections as u64).connections_per_port;
     if max_connections < settings.max_connections as u64 {
-        warn!(
-            files,
-            max_connections, "lowered max_connections: the limit of open files is too low"
-        );
+        warn!(files, max_connections, "lowered max_connections: the open file limit is too low");
         settings.max_connections = max_connections as usize;
     }
 }

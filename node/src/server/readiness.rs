@@ -74,7 +74,7 @@ impl Health for Readiness {
             Stage::Unreadable(cause) => {
                 return Err(format!("the node cannot read its data: {cause}"));
             }
-            Stage::Damaged => return Err("the data are damaged, and wait for their repair".into()),
+            Stage::Damaged => return Err("the data is damaged and waiting to be repaired".into()),
             Stage::Copy(reason) => return Err(reason.clone()),
             Stage::Running(cluster_view, auth) => {
                 cluster_view.ready()?;
@@ -100,7 +100,8 @@ impl Leaderless {
             return Ok(());
         }
         Err(format!(
-            "none of {partitions} partitions has a leader: a majority of their replicas is away"
+            "none of {partitions} partitions has a leader: a majority of their replicas is \
+             unreachable"
         ))
     }
 

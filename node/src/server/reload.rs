@@ -48,7 +48,8 @@ impl Reloader {
     /// Creates a reloader, resuming the rotations that were in progress when the node stopped.
     fn new(settings: Settings, metrics: TlsMetrics, has_identity: watch::Receiver<bool>) -> Self {
         let stored = load(&settings.data_dir.join(ROTATIONS_FILE)).unwrap_or_else(|error| {
-            warn!(%error, file = ROTATIONS_FILE, "only the current secrets are valid");
+            warn!(%error, file = ROTATIONS_FILE, "cannot load the secret rotations; only the \
+                current secrets are valid");
             Rotations::new()
         });
         for (key, secret) in settings.secrets.all() {
@@ -130,7 +131,12 @@ impl Reloader {
         match &problem {
             _ if problem == before => {}
             Some(problem) => {
-                warn!(files, problem, "files cannot be used; what was loaded stays in effect")
+                warn!(
+                    files,
+                    problem,
+                    "cannot use the changed files; the previous ones stay in \
+                    effect"
+                )
             }
             None => info!(files, "files can be used again"),
         }

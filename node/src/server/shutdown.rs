@@ -70,14 +70,14 @@ pub(super) async fn transfer_leaderships(
     loop {
         let led = cluster_view.leaderships();
         if led == 0 {
-            info!("every leadership is handed over");
+            info!("transferred all leaderships");
             tokio::time::sleep(HANDOVER_TIME).await;
             return;
         }
 
         // Nodes that are down or also stopping do not accept leaderships.
         if Instant::now() >= deadline || !cluster_view.has_available_peers(clock.monotonic_ms()) {
-            warn!(led, "stopping as the leader of some groups; they elect new ones");
+            warn!(led, "stopping while still leading some groups; they will elect new leaders");
             return;
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -89,6 +89,6 @@ pub(super) async fn drain(tasks: &TaskTracker, stop: &CancellationToken) {
     tasks.close();
     stop.cancel();
     if tokio::time::timeout(DRAIN_TIME, tasks.wait()).await.is_err() {
-        warn!("some connections did not end in time");
+        warn!("some connections did not close in time");
     }
 }

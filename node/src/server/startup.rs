@@ -78,7 +78,7 @@ pub(super) async fn prepare(
             return Err(copy::mark(data_dir.share(), original).await);
         }
 
-        warn!("an earlier pod of this name is still running; waiting for it to end");
+        warn!("an earlier pod with this name is still running; waiting for it to stop");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 

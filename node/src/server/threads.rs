@@ -135,7 +135,7 @@ impl Threads {
         let threads = std::mem::take(&mut self.threads);
         let join = move || threads.into_iter().filter_map(|thread| thread.join().err()).count();
         if !matches!(spawn_blocking(join).await, Ok(0)) {
-            error!("a thread of the replicas panicked");
+            error!("a replica thread panicked");
         }
         while self.executors.join_next().await.is_some() {}
     }

@@ -56,7 +56,8 @@ impl DerefMut for Settings {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
     /// A setting is unknown. Contains the name as it was written and the most similar known name.
-    #[error("unknown setting {name} in {place}{}; `flin-node config --markdown` lists all", hint(.nearest.as_deref()))]
+    #[error("unknown setting {name} in {place}{}; `flin-node config --markdown` lists all \
+             settings", hint(.nearest.as_deref()))]
     Unknown { name: String, place: String, nearest: Option<String> },
     /// A value is not allowed. `reason` describes the allowed values.
     #[error("{key} = {value:?} ({place}): {reason}")]
@@ -135,7 +136,7 @@ mod tests {
         let refused = |key, value| load(&[(key, value)]).unwrap_err().to_string();
         assert_eq!(
             refused("heartbeat_ticks", "8"),
-            "heartbeat_ticks = 8 must be less than election_ticks = 8: a follower would stand for \
+            "heartbeat_ticks = 8 must be less than election_ticks = 8: a follower would start an \
              election between two heartbeats"
         );
         assert!(refused("max_connections", "0").contains("must be a number from 1 to"));

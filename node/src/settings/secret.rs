@@ -42,10 +42,13 @@ pub(crate) enum SecretError {
     #[error("{path} is empty; write the secret into it, or name no file")]
     Empty { path: PathBuf },
     /// The secret is longer than [`SECRET_BYTES_MAX`].
-    #[error("{path} holds {bytes} bytes; a secret has at most {SECRET_BYTES_MAX}")]
+    #[error("{path} holds {bytes} bytes; a secret can have at most {SECRET_BYTES_MAX}")]
     TooLong { path: PathBuf, bytes: usize },
     /// The secret contains a character that is not allowed in a header.
-    #[error("{path} holds a character that is not visible ASCII; use letters, digits and signs")]
+    #[error(
+        "{path} holds a character that is not visible ASCII; use letters, digits and \
+             punctuation"
+    )]
     NotVisibleAscii { path: PathBuf },
 }
 
@@ -279,6 +282,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 30).unwrap();
         let error = read_text(file.path()).unwrap_err().to_string();
-        assert!(error.ends_with("holds 3221225472 bytes; a secret has at most 4096"), "{error}");
+        assert!(
+            error.ends_with("holds 3221225472 bytes; a secret can have at most 4096"),
+            "{error}"
+        );
     }
 }

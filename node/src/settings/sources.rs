@@ -95,7 +95,7 @@ impl Given {
     /// # Panics
     /// Panics if the setting does not exist. `key` must come from the code, not from a user.
     pub fn flag(&mut self, key: &str, value: &str) {
-        let setting = find(key).expect("the program names settings that exist");
+        let setting = find(key).expect("the code only names settings that exist");
         self.add(setting.key, Source::Flag, value.to_owned());
     }
 
@@ -203,7 +203,10 @@ fn parse_file(path: &Path) -> Result<toml::Table, SettingsError> {
     let wrong = |reason: String| SettingsError::File { path: path.to_owned(), reason };
     let metadata = fs::metadata(path).map_err(|error| wrong(format!("cannot read it: {error}")))?;
     if metadata.len() > FILE_BYTES_MAX {
-        return Err(wrong(format!("it has {} bytes, at most {FILE_BYTES_MAX}", metadata.len())));
+        return Err(wrong(format!(
+            "it has {} bytes; the limit is {FILE_BYTES_MAX}",
+            metadata.len()
+        )));
     }
     let text =
         fs::read_to_string(path).map_err(|error| wrong(format!("cannot read it: {error}")))?;

@@ -270,7 +270,7 @@ mod tests {
 
         // `.invalid` never resolves.
         let lost = PeerAddress::new(format!("node.invalid:{port}"), Dialer::default());
-        let error = lost.connect().await.expect_err("nothing is known of it");
+        let error = lost.connect().await.expect_err("the node's address is unknown");
         assert!(matches!(error, ConnectError::Lookup(_)), "{error}");
         lost.remember(&lost.host_port(), found);
         lost.connect().await.expect("it is where it was");

@@ -142,7 +142,7 @@ impl Call {
             debug!(
                 peer = %context.peer.node,
                 reason = %status.message(),
-                "peer refuses forwarding"
+                "peer rejects forwarded requests"
             );
         });
         let results = response.ok()?.into_inner();

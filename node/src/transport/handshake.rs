@@ -154,7 +154,7 @@ fn number(metadata: &MetadataMap, name: &'static str) -> Option<NodeId> {
 }
 
 fn ascii(text: &str) -> MetadataValue<Ascii> {
-    MetadataValue::try_from(text).expect("ids are ASCII, and settings refuse a secret that is not")
+    MetadataValue::try_from(text).expect("ids and validated secrets are ASCII")
 }
 
 #[cfg(test)]

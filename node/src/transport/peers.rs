@@ -130,7 +130,7 @@ impl Peers {
         self.known.write().expect(POISON).retain(|node, peer| {
             let stays = stays(node);
             if !stays {
-                info!(peer = %node, "disconnected from a node that is not a member any more");
+                info!(peer = %node, "disconnected from a node that is no longer a member");
                 peer.stop.cancel();
             }
             stays

@@ -98,7 +98,7 @@ mod tests {
         let begin = Instant::now();
         let mut bucket = Bucket { debt_bytes: 0, settled: begin };
         assert_eq!(bucket.take(begin, 1_000, 5_000), None);
-        let wait = bucket.take(begin, 1_000, 1).expect("there is a debt");
+        let wait = bucket.take(begin, 1_000, 1).expect("the bucket is overdrawn");
         assert_eq!(wait.as_secs(), 5);
         assert!(bucket.take(begin + Duration::from_millis(4_999), 1_000, 1).is_some());
         assert_eq!(bucket.take(begin + Duration::from_millis(5_001), 1_000, 1), None);

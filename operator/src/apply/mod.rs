@@ -111,7 +111,8 @@ impl Applier<'_> {
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
             Err(source) => return Err(Error::write::<Secret>(name, source)),
         }
-        info!(%name, namespace = namespace_of(secret), "created the Secret with random passwords");
+        info!(%name, namespace = namespace_of(secret), "ensured that the Secret with the passwords \
+            exists");
         Ok(())
     }
 

@@ -9,14 +9,14 @@ use crate::pod_template::guards::{check_mounts, check_unset, check_volumes, elem
 
 /// The pod fields that cannot be set, each with the reason.
 const POD_FIELDS: [(&str, &str); 4] = [
-    ("restartPolicy", "the operator retries"),
+    ("restartPolicy", "the operator handles retries"),
     ("activeDeadlineSeconds", "use deadlineSeconds"),
-    ("enableServiceLinks", "the program would take the variables for options"),
+    ("enableServiceLinks", "the tool would mistake the variables for options"),
     ("ephemeralContainers", "use kubectl debug"),
 ];
 /// The container fields that cannot be set, each with the reason.
 const CONTAINER_FIELDS: [(&str, &str); 4] = [
-    ("image", "it is that of the nodes"),
+    ("image", "the Job uses the same image as the nodes"),
     ("command", "the operator sets it"),
     ("args", "the operator sets them"),
     ("terminationMessagePath", "the operator reads the result there"),
@@ -59,13 +59,13 @@ fn check_container(container: &Value) -> Result<(), String> {
     if name(container) != CONTAINER {
         return Err(format!(
             "name must be {CONTAINER}: put a sidecar into initContainers with restartPolicy \
-             Always, so that it ends with the Job"
+             Always, so that it stops with the Job"
         ));
     }
     check_unset(container, &CONTAINER_FIELDS)?;
     let is_protected = |variable: &&str| VARIABLES.contains(variable) || KEYS_S3.contains(variable);
     if let Some(variable) = elements(&container["env"]).map(name).find(is_protected) {
-        return Err(format!("env[{variable}] cannot be set: it follows from cluster and store"));
+        return Err(format!("env[{variable}] cannot be set: it is derived from cluster and store"));
     }
     check_mounts(container, &DIRECTORIES)
 }

@@ -157,7 +157,9 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
         Some(backup) => {
             format!("backup {}: {} keys as of {}", backup.name, backup.keys, backup.time.0)
         }
-        None => format!("Job {} is complete; its pod with the result is gone", job.name_any()),
+        None => {
+            format!("Job {} is complete, but the pod that held its result is gone", job.name_any())
+        }
     };
 
     let result = pod.and_then(output::result::<Value>).unwrap_or_default();
@@ -166,8 +168,8 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
 
     let problem = pod.and_then(output::lingering_sidecar).map(|sidecar| {
         format!(
-            "the sidecar {sidecar} did not end, so the Job is deleted: turn off its injection \
-             with podTemplate"
+            "the sidecar {sidecar} did not exit, so the Job is being deleted: turn off its \
+             injection with podTemplate"
         )
     });
     message.extend(problem.iter().map(|problem| format!("; {problem}")));
@@ -202,7 +204,7 @@ fn running(
         (Some(progress), _) => {
             format!("{} of {} partitions", progress.partitions_done, progress.partitions)
         }
-        (None, Some(problem)) => format!("Job {} keeps trying: {problem}", job.name_any()),
+        (None, Some(problem)) => format!("Job {} keeps retrying: {problem}", job.name_any()),
         (None, None) => format!("Job {} has started", job.name_any()),
     };
     TransferStatus { progress, problem, ..TransferStatus::new(TransferPhase::Running, message) }

@@ -42,7 +42,7 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<Restore>> 
             Some(open(prior.clone()))
         }
         (None, from) if !Closure::UNTIL_RESTORED.is_observed(observed) => from.map(|_| {
-            open(TransferStatus::new(Skipped, "the cluster already existed, and keeps its data"))
+            open(TransferStatus::new(Skipped, "the cluster already existed, so it keeps its data"))
         }),
         (_, Some(from)) => Some(closed(advance(step, from).await?)),
         (_, None) => Some(closed(TransferStatus::new(

@@ -180,7 +180,7 @@ fn status_of_copy(backup: &FlinBackup) -> Option<TransferStatus> {
         );
         return Some(TransferStatus { message, problem: None, ..earlier });
     }
-    let message = "no backup was made, because only its schedule starts one with this label";
+    let message = "no backup was made, because only a schedule can start a backup with this label";
     history::is_copy_of_scheduled(backup).then(|| TransferStatus::new(Skipped, message))
 }
 

@@ -182,11 +182,11 @@ fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) 
             (Promoted, &*format!("promoted with the data as of {time}"))
         }
         (None, _) if prior.phase == Pending => (Pending, "the cluster keeps its own data"),
-        (None, Some(_)) => (Promoting, "the promotion waits for a whole backup"),
+        (None, Some(_)) => (Promoting, "the promotion is waiting for a complete backup"),
         (None, None) => (Loading, "the standby cannot be promoted yet"),
         (Some(_), None) => (Following, "the standby can be promoted"),
         (Some(_), Some(Promotion::Planned)) => {
-            (Promoting, "waiting until the archive has the demotion of the source")
+            (Promoting, "waiting for the source's demotion to appear in the archive")
         }
         (Some(_), Some(Promotion::Forced)) => (Promoting, "the standby is being promoted"),
     };

@@ -19,7 +19,7 @@ impl NotReady {
 
     pub(super) fn cluster_not_available(reference: &CollectionRef<'_>) -> Self {
         let message = format!(
-            "FlinCluster {} does not respond for the key {:?}: see its conditions",
+            "FlinCluster {} is not responding for the key {:?}: see its conditions",
             reference.cluster, reference.key
         );
         Self { reason: reason::CLUSTER_NOT_AVAILABLE, message }
@@ -27,8 +27,8 @@ impl NotReady {
 
     pub(super) fn key_in_use(reference: &CollectionRef<'_>, holds: &str) -> Self {
         let message = format!(
-            "the key {:?} of FlinCluster {} holds {holds}, which is not changed: delete it, or use \
-             another key",
+            "the key {:?} of FlinCluster {} holds {holds}, which the operator will not change: \
+             delete it, or use another key",
             reference.key, reference.cluster
         );
         Self { reason: reason::KEY_IN_USE, message }
@@ -36,7 +36,8 @@ impl NotReady {
 
     pub(super) fn claimed_twice(reference: &CollectionRef<'_>, kind: &str, older: &str) -> Self {
         let message = format!(
-            "{kind} {older} is older and has the key {:?} of FlinCluster {}: delete one of the two",
+            "{kind} {older} is older and already uses the key {:?} of FlinCluster {}: delete one \
+             of the two",
             reference.key, reference.cluster
         );
         Self { reason: reason::CLAIMED_TWICE, message }
@@ -67,7 +68,7 @@ impl NotReady {
 
     /// Appends a hint on how to stop waiting for the data to be deleted.
     pub(super) fn while_deleting(mut self) -> Self {
-        self.message += "; to keep the data and end the wait set spec.deletionPolicy to Retain";
+        self.message += "; to keep the data and stop waiting, set spec.deletionPolicy to Retain";
         self
     }
 }

@@ -93,7 +93,7 @@ async fn delete_collection<K: Collection>(
         let deleted = context.collections.delete(&endpoint, reference.key).await;
         deleted.map_err(|error| NotReady::from_call(&reference, &error).while_deleting())?;
         let CollectionRef { cluster, key, .. } = reference;
-        info!(cluster, key, "deleted the collection with its resource");
+        info!(cluster, key, "deleted the collection along with its resource");
     }
     Ok(())
 }
@@ -144,7 +144,7 @@ async fn write_status<K: Collection>(
         Ok(settled) => {
             K::set_counts(&mut status, &settled.observed);
             K::common_status(&mut status).cluster_id = Some(settled.cluster_id);
-            ConditionStatus::True.because(reason::SETTLED, "it is as its spec says")
+            ConditionStatus::True.because(reason::SETTLED, "it matches its spec")
         }
         Err(SyncError::NotReady(not_ready)) => not_ready.into(),
         Err(SyncError::Failed(error)) => return Err(error),

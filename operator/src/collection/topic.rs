@@ -55,15 +55,15 @@ impl Collection for FlinTopic {
         };
 
         if !observed.topic.has_groups {
-            return Err(NotReady::key_in_use(&self.reference(), "a stream that is no topic"));
+            return Err(NotReady::key_in_use(&self.reference(), "a stream that is not a topic"));
         }
 
         let existing = observed.topic.shards.len();
         if existing != shards as usize {
             let message = format!(
-                "the topic has {existing} shards, and spec.shards is {shards}: the number is \
-                 fixed. Create the FlinTopic again with {existing}, or delete the topic with its \
-                 entries"
+                "the topic has {existing} shards, but spec.shards is {shards}, and the number \
+                 cannot be changed. Recreate the FlinTopic with {existing}, or delete the topic \
+                 and its entries"
             );
             return Err(NotReady { reason: reason::SHARDS_FIXED, message });
         }

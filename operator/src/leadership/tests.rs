@@ -34,7 +34,7 @@ impl ApiServer {
     /// Applies `patch` as a merge patch, if it contains any fields. Returns the status code and the
     /// lease.
     fn respond(&self, patch: &Value) -> (u16, Value) {
-        let (version, spec) = &mut *self.0.lock().expect("no test panics with the lock");
+        let (version, spec) = &mut *self.0.lock().expect("no test panics while holding the lock");
         let expected = patch["metadata"]["resourceVersion"].as_str();
         if expected.is_some_and(|expected| expected != version.to_string()) {
             return (409, json!({"status": "Failure", "reason": "Conflict", "code": 409}));

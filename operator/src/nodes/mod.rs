@@ -81,7 +81,10 @@ impl Report {
         let slowest = slow.min_by_key(|transfer| transfer.bytes_per_second)?;
         let member = self.members.iter().find(|member| member.node_id == slowest.to)?;
         let rate = bytes_roughly(slowest.bytes_per_second);
-        Some(format!("{} takes only {rate} a second (check its disk and network)", member.name))
+        Some(format!(
+            "{} is receiving only {rate} per second (check its disk and network)",
+            member.name
+        ))
     }
 
     /// Describes the remaining splits and merges, or returns `None` if there are none.

@@ -59,8 +59,10 @@ impl Observer<'_> {
             since.is_some_and(|since| now - since.as_second() >= PATIENCE_SECONDS)
         };
         if let Some(pod) = observed.pods.iter().find(|pod| is_old(pod.deletion_deadline)) {
-            let summary =
-                format!("{} does not stop: check its machine and its finalizers", pod.name);
+            let summary = format!(
+                "{} is not stopping: check its Kubernetes node and its finalizers",
+                pod.name
+            );
             return Ok(Some(Obstacle { reason: reason::POD_STUCK, summary, words: None }));
         }
 
@@ -108,7 +110,7 @@ impl Observer<'_> {
         let staying = observed.pods.iter().filter(|pod| pod.ordinal < replicas && !pod.terminating);
         let Some(next) = staying.rev().find(is_outdated) else { return Ok(None) };
         let summary =
-            format!("{} is not restarted, because it could not be created again", next.name);
+            format!("{} will not be restarted, because it could not be recreated", next.name);
         let words = try_pod(self.client, set, next.ordinal, Some(next)).await?;
         Ok(words.map(|words| refused(summary, words)))
     }
@@ -130,7 +132,7 @@ impl Observer<'_> {
         }
 
         let problem = pod.problem().or(words.as_ref().map(|_| "Pending"))?;
-        let summary = format!("{} does not start: {problem}", pod.name);
+        let summary = format!("{} fails to start: {problem}", pod.name);
         Some(Obstacle { reason: reason::POD_STUCK, summary, words })
     }
 
@@ -139,7 +141,7 @@ impl Observer<'_> {
         let error = self.nodes.resolve(&name).await.err()?;
         let summary = format!(
             "the nodes cannot find each other by the name `{name}`. Check DNS, and that the \
-             operator's clusterDomain is that of Kubernetes"
+             operator's clusterDomain matches the Kubernetes cluster domain"
         );
         let words = Some(error.to_string());
         Some(Obstacle { reason: reason::NAME_NOT_RESOLVED, summary, words })

@@ -257,7 +257,7 @@ mod tests {
     fn pod(status: serde_json::Value) -> Pod {
         let json = json!({"metadata": {"name": "demo-2"}, "status": status});
         let pod = serde_json::from_value(json).expect("it is a pod");
-        parse("demo", &pod).expect("it is one of demo")
+        parse("demo", &pod).expect("the pod belongs to demo")
     }
 
     #[test]

@@ -57,8 +57,8 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     // Any other claims may hold data, so they must be adopted explicitly.
     if !claims.iter().all(|claim| cluster.may_adopt(claim.cluster_id.as_deref())) {
         let message = format!(
-            "found the volumes of an earlier cluster: {}. To use them with their data set \
-             spec.adopt=true; to start without the data delete these PersistentVolumeClaims",
+            "found the volumes of an earlier cluster: {}. To use them with their data, set \
+             spec.adopt=true; to start without the data, delete these PersistentVolumeClaims",
             claim_names(claims)
         );
         return Plan::blocked(Phase::FoundExistingData, reason::FOUND_EXISTING_DATA, message);
@@ -245,7 +245,7 @@ pub(super) fn check_adoption<'a>(
             ));
         };
         if *cluster_id.get_or_insert(id) != id {
-            return refuse(format!("they are of different clusters: {}", claim_names(claims)));
+            return refuse(format!("they belong to different clusters: {}", claim_names(claims)));
         }
         if let Some(found) = claim.partitions.filter(|found| *found != cluster.partitions) {
             return refuse(format!(
@@ -256,7 +256,7 @@ pub(super) fn check_adoption<'a>(
 
     if !claims.iter().map(|claim| claim.ordinal).eq(0..cluster.replicas) {
         return refuse(format!(
-            "spec.replicas={} needs the volumes of exactly {} to {}, and there are {}",
+            "spec.replicas={} needs the volumes of exactly {} to {}, but there are {}",
             cluster.replicas,
             names::volume_claim(&cluster.name, 0),
             names::volume_claim(&cluster.name, cluster.replicas - 1),

@@ -38,7 +38,7 @@ impl fmt::Display for DiskShortage {
         write!(
             out,
             "on {nodes} nodes {node} would have to take in {} and has room for {} \
-             ({RESERVE_PERCENT} % of its disk are kept free, at most {})",
+             ({RESERVE_PERCENT}% of its disk is kept free, at most {})",
             bytes_roughly(*needed_bytes),
             bytes_roughly(*room_bytes),
             bytes_roughly(RESERVE_BYTES_MAX)

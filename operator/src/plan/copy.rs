@@ -45,11 +45,10 @@ pub(super) fn plan_adoption(input: PlanInput<'_>) -> Option<Plan> {
 fn blocked(cluster: &ValidatedCluster, original: &str) -> Plan {
     let ValidatedCluster { name, namespace, .. } = cluster;
     let message = format!(
-        "this is a copy of the cluster in the namespace {original}, and its nodes stay out of \
-         that cluster. If its volumes have data, give its backups a store of their own, and \
-         make it independent: `kubectl annotate flin {name} -n {namespace} --overwrite \
-         {}={namespace}`. If they are empty, delete the copy and its volumes, and create a new \
-         cluster",
+        "this is a copy of the cluster in the namespace {original}, and its nodes will not join \
+         that cluster. If its volumes have data, give its backups a store of their own, and make \
+         it independent: `kubectl annotate flin {name} -n {namespace} --overwrite {}={namespace}`. \
+         If they are empty, delete the copy and its volumes, and create a new cluster",
         names::ANNOTATION_INDEPENDENT
     );
     Plan::blocked(Phase::FoundExistingData, reason::COPIED_CLUSTER, message)

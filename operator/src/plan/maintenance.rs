@@ -51,7 +51,7 @@ pub(super) fn plan(input: PlanInput<'_>) -> Maintenance {
         desired.is_some() && recorded.as_deref() == Some(*node) && plan.step_down.is_none()
     };
     plan.waiting = requested.filter(|node| !is_out(node)).map(|node| {
-        let reason = obstacle.unwrap_or("it hands its leaderships over");
+        let reason = obstacle.unwrap_or("it is transferring its leaderships");
         format!("{node} is still in service: {reason}")
     });
     plan
@@ -68,7 +68,7 @@ fn runs(pod: &Pod, report: Option<&Report>) -> bool {
 fn obstacle(input: PlanInput<'_>, node: &str) -> Option<&'static str> {
     let PlanInput { cluster, observed, report, .. } = input;
     let recorded = &cluster.recorded;
-    let Some(report) = report else { return Some("no node answers the operator") };
+    let Some(report) = report else { return Some("no node is responding to the operator") };
     let mut others = report.members.iter().filter(|member| member.name != node && member.holds > 0);
 
     if report.replication_factor == 1 {

@@ -206,7 +206,7 @@ pub fn plan(
     // Nothing is created until a bootstrap has been recorded.
     let Some(bootstrap) = &cluster.bootstrap else {
         if cluster.spec.paused {
-            let message = "spec.paused is set: nothing is created".to_owned();
+            let message = "spec.paused is set: nothing will be created".to_owned();
             return Plan::blocked(Phase::Pending, reason::PAUSED, message);
         }
         let blocked = copy::plan_adoption(input);
@@ -280,7 +280,8 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     });
     if let Some(shortage) = report.filter(|_| upgrade.finalize).and_then(capacity::after_upgrade) {
         upgrade.finalize = false;
-        upgrade.refuse(&format!("replicas would then be spread by zones first, and {shortage}"));
+        upgrade
+            .refuse(&format!("replicas would then be spread across zones first, and {shortage}"));
     }
     commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
 
@@ -433,7 +434,7 @@ fn check_passwords(input: PlanInput<'_>) -> (bool, Option<NotReady>) {
             return (false, Some(NotReady::new(reason::SECRET_INCOMPLETE, message)));
         }
         ObservedPasswords::Missing if generated => format!(
-            "Secret {name} was deleted and is not created again, because clients know the old \
+            "Secret {name} was deleted and will not be recreated, because clients know the old \
              passwords: restore it, or create one with the keys client-password and peer-secret"
         ),
         ObservedPasswords::Missing => format!(

@@ -36,7 +36,7 @@ pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
         return waiting("an upgrade of the nodes to version 0.3.0 or newer to be finalized");
     }
     if is_reserved {
-        return waiting("the end of the restart or maintenance of a node");
+        return waiting("a node's restart or maintenance to finish");
     }
     if !report.meta_led {
         return waiting("the meta group to have a leader");

@@ -139,43 +139,45 @@ impl Rejection {
     pub fn message(&self) -> String {
         match self {
             Self::Capacity { replicas, replication_factor, shortage } => format!(
-                "spec.replicas {replicas} with spec.replicationFactor {replication_factor} has no \
-                 space for the data, nothing was changed: {shortage}. Use more nodes, or delete \
-                 data"
+                "spec.replicas {replicas} with spec.replicationFactor {replication_factor} leaves \
+                 too little space for the data, so nothing was changed: {shortage}. Use more \
+                 nodes, or delete data"
             ),
             Self::RaftGroupsCapacity { raft_groups, shortage } => format!(
-                "spec.raftGroups {raft_groups} has no space for the data, nothing was changed: \
-                 {shortage}. Use more Raft groups, or larger volumes"
+                "spec.raftGroups {raft_groups} leaves too little space for the data, so nothing \
+                 was changed: {shortage}. Use more Raft groups, or larger volumes"
             ),
             Self::InvalidSpec(message) => format!("{message}; nothing was changed"),
             Self::ByKubernetes(message) => message.clone(),
-            Self::ByNodes(message) => format!("the nodes refused: {message}"),
+            Self::ByNodes(message) => format!("the nodes rejected the change: {message}"),
             Self::StorageResize { current, requested, cause } => format!(
-                "spec.storage.size is {requested} and the volumes have {current}: {cause}. Resolve \
+                "spec.storage.size is {requested} but the volumes have {current}: {cause}. Resolve \
                  that, or set the size back to {current}"
             ),
-            Self::VolumesExist => "spec.storage needs other volumes, and no node answers that the \
-                present ones are empty. If they are, delete the FlinCluster and its \
-                PersistentVolumeClaims, and create it again"
+            Self::VolumesExist => "spec.storage requires different volumes, and no node has \
+                confirmed that the current ones are empty. If they are, delete the FlinCluster and \
+                its PersistentVolumeClaims, and create it again"
                 .to_owned(),
             Self::VersionTooOld { image, oldest } => format!(
-                "the image {image} is older than version {oldest}, which the data of this cluster \
-                 needs since its last upgrade became final: no node was changed. Set spec.image to \
-                 version {oldest} or newer"
+                "the image {image} is older than version {oldest}, which this cluster's data has \
+                 required since its last upgrade was finalized: no node was changed. Set \
+                 spec.image to version {oldest} or newer"
             ),
             Self::SkippedDowngrade { image } => format!(
-                "a rolling downgrade to the image {image} begins at 0.4.0: no node was changed. \
-                 Set spec.image to version 0.4.0, and set this image when all nodes run 0.4.0"
+                "a rolling downgrade to the image {image} must start from 0.4.0: no node was \
+                 changed. Set spec.image to version 0.4.0, and set this image when all nodes run \
+                 0.4.0"
             ),
             Self::VersionTooNew { image, has_statefulset, skipped } => {
                 let effect = match has_statefulset {
                     true => "no node was changed",
-                    false => "the missing StatefulSet is not created",
+                    false => "the missing StatefulSet will not be created",
                 };
                 let start = skipped.start();
                 let advice = skipped.advice();
                 format!(
-                    "a rolling upgrade to the image {image} begins at {start}: {effect}. {advice}"
+                    "a rolling upgrade to the image {image} must start from {start}: {effect}. \
+                     {advice}"
                 )
             }
         }

@@ -254,8 +254,8 @@ impl Input<'_> {
     fn problem_of(&self, pod: &Pod) -> String {
         let name = &pod.name;
         match pod.problem() {
-            Some(reason) => format!("{name} does not become ready: {reason}"),
-            None => format!("{name} does not become ready"),
+            Some(reason) => format!("{name} is not becoming ready: {reason}"),
+            None => format!("{name} is not becoming ready"),
         }
     }
 
@@ -264,7 +264,7 @@ impl Input<'_> {
         // last reason.
         let prior_message =
             self.prior.message.clone().filter(|_| self.was_stuck(pod) && pod.problem().is_none());
-        let remedy = "the other nodes are not restarted. Change the spec again, or revert it";
+        let remedy = "the other nodes will not be restarted. Change the spec again, or revert it";
         let message =
             prior_message.unwrap_or_else(|| format!("{}; {remedy}", self.problem_of(pod)));
         let mut status = self.status(&pod.name, RolloutStep::Restarting, message);
@@ -298,7 +298,10 @@ impl Input<'_> {
         let was_handing_over = self.prior.step == Some(RolloutStep::HandingOver);
         match (self.is_outdated(pod), was_handing_over, self.unmet_gate()) {
             (true, true, None) => {
-                let message = format!("{name} hands its leaderships over and is restarted");
+                let message = format!(
+                    "{name} is transferring its leaderships and will be \
+                    restarted"
+                );
                 let status = self.status(&pod.name, RolloutStep::HandingOver, message);
                 Rollout { status, action: Some(PodAction::Restart(pod.into())) }
             }
@@ -322,7 +325,7 @@ impl Input<'_> {
         let idle = RolloutStatus { phase: RolloutPhase::Rolling, ..self.idle_status() };
         let status = match self.unmet_gate() {
             None if cancelled != Some(pod.name.as_str()) => {
-                let message = format!("{} is restarted next", pod.name);
+                let message = format!("{} will be restarted next", pod.name);
                 self.status(&pod.name, RolloutStep::HandingOver, message)
             }
             unmet_gate => RolloutStatus { message: unmet_gate, ..idle },
@@ -357,7 +360,11 @@ impl Input<'_> {
     fn unmet_gate(&self) -> Option<String> {
         let unmet = |gate: &str, reason: &str| Some(format!("{gate}: {reason}"));
         if self.scale_under_way {
-            return unmet(gate::NO_SCALE_UNDER_WAY, "waiting for the change of nodes or replicas");
+            return unmet(
+                gate::NO_SCALE_UNDER_WAY,
+                "waiting for the change of nodes or replicas to \
+                finish",
+            );
         }
 
         let pods = self.pods.iter().filter(|pod| pod.ordinal < self.replicas);
@@ -373,7 +380,7 @@ impl Input<'_> {
         }
 
         let Some(report) = self.report else {
-            return unmet(gate::NODES_ANSWER, "no node answers the operator");
+            return unmet(gate::NODES_ANSWER, "no node is responding to the operator");
         };
 
         let not_serving = report
@@ -400,7 +407,10 @@ impl Input<'_> {
             return unmet(gate::ALL_PARTITIONS_LED, &message);
         }
         if under_replicated > 0 {
-            let message = format!("{under_replicated} of {partitions} partitions miss a replica");
+            let message = format!(
+                "{under_replicated} of {partitions} partitions are missing a \
+                replica"
+            );
             return unmet(gate::FULL_STRENGTH, &message);
         }
 

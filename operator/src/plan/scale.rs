@@ -115,11 +115,11 @@ fn without_report(input: &Input<'_>) -> Scale {
     };
 
     let message = if is_under_way(prior) {
-        Some("waiting for a node that answers the operator".to_owned())
+        Some("waiting for a node to respond to the operator".to_owned())
     } else if replicas != spec_replicas {
         Some(format!(
             "spec.replicas is {spec_replicas} and there are {replicas} nodes: waiting for a node \
-             that answers the operator"
+             to respond to the operator"
         ))
     } else {
         None

@@ -139,12 +139,12 @@ impl Input<'_> {
                  progress"
             ),
             Some(at) => format!(
-                "all nodes run {version}; go back by setting the previous image until {}, when the \
-                 upgrade becomes final",
+                "all nodes run {version}; you can roll back by setting the previous image until \
+                 {}, when the upgrade becomes final",
                 at.0.strftime("%Y-%m-%d %H:%M UTC")
             ),
             None => format!(
-                "all nodes run {version}; go back by setting the previous image, or finalize the \
+                "all nodes run {version}; roll back by setting the previous image, or finalize the \
                  upgrade with spec.upgrade.finalizeVersion"
             ),
         };

@@ -31,8 +31,8 @@ impl fmt::Display for SharedZones {
         write!(
             out,
             "{nodes} nodes are in {zones} zone{ending}, {fullest} of them in one, and each \
-             partition has {replication_factor} replicas: a zone that is lost takes several of \
-             some partitions"
+             partition has {replication_factor} replicas: if a zone is lost, some partitions lose \
+             several replicas"
         )
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     fn as_many_equal_zones_as_replicas_are_sufficient() {
         assert_eq!(of(&["a", "b", "c"], 3), None);
         assert_eq!(of(&["a", "b", "c", "a", "b", "c"], 3), None);
-        assert_eq!(of(&["a"], 1), None, "one replica shares a zone with none");
+        assert_eq!(of(&["a"], 1), None, "a single replica cannot share a zone");
     }
 
     #[test]

@@ -12,8 +12,8 @@ use super::merge::DIRECTIVE;
 const POD_FIELDS: [(&str, &str); 5] = [
     ("hostname", "nodes find each other by the names of their pods"),
     ("subdomain", "nodes find each other by the names of their pods"),
-    ("nodeName", "all replicas would be on one machine"),
-    ("enableServiceLinks", "the node would take the variables for settings"),
+    ("nodeName", "all replicas would be on one Kubernetes node"),
+    ("enableServiceLinks", "the node would mistake the variables for settings"),
     ("ephemeralContainers", "use kubectl debug"),
 ];
 /// The fields of the node container that cannot be set, each with the reason.
@@ -82,7 +82,7 @@ pub(super) fn check_node_pod(pod: &Value) -> Result<(), String> {
     if grace.is_some_and(|seconds| seconds < TERMINATION_GRACE_SECONDS_MIN) {
         return Err(format!(
             "terminationGracePeriodSeconds must be at least {TERMINATION_GRACE_SECONDS_MIN}: the \
-             node hands its leaderships over"
+             node needs time to transfer its leaderships"
         ));
     }
 
@@ -124,7 +124,7 @@ pub(crate) fn check_mounts(container: &Value, directories: &[&str]) -> Result<()
         let path = Path::new("/").join(written);
         let overlaps = |own: &&str| path.starts_with(own) || Path::new(own).starts_with(&path);
         if written.contains("..") || directories.iter().any(overlaps) {
-            return Err(format!("volumeMounts[{written}] would hide files of the container"));
+            return Err(format!("volumeMounts[{written}] would hide files in the container"));
         }
     }
     Ok(())
@@ -133,7 +133,7 @@ pub(crate) fn check_mounts(container: &Value, directories: &[&str]) -> Result<()
 fn check_other_container(container: &Value) -> Result<(), String> {
     if container["image"].is_null() {
         let node = names::CONTAINER_NODE;
-        return Err(format!("image is missing; the container of the node is named {node}"));
+        return Err(format!("image is missing; the node's container is named {node}"));
     }
     let mut mounts = elements(&container["volumeMounts"]);
     if mounts.any(|mount| name(mount) == VOLUME_DATA && mount["readOnly"] != true) {

@@ -224,7 +224,7 @@ impl Pass<'_> {
         loop {
             let left = match self.context.nodes.step_down(&to, credentials, false).await {
                 Ok(0) => {
-                    info!(%pod, "handed all leaderships over");
+                    info!(%pod, "transferred all leaderships");
                     self.context.failpoints.reach(Failpoint::AfterStepdown);
                     return;
                 }
@@ -253,7 +253,7 @@ impl Pass<'_> {
                 warn!(
                     pod = %target.pod,
                     error = %error_chain(error),
-                    "cannot let the node lead again"
+                    "cannot allow the node to lead again"
                 )
             })
             .is_ok()

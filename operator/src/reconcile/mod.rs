@@ -155,7 +155,7 @@ pub enum Error {
     #[error("write the status")]
     Status(#[source] Box<kube::Error>),
     /// The API server would reject an object of the changed spec with the given message.
-    #[error("the spec was refused: {0}")]
+    #[error("the spec was rejected: {0}")]
     SpecRefused(String),
     /// The object was changed during the pass.
     #[error("the object was changed during the pass")]
@@ -168,7 +168,7 @@ pub enum Error {
     TimedOut,
     /// The pass planned [`PLANS_MAX`] times without finishing, which indicates a bug in the
     /// operator.
-    #[error("the pass planned {PLANS_MAX} times without an end")]
+    #[error("the pass planned {PLANS_MAX} times without finishing")]
     TooManyPlans,
 }
 

@@ -160,7 +160,7 @@ impl Pass<'_> {
 
         let loading = state.is_loading.then(|| NotReady {
             reason: reason::NODES_LOADING,
-            message: lagging.unwrap_or_else(|| "the nodes load new files".to_owned()),
+            message: lagging.unwrap_or_else(|| "the nodes are loading new files".to_owned()),
         });
         Ok(given.and_then(Result::err).or(loading).or(waiting))
     }
@@ -176,7 +176,7 @@ impl Pass<'_> {
     }
 
     async fn lag_of(&self, pod: &observe::Pod, state: &TlsState) -> Option<String> {
-        let Some(ip) = &pod.ip else { return Some(format!("{} does not run", pod.name)) };
+        let Some(ip) = &pod.ip else { return Some(format!("{} is not running", pod.name)) };
         let problem = match self.context.nodes.loaded_tls(ip).await {
             Ok(loaded) => tls::lagging_node(state, loaded.as_ref())?,
             Err(_) => "does not respond on port 6382",
@@ -241,7 +241,7 @@ impl TlsProgress {
         let state = match &self.waiting {
             Some(waiting) => waiting.clone().into(),
             None if self.state.has_certificate() => {
-                let message = format!("all nodes have the mode {:?}", self.state.mode);
+                let message = format!("all nodes are in mode {:?}", self.state.mode);
                 ConditionStatus::True.because(reason::SETTLED, message)
             }
             None => return,

@@ -56,7 +56,7 @@ fn scale_started(old: &ScaleStatus, new: &ScaleStatus) -> Option<ClusterEvent> {
             0 if new.phase != ScalePhase::Rebalancing => None,
             0 => {
                 let note =
-                    "the number of replicas of each partition changes to spec.replicationFactor";
+                    "the number of replicas per partition is changing to spec.replicationFactor";
                 event("ReplicationFactorChangeStarted", note)
             }
             1.. => event("ScaleUpStarted", &format!("from {from} to {to} nodes")),
@@ -84,8 +84,10 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
             events.push(scale_event(new, "RebalanceStarted", &note));
         }
         ScalePhase::Draining => {
-            let note =
-                with_amount("replicas move from the leaving nodes to the remaining ones", new);
+            let note = with_amount(
+                "replicas are moving from the leaving nodes to the remaining ones",
+                new,
+            );
             events.push(scale_event(new, "DrainStarted", &note));
         }
         _ => {}
@@ -123,7 +125,7 @@ fn drained(old: &ScaleStatus, new: &ScaleStatus, has_removed: bool) -> Option<Cl
     let is_done = has_removed || matches!(new.phase, ScalePhase::Removing | ScalePhase::Shrinking);
     // Once the change has ended, only the old status has its node counts.
     let scale = if new.to.is_some() { new } else { old };
-    let note = "the leaving nodes have no replicas any more";
+    let note = "the leaving nodes no longer have any replicas";
     (is_over && is_done).then(|| scale_event(scale, "Drained", note))
 }
 
@@ -163,7 +165,7 @@ fn membership_changes(
     }
 
     for (name, id) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
-        let note = format!("{name} was removed from the cluster, it was node {id}");
+        let note = format!("{name} (node {id}) was removed from the cluster");
         removed.push(ClusterEvent::normal("NodeRemoved", note).on(name));
     }
     (joined, removed)
@@ -174,7 +176,7 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
     let has_started = old.phase == RolloutPhase::Idle && new.phase != RolloutPhase::Idle;
     if has_started {
         let left = new.total - new.updated;
-        let note = format!("{left} of {} nodes are restarted, one at a time", new.total);
+        let note = format!("{left} of {} nodes will be restarted, one at a time", new.total);
         events.push(ClusterEvent::normal("RolloutStarted", note));
     }
 
@@ -182,7 +184,7 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
         && old.step == Some(RolloutStep::Restarting)
         && (new.current.as_ref() != Some(name) || new.step == Some(RolloutStep::HandingOver))
     {
-        let note = format!("{name} was restarted and serves again");
+        let note = format!("{name} was restarted and is serving again");
         events.push(ClusterEvent::normal("NodeRestarted", note).on(name));
     }
 
@@ -217,7 +219,7 @@ fn upgrade(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Option<ClusterEv
     };
 
     if after.feature_level > before.feature_level {
-        let note = "is final: older versions do not start any more";
+        let note = "is final: older versions can no longer start";
         return event("UpgradeFinalized", format!("the upgrade to {version} {note}"));
     }
 

@@ -203,7 +203,7 @@ impl StatusInput<'_> {
 fn deletion_protected(protection: Protection) -> ConditionState {
     match protection {
         Protection::Enforced => {
-            True.because(reason::SETTLED, "the API server refuses the deletion")
+            True.because(reason::SETTLED, "the API server rejects the deletion")
         }
         Protection::Missing(policy) => {
             let message = format!(
@@ -213,8 +213,8 @@ fn deletion_protected(protection: Protection) -> ConditionState {
             False.because(reason::POLICY_MISSING, message)
         }
         Protection::Unknown => {
-            let message = "the operator may not check that the admission policies exist: set \
-                rbac.clusterReads";
+            let message = "the operator is not allowed to check that the admission policies exist: \
+                set rbac.clusterReads";
             Unknown.because(reason::POLICY_NOT_READABLE, message)
         }
     }

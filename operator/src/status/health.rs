@@ -207,7 +207,7 @@ impl<'a> Health<'a> {
             return True.because(reason::SCALE_WAITING, message);
         }
 
-        False.because(reason::SETTLED, "the cluster is as the spec says")
+        False.because(reason::SETTLED, "the cluster matches the spec")
     }
 
     /// Returns the reason and message for the change that is in progress, if any.
@@ -319,8 +319,8 @@ impl<'a> Health<'a> {
         let nearly_full: Vec<_> = nearly_full.map(|member| member.name.as_str()).collect();
         if !nearly_full.is_empty() {
             let message = format!(
-                "the disks of {} are nearly full: reads and deletes are served, writes that need \
-                 space are refused",
+                "the disks of {} are nearly full: reads and deletes are served, but writes that \
+                 need space are rejected",
                 join_names(&nearly_full)
             );
             return True.because(reason::DISKS_NEARLY_FULL, message);
@@ -338,7 +338,7 @@ impl<'a> Health<'a> {
 
         if report.under_replicated > 0 {
             let message =
-                format!("{} of {total} partitions miss a replica", report.under_replicated);
+                format!("{} of {total} partitions are missing a replica", report.under_replicated);
             let reason = match self.state.scale.is_under_way() {
                 // No node is missing. The change is adding replicas.
                 true => reason::REBALANCING,
@@ -377,7 +377,7 @@ impl<'a> Health<'a> {
         }
         format!(
             "{message} while {} missing: bring the nodes back with their disks; if those are lost \
-             for good, `flin cluster recover` goes on with what is left",
+             for good, `flin cluster recover` continues with the remaining data",
             match self.missing.as_slice() {
                 [one] => format!("{one} is"),
                 several => format!("{} are", join_names(several)),
@@ -392,7 +392,10 @@ impl<'a> Health<'a> {
         let alive = report.members.iter().filter(|member| member.alive).count();
         let total = self.state.bootstrap.partitions;
         let led = u32::try_from(total).unwrap_or_default().saturating_sub(report.leaderless);
-        format!("{alive} of {} nodes take part, {led} of {total} partitions are led", self.replicas)
+        format!(
+            "{alive} of {} nodes are participating, {led} of {total} partitions have a leader",
+            self.replicas
+        )
     }
 
     fn data_lost(&self) -> String {
@@ -405,7 +408,7 @@ impl<'a> Health<'a> {
 
     fn named_missing(&self) -> String {
         let missing = join_names(&self.missing);
-        format!("{missing} not ready: {} of {} nodes are", self.ready, self.replicas)
+        format!("{missing} not ready: {} of {} nodes are ready", self.ready, self.replicas)
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, obse
             }
         }
         Mode::Paused => {
-            let message = "spec.paused is set: changes of the spec are not applied";
+            let message = "spec.paused is set: changes to the spec are not applied";
             conditions.progressing = False.because(reason::PAUSED, message);
         }
         Mode::Active => {
@@ -92,7 +92,7 @@ pub(super) fn waking_since(
 
 /// Amends the conditions that were derived from the nodes' health for a cluster that is waking up.
 pub(super) fn amend_while_waking(conditions: &mut ConditionStates) {
-    let message = "the nodes start after hibernation";
+    let message = "the nodes are starting after hibernation";
     if conditions.available.status != True {
         conditions.available = False.because(reason::WAKING, message);
     }

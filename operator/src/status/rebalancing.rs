@@ -21,7 +21,7 @@ pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> Con
             True.because(reason::MOVES_STALLED, &report.rebalance.stalled)
         }
         (None, _) if !report.rebalance.balanced => {
-            let message = "every replica is in its place; leaderships are left to move";
+            let message = "every replica is in place; only leaderships are left to move";
             True.because(reason::LEADERS_MOVING, message)
         }
         (None, Some(uneven)) => False.because(uneven_reason(&report.raft_groups), uneven),
@@ -59,7 +59,7 @@ fn remaining_moves(report: &Report) -> Option<String> {
     let is_stalled = !report.rebalance.stalled.is_empty();
     let bytes = if is_halted(report) || is_stalled { 0 } else { bytes_left };
     let message = format!("{} left to move", replicas(replicas_left.into(), bytes));
-    Some(if moving > 0 { format!("{message}, {moving} at this moment") } else { message })
+    Some(if moving > 0 { format!("{message}, {moving} in progress") } else { message })
 }
 
 fn moving_reason(report: &Report) -> &'static str {
@@ -114,7 +114,7 @@ mod tests {
             rebalance.moving = 4;
         });
         assert_eq!((status, reason), (ConditionStatus::True, "ReplicasMoving"));
-        assert_eq!(message, "30 replicas (1.0 GiB) left to move, 4 at this moment");
+        assert_eq!(message, "30 replicas (1.0 GiB) left to move, 4 in progress");
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
             state_of(|rebalance| {
                 left(rebalance, 9, bytes);
                 rebalance.settings.get_or_insert_default().paused = true;
-                rebalance.blocked = "moves are paused, 9 replicas wait".to_owned();
+                rebalance.blocked = "moves are paused, 9 replicas are waiting".to_owned();
             })
         };
         let message =

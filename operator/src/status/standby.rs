@@ -28,8 +28,8 @@ pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
 
     if let Some(demotion) = state.demotion {
         let message = match demotion {
-            Demotion::Partial => "some partitions may refuse clients because of spec.demoted",
-            Demotion::Complete => "the cluster is demoted, and refuses clients",
+            Demotion::Partial => "some partitions may reject clients because of spec.demoted",
+            Demotion::Complete => "the cluster is demoted and rejects clients",
         };
         conditions.available = False.because(reason::DEMOTED, message);
     }
@@ -58,7 +58,7 @@ pub(super) fn events(
 
     let cause = new.reloaded_because.as_ref();
     if let Some(cause) = cause.filter(|_| new.reloaded_because != old.reloaded_because) {
-        let message = format!("the standby has begun again with a full backup, after: {cause}");
+        let message = format!("the standby started over from a full backup after: {cause}");
         events.push(ClusterEvent::warning(reason::STANDBY_RELOADED, &message));
     }
 

@@ -134,7 +134,7 @@ impl Input<'_> {
         }
 
         let message = format!(
-            "a new CA is published, and is used from {}: clients must have read ca.crt again by \
+            "a new CA has been published and will be used from {}: clients must reload ca.crt by \
              then",
             use_at.strftime("%Y-%m-%d %H:%M UTC")
         );
@@ -165,8 +165,8 @@ impl Input<'_> {
             TlsMode::Off | TlsMode::Required => TlsMode::Optional,
             TlsMode::Optional if state.is_loading => TlsMode::Optional,
             TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
-                let message = "TLS stays optional while the cluster can go back to a version \
-                    without it: set spec.upgrade.finalizeVersion";
+                let message = "TLS stays optional while the cluster can still be rolled back to a \
+                    version without it: set spec.upgrade.finalizeVersion";
                 return Some(NotReady::new(reason::UPGRADE_NOT_FINAL, message));
             }
             TlsMode::Optional => desired,
@@ -187,5 +187,5 @@ pub fn lagging_node(state: &TlsState, loaded: Option<&LoadedTls>) -> Option<&'st
         return Some("has not loaded the current files; if this lasts for minutes, see its log");
     }
     (!is_off && loaded.plain_peer_connections > 0)
-        .then_some("still has plain connections from other nodes")
+        .then_some("still has unencrypted connections from other nodes")
 }

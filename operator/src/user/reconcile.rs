@@ -247,15 +247,15 @@ fn failed_call(user: &FlinUser, error: &NodeError) -> NotReady {
 }
 
 fn not_available(cluster: &str) -> NotReady {
-    let message = format!("FlinCluster {cluster} does not respond: see its conditions");
+    let message = format!("FlinCluster {cluster} is not responding: see its conditions");
     NotReady { reason: reason::CLUSTER_NOT_AVAILABLE, message }
 }
 
 fn readiness(user: &FlinUser, passwords: &Passwords) -> ConditionState {
     if passwords.generation < user.spec.password.generation {
-        let message = "the rotation waits until the previous password has expired: wait, or lower \
-                       spec.password.graceSeconds";
+        let message = "the rotation is waiting for the previous password to expire: wait, or lower \
+            spec.password.graceSeconds";
         return ConditionStatus::False.because(reason::ROTATION_WAITING, message);
     }
-    ConditionStatus::True.because(reason::SETTLED, "it is as its spec says")
+    ConditionStatus::True.because(reason::SETTLED, "it matches its spec")
 }

@@ -55,7 +55,8 @@ async fn deleted_object_is_restored_after_its_event_or_a_new_start_of_the_watch(
 async fn event_of_another_cluster_leaves_the_cache() {
     let test = cached().await;
     let metadata = json!({"namespace": "flin", "labels": {"flin.io/cluster": "other"}});
-    let other: Service = serde_json::from_value(json!({"metadata": metadata})).expect("it is one");
+    let other: Service =
+        serde_json::from_value(json!({"metadata": metadata})).expect("the object is of that kind");
     test.context.cache.invalidate(&Ok(Event::Apply(other)));
     pass(&test).await;
     assert!(!test.api.reads().contains(&"services/demo".to_owned()));

@@ -185,7 +185,8 @@ async fn deletion_waits_for_an_unavailable_cluster_and_says_how_to_end_the_wait(
     }
     assert_eq!(test.api().writes(), ["PUT flinqueues/mails/status"]);
     let mails = test.resource("mails").expect("it waits");
-    let message = mails["status"]["conditions"][0]["message"].as_str().expect("it is said");
+    let message =
+        mails["status"]["conditions"][0]["message"].as_str().expect("the condition has a message");
     assert!(message.contains("set spec.deletionPolicy to Retain"), "{message}");
 
     test.refuse(None);

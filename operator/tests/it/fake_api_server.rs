@@ -54,7 +54,7 @@ impl FakeApiServer {
 
     /// Stores an object without counting it as a write.
     pub fn put(&self, path: &str, mut object: Value) {
-        let mut state = self.0.lock().expect("no test panics while it holds this");
+        let mut state = self.0.lock().expect("no test panics while holding the lock");
         let name = path.rsplit('/').next().expect("a path has parts");
         object["metadata"]["name"] = json!(name);
         object["metadata"]["namespace"] = json!("flin");
@@ -62,50 +62,50 @@ impl FakeApiServer {
     }
 
     pub fn get(&self, path: &str) -> Option<Value> {
-        self.0.lock().expect("no test panics while it holds this").objects.get(path).cloned()
+        self.0.lock().expect("no test panics while holding the lock").objects.get(path).cloned()
     }
 
     /// Returns all objects in a collection.
     pub fn all(&self, collection: &str) -> Vec<Value> {
-        let state = self.0.lock().expect("no test panics while it holds this");
+        let state = self.0.lock().expect("no test panics while holding the lock");
         let below = state.objects.range(format!("{collection}/")..format!("{collection}0"));
         below.map(|(_, object)| object.clone()).collect()
     }
 
     pub fn remove(&self, path: &str) {
-        self.0.lock().expect("no test panics while it holds this").objects.remove(path);
+        self.0.lock().expect("no test panics while holding the lock").objects.remove(path);
     }
 
     pub fn change(&self, path: &str, change: impl FnOnce(&mut Value)) {
         let mut object = self.get(path).expect("it is there");
         change(&mut object);
-        self.0.lock().expect("no test panics while it holds this").store(path, object);
+        self.0.lock().expect("no test panics while holding the lock").store(path, object);
     }
 
     /// Returns the reads since the last call, in the form `secrets/demo-auth`.
     pub fn reads(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").reads)
+        std::mem::take(&mut self.0.lock().expect("no test panics while holding the lock").reads)
     }
 
     /// Returns the writes since the last call, in the form `PATCH statefulsets/demo`. Events are
     /// not included.
     pub fn writes(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").writes)
+        std::mem::take(&mut self.0.lock().expect("no test panics while holding the lock").writes)
     }
 
     /// Returns the reasons of the events since the last call, including repeats.
     pub fn events(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").events)
+        std::mem::take(&mut self.0.lock().expect("no test panics while holding the lock").events)
     }
 
     /// Returns the events since the last call, in the form
     /// `Normal ScaleUpStarted: from 3 to 5 nodes`.
     pub fn notes(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").notes)
+        std::mem::take(&mut self.0.lock().expect("no test panics while holding the lock").notes)
     }
 
     pub fn fail(&self, fault: Option<Fault>) {
-        let mut state = self.0.lock().expect("no test panics while it holds this");
+        let mut state = self.0.lock().expect("no test panics while holding the lock");
         state.writes.clear();
         state.fault = fault;
     }
@@ -113,13 +113,13 @@ impl FakeApiServer {
     /// Makes the server deny these requests from now on, for example `GET nodes` or
     /// `LIST flinusers`.
     pub fn forbid(&self, requests: &[&'static str]) {
-        self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
+        self.0.lock().expect("no test panics while holding the lock").forbidden = requests.to_vec();
     }
 
     /// Makes admission reject every write whose path or body contains the given text, with the
     /// given message. A deletion is rejected only if the text begins with `DELETE`.
     pub fn refuse(&self, text_and_words: Option<(&'static str, &'static str)>) {
-        self.0.lock().expect("no test panics while it holds this").admission = text_and_words;
+        self.0.lock().expect("no test panics while holding the lock").admission = text_and_words;
     }
 
     fn respond(
@@ -129,7 +129,7 @@ impl FakeApiServer {
         query: Option<&str>,
         body: &[u8],
     ) -> Response<Body> {
-        let mut state = self.0.lock().expect("no test panics while it holds this");
+        let mut state = self.0.lock().expect("no test panics while holding the lock");
         let kind = path.rsplit('/').nth(1).unwrap_or_default();
         let list = format!("LIST {}", path.rsplit('/').next().unwrap_or_default());
         if state.forbidden.contains(&format!("{method} {kind}").as_str())

@@ -121,7 +121,7 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
 
     /// Reconciles a resource.
     pub async fn pass(&self, name: &str) -> Action {
-        let parse = |json| serde_json::from_value::<K>(json).expect("it is one of the kind");
+        let parse = |json| serde_json::from_value::<K>(json).expect("the object is of that kind");
         let (all, mut writer) = reflector::store();
         writer.apply_watcher_event(&watcher::Event::Init);
         for resource in self.api().all(&Self::collection()) {

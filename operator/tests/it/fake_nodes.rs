@@ -68,7 +68,7 @@ impl Nodes for FakeNodes {
             return Err(refused);
         }
         let mut report = self.report.lock().expect("not poisoned");
-        let report = report.as_mut().expect("only nodes that answer are told");
+        let report = report.as_mut().expect("only reachable nodes receive commands");
         assert_eq!(report.cluster_id, *cluster_id);
         self.commands.lock().expect("not poisoned").push(command.clone());
         take_effect(report, command);
@@ -117,13 +117,13 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
         }
         AdminCommand::RemoveMember(node) => {
             let member = report.members.iter().find(|member| member.node_id == *node);
-            assert_eq!(member.map(|member| member.holds), Some(0), "only empty nodes go");
+            assert_eq!(member.map(|member| member.holds), Some(0), "only empty nodes are removed");
             report.members.retain(|member| member.node_id != *node);
         }
         AdminCommand::SetDemoted(_) => {}
         AdminCommand::FinalizeUpgrade => {
             let levels = report.members.iter().map(|member| member.feature_level);
-            report.feature_level = levels.min().expect("there are members");
+            report.feature_level = levels.min().expect("the status lists no members");
             report.oldest_version = "0.2.0".to_owned();
         }
     }

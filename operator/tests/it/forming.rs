@@ -80,7 +80,7 @@ async fn cluster_is_not_formed_before_all_members_take_part() {
     );
     assert_eq!(
         test.condition("Available").message,
-        "2 of 3 nodes take part, 64 of 64 partitions are led"
+        "2 of 3 nodes are participating, 64 of 64 partitions have a leader"
     );
 
     test.change_report(|report| report.members[2].alive = true);

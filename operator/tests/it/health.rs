@@ -42,7 +42,7 @@ async fn missing_node_degrades_the_cluster_and_disallows_disruptions() {
     test.passes(1).await;
     assert_eq!(test.condition_summary("Available"), "True AllPartitionsLed");
     assert_eq!(test.condition_summary("Degraded"), "True NodesMissing");
-    assert_eq!(test.condition("Degraded").message, "demo-1 not ready: 2 of 3 nodes are");
+    assert_eq!(test.condition("Degraded").message, "demo-1 not ready: 2 of 3 nodes are ready");
     assert_eq!(test.status().phase, Some(Phase::Degraded));
     assert_eq!(test.status().ready.as_deref(), Some("2/3"));
     assert_eq!(disruptions_allowed(&test), 0);
@@ -216,7 +216,7 @@ async fn moves_without_scaling_are_progress() {
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(5));
     assert_eq!(test.condition_summary("Rebalancing"), "True ReplicasMoving");
     assert_eq!(test.condition_summary("Progressing"), "True Rebalancing");
-    let message = "7 replicas left to move, 2 at this moment";
+    let message = "7 replicas left to move, 2 in progress";
     assert_eq!(test.condition("Rebalancing").message, message);
     assert_eq!(test.condition("Progressing").message, message);
     assert_eq!(disruptions_allowed(&test), 0);
@@ -234,7 +234,7 @@ async fn paused_moves_cause_no_writes_while_clients_write() {
     test.change_report(|report| {
         report.rebalance.balanced = false;
         report.rebalance.replicas_left = 7;
-        report.rebalance.blocked = "moves are paused, 7 replicas wait".to_owned();
+        report.rebalance.blocked = "moves are paused, 7 replicas are waiting".to_owned();
     });
     test.passes(3).await;
 
@@ -257,7 +257,7 @@ async fn stalled_move_is_reported_once_with_its_cause() {
     });
     test.passes(3).await;
     assert_eq!(test.condition_summary("Rebalancing"), "True MovesStalled");
-    let message = "7 replicas left to move, 1 at this moment; no room";
+    let message = "7 replicas left to move, 1 in progress; no room";
     assert_eq!(test.condition("Rebalancing").message, message);
     assert_eq!(test.condition("Progressing").message, message);
     assert_eq!(test.api.events(), ["MovesStalled"]);
@@ -277,7 +277,7 @@ async fn stalled_snapshot_of_a_follower_is_reported_without_a_move() {
     });
     test.passes(2).await;
     assert_eq!(test.condition_summary("Rebalancing"), "True MovesStalled");
-    assert!(test.condition("Degraded").message.ends_with("miss a replica; no room"));
+    assert!(test.condition("Degraded").message.ends_with("are missing a replica; no room"));
 }
 
 #[tokio::test]

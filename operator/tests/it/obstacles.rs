@@ -132,7 +132,7 @@ async fn pod_that_waits_is_explained_by_its_claim_once_it_has_waited_a_while() {
 
     since("2026-01-01T00:00:00Z".to_owned());
     test.passes(1).await;
-    let message = "demo-0 does not start: Pending: storageclass \"fast\" not found";
+    let message = "demo-0 fails to start: Pending: storageclass \"fast\" not found";
     assert_eq!(test.condition("NodesBlocked").message, message);
 }
 
@@ -144,7 +144,7 @@ async fn failed_pull_is_reported_once_however_the_kubelet_words_it() {
         container["state"]["waiting"]["message"] = json!(message);
         test.put_pod(1, container);
         test.passes(1).await;
-        let words = "demo-1 does not start: ImagePullBackOff: no such image";
+        let words = "demo-1 fails to start: ImagePullBackOff: no such image";
         assert_eq!(test.condition("NodesBlocked").message, words);
     }
 }
@@ -156,7 +156,7 @@ async fn pod_that_does_not_stop_is_named() {
         pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z")
     });
     test.passes(1).await;
-    assert!(test.condition("NodesBlocked").message.starts_with("demo-2 does not stop"));
+    assert!(test.condition("NodesBlocked").message.starts_with("demo-2 is not stopping"));
 }
 
 #[tokio::test]

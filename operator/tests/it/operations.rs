@@ -179,7 +179,7 @@ async fn healthy_cluster_wakes_without_warnings() {
     test.respond();
     test.change_report(|report| report.leaderless = 64);
     test.passes(1).await;
-    assert_eq!(test.condition("Available").message, "the nodes start after hibernation");
+    assert_eq!(test.condition("Available").message, "the nodes are starting after hibernation");
 
     test.put_pod(1, json!({}));
     test.change_report(|report| (report.leaderless, report.under_replicated) = (0, 64));

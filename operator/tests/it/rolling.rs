@@ -54,13 +54,9 @@ async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
     let test = with_new_image().await;
 
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
-    assert_eq!(
-        image_of_the_template(&test),
-        "flin-node:2",
-        "the template is the wanted one at once"
-    );
+    assert_eq!(image_of_the_template(&test), "flin-node:2", "the template is updated immediately");
     assert_eq!(test.status().phase, Some(Phase::RollingOut));
-    assert!(exists(&test, 2), "that it is its turn is on record first");
+    assert!(exists(&test, 2), "the pod's turn is recorded first");
     assert_eq!(rollout(&test).step, Some(RolloutStep::HandingOver));
     assert_eq!(test.api.get(BUDGET).expect("it is there")["spec"]["maxUnavailable"], 0);
 
@@ -77,7 +73,10 @@ async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
         test.change_report(|report| report.members[ordinal].alive = true);
         test.passes(2).await;
         let message = test.condition("Progressing").message;
-        assert!(message.contains("FullStrength: 64 of 64 partitions miss a replica"), "{message}");
+        assert!(
+            message.contains("FullStrength: 64 of 64 partitions are missing a replica"),
+            "{message}"
+        );
         test.change_report(|report| report.under_replicated = 0);
     }
 
@@ -142,7 +141,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
     assert_eq!(rollout(&test).phase, RolloutPhase::Blocked);
     assert_eq!(test.condition_summary("Progressing"), "False RolloutBlocked");
     let message = test.condition("Progressing").message;
-    assert!(message.contains("demo-2 does not become ready: ImagePullBackOff"), "{message}");
+    assert!(message.contains("demo-2 is not becoming ready: ImagePullBackOff"), "{message}");
     assert!(exists(&test, 0) && exists(&test, 1));
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(5));
     test.api.writes();
@@ -155,7 +154,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
     });
     test.passes(1).await;
     assert_eq!(image_of_the_template(&test), "flin-node:0.1.0");
-    assert!(!exists(&test, 2), "the broken pod is the one that is not as it should be");
+    assert!(!exists(&test, 2), "only the broken pod is out of date");
     test.sync_pods();
     test.change_report(|report| {
         report.members[2].alive = true;
@@ -232,7 +231,7 @@ async fn scaling_and_rollout_wait_for_each_other() {
     assert!(message.starts_with("NoScaleUnderWay"), "{message}");
     test.moves_finish();
     test.passes(4).await;
-    assert!(!exists(&test, 4), "the scale has ended");
+    assert!(!exists(&test, 4), "scaling has finished");
 }
 
 #[tokio::test(start_paused = true)]
@@ -243,7 +242,7 @@ async fn image_that_cannot_be_pulled_is_corrected_while_nodes_join() {
     test.put_pod(3, image_pull_error());
     test.change_spec(|spec| spec["image"] = json!("flin-node:2"));
     test.passes(1).await;
-    assert!(!exists(&test, 3), "it serves nobody, so nothing is waited for");
+    assert!(!exists(&test, 3), "the node serves no clients, so there is nothing to wait for");
     assert!((0..3).all(|ordinal| exists(&test, ordinal)));
 }
 

@@ -215,7 +215,7 @@ fn pod_that_does_not_become_ready_blocks_the_rollout_with_its_reason() {
     stuck(5, Some("ImagePullBackOff")).expect_plan(Rolling, Some(2), "");
     stuck(60, Some("ImagePullBackOff")).expect_plan(Blocked, Some(2), "");
     stuck(60, Some("ImagePullBackOff"))
-        .expect_message("demo-2 does not become ready: ImagePullBackOff");
+        .expect_message("demo-2 is not becoming ready: ImagePullBackOff");
     stuck(60, None).expect_plan(Rolling, Some(2), "");
     stuck(700, None).expect_plan(Blocked, Some(2), "");
 }
@@ -255,7 +255,7 @@ fn outdated_node_is_not_restarted_in_the_middle_of_a_snapshot_that_goes_well() {
 fn reason_of_a_blocked_rollout_stays_between_attempts() {
     let mut case = running(["old", "old", "new"]).restarting(2, Restarting).unready(2, 60, None);
     case.prior.phase = Blocked;
-    case.prior.message = Some("demo-2 does not become ready: CrashLoopBackOff".to_owned());
+    case.prior.message = Some("demo-2 is not becoming ready: CrashLoopBackOff".to_owned());
     case.expect_plan(Blocked, Some(2), "");
     assert_eq!(case.plan().status.message, case.prior.message);
 }

@@ -328,8 +328,8 @@ fn scale_down_without_capacity_is_rejected_before_it_starts() {
 #[test]
 fn nothing_changes_without_a_report() {
     let silent = |case: Case| Case { report: None, ..case };
-    silent(Case { spec_replicas: 5, ..idle(3) }).expect_waiting("waiting for a node that answers");
-    silent(Case { spec_replicas: 3, ..idle(5) }).expect_waiting("waiting for a node that answers");
+    silent(Case { spec_replicas: 5, ..idle(3) }).expect_waiting("waiting for a node to respond");
+    silent(Case { spec_replicas: 3, ..idle(5) }).expect_waiting("waiting for a node to respond");
     use ScalePhase::{Draining as Drains, Joining, Shrinking};
     silent(in_progress(5, 3, Drains, 5, 3)).expect_plan(5, Drains, &[]);
     silent(in_progress(5, 5, Joining, 3, 5)).expect_plan(5, Joining, &[]);
@@ -387,7 +387,7 @@ fn replication_factor_changes_after_it_is_recorded_and_with_enough_nodes() {
         .with(|report| report.replication_factor = 1);
     too_few.expect_plan(3, ScalePhase::Joining, &[]);
     let message = too_few.plan().status.message.expect("it waits");
-    assert!(message.contains("waiting for 3 nodes to put them on, there are 1"), "{message}");
+    assert!(message.contains("waiting for 3 nodes to place them on, but there are 1"), "{message}");
 }
 
 #[test]
@@ -420,8 +420,8 @@ fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
     assert_eq!(status.bytes_left, Some(3 << 30));
     assert_eq!(
         status.message.expect("it drains"),
-        "draining demo-3, 9 replicas (3.0 GiB) left; demo-1 takes only 1.0 MiB a second (check its \
-         disk and network)"
+        "draining demo-3, 9 replicas (3.0 GiB) left; demo-1 is receiving only 1.0 MiB per second \
+         (check its disk and network)"
     );
 }
 

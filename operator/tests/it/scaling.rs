@@ -128,8 +128,8 @@ async fn events_have_the_amount_to_move_once_it_is_known() {
         test.api.notes(),
         [
             "Normal ScaleDownStarted: from 5 to 3 nodes",
-            "Normal DrainStarted: replicas move from the leaving nodes to the remaining ones: \
-             130 replicas (716.9 KiB) to move",
+            "Normal DrainStarted: replicas are moving from the leaving nodes to the remaining \
+             ones: 130 replicas (716.9 KiB) to move",
         ]
     );
     test.change_spec(|spec| spec["replicas"] = json!(5));
@@ -251,7 +251,7 @@ async fn only_the_last_of_several_changes_is_applied() {
     assert_eq!(test.set_replicas(), 6);
     test.change_spec(|spec| spec["replicas"] = json!(3));
     test.passes(1).await;
-    assert_eq!(test.set_replicas(), 3, "nobody had joined");
+    assert_eq!(test.set_replicas(), 3, "no node had joined");
     test.sync_pods();
     test.passes(1).await;
     assert_eq!(test.scale_phase(), ScalePhase::Idle);
@@ -294,7 +294,7 @@ async fn rejection_by_the_nodes_is_reported_with_their_message() {
     *test.nodes.refuse_orders.lock().expect("not poisoned") = Some("too few nodes: 2".to_owned());
     test.passes(2).await;
     let message = test.condition("Progressing").message;
-    assert!(message.contains("the nodes refused: too few nodes: 2"), "{message}");
+    assert!(message.contains("the nodes rejected the change: too few nodes: 2"), "{message}");
     *test.nodes.refuse_orders.lock().expect("not poisoned") = None;
     test.passes(1).await;
     assert_eq!(test.commands(), [drain(&[10, 11])]);

@@ -74,10 +74,10 @@ fn value_refused_by_the_node_is_refused_by_schema_and_operator() {
                 continue;
             };
             assert!(!is_allowed, "the schema allows {field} = {value}: {reason}");
-            let by_operator = by_operator.expect("the operator refuses it, too");
+            let by_operator = by_operator.expect("the operator rejects it too");
             assert!(by_operator.contains(&reason), "{by_operator:?} does not say {reason:?}");
             refused += 1;
         }
-        assert!(refused > 0, "no refused value of {field} was tried");
+        assert!(refused > 0, "no rejected value of {field} was tried");
     }
 }

@@ -198,7 +198,7 @@ impl TestCluster {
     }
 
     pub fn cluster_id(&self) -> String {
-        self.status().bootstrap.expect("its birth is recorded").cluster_id
+        self.status().bootstrap.expect("its creation is recorded").cluster_id
     }
 
     /// Returns the phase recorded in the bootstrap file.

@@ -117,7 +117,9 @@ async fn running_cluster_is_closed_step_by_step_without_a_restart() {
     assert!(test.condition("TLSReady").message.contains("demo-0 runs a version without TLS"));
     test.load_node(2, 1);
     test.load(&[0, 1]).await;
-    assert!(test.condition("TLSReady").message.contains("demo-2 still has plain connections"));
+    assert!(
+        test.condition("TLSReady").message.contains("demo-2 still has unencrypted connections")
+    );
     assert!(!test.status().tls.unwrap().available);
     test.load(&[2]).await;
     assert!(test.status().tls.unwrap().available);

@@ -120,14 +120,14 @@ fn time_of_an_upgrade_is_kept_until_a_node_has_another_version() {
     assert_eq!(upgraded_at(nodes(["0.2.0"; 3]).unsettled()), Some(time(0)));
     assert_eq!(upgraded_at(nodes(["", "0.2.0", "0.2.0"])), Some(time(0)), "a node restarts");
     assert_eq!(upgraded_at(nodes([""; 3])), Some(time(0)), "the node that reports has restarted");
-    assert_eq!(upgraded_at(nodes(["0.2.0", "0.2.0", "0.1.0"])), None, "it goes back");
+    assert_eq!(upgraded_at(nodes(["0.2.0", "0.2.0", "0.1.0"])), None, "a node is rolled back");
     assert_eq!(
         upgraded_at(nodes(["0.2.1"; 3])),
         Some(time(60)),
         "a newer version has its own time"
     );
     let first_release = nodes([""; 3]).with(|report| report.feature_level = 0);
-    assert_eq!(upgraded_at(first_release), None, "all nodes went back");
+    assert_eq!(upgraded_at(first_release), None, "all nodes were rolled back");
 }
 
 #[test]

@@ -330,7 +330,7 @@ async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
     assert_eq!(test.condition_summary("Stalled"), "True VersionTooNew");
     assert_eq!(test.condition("Ready").status, "False");
     let message = test.condition("Progressing").message;
-    assert!(message.contains("the missing StatefulSet is not created"), "{message}");
+    assert!(message.contains("the missing StatefulSet will not be created"), "{message}");
     test.assert_at_rest().await;
 
     set_image(&test, INTERMEDIATE);
@@ -389,7 +389,7 @@ async fn too_old_image_without_a_version_stops_at_the_first_node() {
 
     set_image(&test, NEW);
     test.passes(1).await;
-    assert!(!exists(&test, 2), "it is restarted at once with the image that works");
+    assert!(!exists(&test, 2), "it is restarted immediately with the working image");
 }
 
 #[tokio::test(start_paused = true)]

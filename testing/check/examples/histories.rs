@@ -82,5 +82,5 @@ fn history(id: u64, prng: &mut Prng) -> Vec<Operation> {
 fn argument(name: &str) -> u64 {
     let mut arguments = std::env::args().skip_while(|argument| argument != name).skip(1);
     let value = arguments.next().and_then(|value| value.parse().ok());
-    value.unwrap_or_else(|| panic!("{name} wants a number"))
+    value.unwrap_or_else(|| panic!("{name} requires a number"))
 }

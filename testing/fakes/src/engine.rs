@@ -91,7 +91,7 @@ impl MemoryEngine {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no operation of the memory engine panics half way")
+        self.0.lock().expect("no operation on the memory engine panics halfway")
     }
 
     fn pairs(&self) -> Arc<Pairs> {

@@ -316,7 +316,7 @@ fn messages() -> Vec<Vec<u8>> {
     );
     let entry = RaftEntry { kind: 2, term: 6, index: 8, data: data.clone() };
     let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
-    let configuration = serde_json::to_vec(&configuration).expect("sets of numbers become JSON");
+    let configuration = serde_json::to_vec(&configuration).expect("sets of numbers serialize");
     let snapshot = Some((9, 6, configuration.clone()));
 
     let mut seeds = vec![[&[1], &data[..]].concat()];

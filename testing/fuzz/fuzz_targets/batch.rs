@@ -14,8 +14,8 @@ fuzz_target!(|data: &[u8]| {
     check(Bytes::copy_from_slice(data));
     // Also wrap the input in a valid frame, because the checksum rejects most raw inputs.
     let mut encoder = FrameEncoder::new(Vec::new());
-    encoder.write_all(data).expect("memory takes it");
-    check(encoder.finish().expect("memory takes it").into());
+    encoder.write_all(data).expect("writing to memory cannot fail");
+    check(encoder.finish().expect("writing to memory cannot fail").into());
 });
 
 fn check(frame: Bytes) {

@@ -86,7 +86,7 @@ impl ClusterTest {
         let state = cluster.expect("a cluster does not vanish");
 
         let accepted = answers.iter().all(Result::is_ok);
-        assert!(accepted || state == self.state, "{answers:?} left a trace");
+        assert!(accepted || state == self.state, "{answers:?} changed the state");
         assert_eq!(state.revision, self.state.revision + u64::from(state != self.state));
         assert!(state.next_node_id >= self.state.next_node_id);
         assert!(state.next_replica_id >= self.state.next_replica_id);
@@ -145,7 +145,11 @@ impl ClusterTest {
         let before = self.state.feature_level;
         let prepared = self.state.members.keys().copied().collect();
         assert!(self.change(Change::SetFeatureLevel { level, prepared }));
-        assert_eq!(self.state.feature_level, level.max(before), "a level never falls");
+        assert_eq!(
+            self.state.feature_level,
+            level.max(before),
+            "the feature level never decreases"
+        );
     }
 
     /// Starts and cancels some drains. The change requires feature level 4 and must leave all other

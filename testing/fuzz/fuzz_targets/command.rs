@@ -67,7 +67,10 @@ fn round_trip<T: Debug + PartialEq>(
     // Only numbers have more than one encoding, and the encoder always uses the shortest.
     assert!(encoded.len() <= length);
     assert_eq!(decode(encoded.clone()).as_ref(), Ok(&decoded));
-    assert!(decode(encoded.slice(..encoded.len() - 1)).is_err(), "cut short, it is malformed");
+    assert!(
+        decode(encoded.slice(..encoded.len() - 1)).is_err(),
+        "a truncated command is malformed"
+    );
     Some(decoded)
 }
 

@@ -76,7 +76,7 @@ fn write(disk: &MemoryDisk, input: &mut Input<'_>) -> WriteHistory {
             }
             _ => {
                 let edits = model.edits(input);
-                log.write(&edits).expect("edits that it accepts");
+                log.write(&edits).expect("the edits are valid");
                 history.states.push(model.clone());
             }
         }
@@ -150,8 +150,11 @@ fn check_recovered(disk: &MemoryDisk, history: &WriteHistory, damaged: bool) {
     // If entire files are lost, there is no evidence that they ever existed.
     let least = if damaged { 0 } else { history.synced };
     let moment = history.states.iter().rposition(|moment| *moment == held);
-    let moment = moment.unwrap_or_else(|| panic!("nobody wrote this: {held:?}"));
-    assert!(moment >= least || history.states[least] == held, "{moment} of {least} synced");
+    let moment = moment.unwrap_or_else(|| panic!("this state was never written: {held:?}"));
+    assert!(
+        moment >= least || history.states[least] == held,
+        "recovered state {moment}, but state {least} was synced"
+    );
 
     // Reopening the log must succeed and yield the same contents.
     drop(log);

@@ -83,7 +83,7 @@ fn change(bytes: &[u8]) {
         Configuration::of_voters([1, 2, 3].map(|id| (ReplicaId(id), NodeId(id))));
     for _ in 0..2 {
         if let Ok(next) = configuration.after(&change) {
-            assert_ne!(next, configuration, "a change that is possible changes something");
+            assert_ne!(next, configuration, "a valid change has an effect");
             assert!(!next.voters.is_empty());
             configuration = next;
         }

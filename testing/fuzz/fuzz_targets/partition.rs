@@ -221,11 +221,11 @@ fn scan_by_hash(execute_read: &mut impl FnMut(Read) -> Reply, count: u32) -> Vec
     while let Some(from) = position {
         match execute_read(Read::ScanByHash { position: from, count, pattern: None, kind: None }) {
             Reply::Keys(page) => {
-                assert!(page.next.is_none_or(|next| next > from), "a walk goes on");
+                assert!(page.next.is_none_or(|next| next > from), "a scan makes progress");
                 keys.extend(page.keys);
                 position = page.next;
             }
-            other => panic!("{other:?} is no page of keys"),
+            other => panic!("{other:?} is not a page of keys"),
         }
     }
     keys.sort_unstable();
@@ -238,11 +238,14 @@ fn scan_in_order(execute_read: &mut impl FnMut(Read) -> Reply, limit: u32) -> Ve
     while let Some(from) = next {
         match execute_read(Read::ScanRange { from: from.clone(), to: None, limit }) {
             Reply::Pairs(page) => {
-                assert!(page.next.as_ref().is_none_or(|next| *next > from), "a walk goes on");
+                assert!(
+                    page.next.as_ref().is_none_or(|next| *next > from),
+                    "a scan makes progress"
+                );
                 pairs.extend(page.pairs);
                 next = page.next;
             }
-            other => panic!("{other:?} is no page of pairs"),
+            other => panic!("{other:?} is not a page of pairs"),
         }
     }
     pairs

@@ -99,7 +99,7 @@ impl Host {
         self.starts += 1;
 
         let edit = repair_log(&*self.log, GROUP, self.state.index, self.state.term);
-        if let Some(edit) = edit.expect("log and state fit") {
+        if let Some(edit) = edit.expect("the log and the state are consistent") {
             self.log.write(&[edit]).expect("it fits the log");
             self.log.sync().expect("the disk works");
         }
@@ -234,7 +234,7 @@ impl Host {
             (self.state.index, self.state.term) = (entry.index, entry.term);
             if entry.kind == EntryKind::Configuration {
                 let change = flin_replica::configuration_change(&entry.data);
-                let change = change.expect("no other entry is let in");
+                let change = change.expect("no other entry is accepted");
                 if let Ok(next) = self.state.configuration.after(&change) {
                     self.state.configuration = next;
                 }
@@ -270,7 +270,8 @@ fn restore(log: &Arc<dyn Log>, state: &State, start: u64) -> Replica {
         ..Options::new(GROUP, OWN, start)
     };
     let configuration = state.configuration.clone();
-    Replica::restore(options, log.clone(), configuration, state.index).expect("log and state fit")
+    Replica::restore(options, log.clone(), configuration, state.index)
+        .expect("the log and the state are consistent")
 }
 
 /// Returns a number that is usually close to `near`, a value that the replica knows, and sometimes

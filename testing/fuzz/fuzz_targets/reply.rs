@@ -72,7 +72,7 @@ fn round_trip(value: &Value, protocol: Protocol) -> (BytesMut, Value) {
     let mut wire = BytesMut::new();
     value.encode(protocol, &mut wire);
     let (values, error) = decode(LARGE, &[&wire[..]]);
-    let [value]: [Value; 1] = values.try_into().expect("one value was said");
+    let [value]: [Value; 1] = values.try_into().expect("exactly one value was encoded");
     assert_eq!(error, None);
     (wire, value)
 }

@@ -61,7 +61,11 @@ fn decode(limits: Limits, chunks: &[&[u8]]) -> Decoded {
                 Ok(Some(request)) => requests.push(request),
                 Ok(None) => break,
                 Err(error) => {
-                    assert_eq!(decoder.decode(&mut input), Err(error.clone()), "errors last");
+                    assert_eq!(
+                        decoder.decode(&mut input),
+                        Err(error.clone()),
+                        "the decoder keeps returning the error"
+                    );
                     return (requests, Some(error));
                 }
             }

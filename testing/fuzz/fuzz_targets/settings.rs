@@ -84,9 +84,10 @@ fn assert_has_message(error: &SettingsError) {
 fn read_back(given: &Given, text: &str, file: &mut MemoryFile) {
     file.fill(text.as_bytes());
     let matches = matches(file, &[]).expect("the file alone");
-    let again = Given::gather(&matches, []).expect("settings in effect are settings");
-    let values = |text: &str| -> toml::Table { text.parse().expect("settings in effect are TOML") };
-    let text_again = effective(&again).expect("settings in effect can be in effect");
+    let again = Given::gather(&matches, []).expect("the effective settings can be read back");
+    let values =
+        |text: &str| -> toml::Table { text.parse().expect("the effective settings are TOML") };
+    let text_again = effective(&again).expect("the effective settings are valid");
     assert_eq!(values(&text_again), values(text), "{given:?}");
 }
 
@@ -97,6 +98,6 @@ fn check_listing(settings: &Settings) {
     for (key, value) in &listing {
         given.flag(key, value);
     }
-    let again = Settings::load(&given).expect("what is listed can be given");
+    let again = Settings::load(&given).expect("every listed value is accepted");
     assert_eq!(again.listing(), listing);
 }

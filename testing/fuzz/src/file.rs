@@ -36,8 +36,8 @@ impl MemoryFile {
     /// # Panics
     /// Panics if the kernel is out of memory.
     pub fn fill(&mut self, bytes: &[u8]) {
-        self.file.set_len(0).expect("a file in memory can be cut");
-        self.file.rewind().expect("a file in memory has positions");
+        self.file.set_len(0).expect("an in-memory file can be truncated");
+        self.file.rewind().expect("an in-memory file is seekable");
         self.file.write_all(bytes).expect("room for a few kilobytes");
     }
 }

@@ -132,7 +132,7 @@ impl Model {
     }
 
     fn group(&mut self, id: &GroupId) -> &mut Group {
-        self.0.get_mut(id).expect("edits name groups that are there")
+        self.0.get_mut(id).expect("edits name groups that exist")
     }
 
     /// Generates random edits for one write, and applies them to the model.

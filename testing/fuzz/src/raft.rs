@@ -203,7 +203,7 @@ fn take_varint(rest: &mut &[u8]) -> u64 {
     let mut value = 0;
     let mut shift = 0;
     loop {
-        let (byte, tail) = rest.split_first().expect("a number goes on");
+        let (byte, tail) = rest.split_first().expect("the varint is complete");
         *rest = tail;
         value |= u64::from(byte & 0x7F) << shift;
         shift += 7;

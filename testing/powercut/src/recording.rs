@@ -115,7 +115,7 @@ pub fn record(dir: &Path, program: &Command) -> Vec<Change> {
 
     let output = strace.output().expect("run strace (Debian's package strace)");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "the recorded program ended with {}:\n{said}", output.status);
+    assert!(output.status.success(), "the recorded program exited with {}:\n{said}", output.status);
     let text = std::fs::read_to_string(trace.path()).expect("read the trace");
     parse(&dir, &text)
 }

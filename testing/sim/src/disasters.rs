@@ -57,7 +57,7 @@ impl Simulator {
         self.log(format!("machine {}: the disk is rolled back", machine_id.0));
         self.invariants.counts.rollbacks += 1;
 
-        let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+        let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         machine.disk = image.disk;
         machine.engine = image.engine;
         machine.cached_state = image.cached_state;
@@ -104,7 +104,7 @@ impl Simulator {
 
         if self.prng.percent(50) {
             let operations = self.prng.below(12);
-            let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+            let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
             machine.disk_faulty = true;
             machine.disk.power_off_after(operations);
         }

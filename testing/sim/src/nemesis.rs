@@ -275,7 +275,7 @@ impl Simulator {
     }
 
     fn machine(&mut self, machine_id: MachineId) -> &mut Machine {
-        self.machines.get_mut(&machine_id).expect("a machine of the plan")
+        self.machines.get_mut(&machine_id).expect("the machine is in the plan")
     }
 
     /// Returns the machine after marking it as faulty, so that an exit of its process does not

@@ -108,7 +108,7 @@ impl Simulator {
     pub(crate) fn resume(&mut self, machine_id: MachineId) {
         // The monotonic clock stood still during the suspension, but it must not go backwards for a
         // process that has read it.
-        let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+        let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         if let Some(since_us) = machine.suspended_since_us.take() {
             machine.clock.sleep_through(self.time.now_us() - since_us);
         }
@@ -141,7 +141,7 @@ impl Simulator {
         let is_too_early = self.machines[&machine_id].format < older_version::LEVEL;
         let is_older =
             self.mixes_versions && !self.healed && (self.prng.percent(50) || is_too_early);
-        let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+        let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
         let executors = 1 + (seed % EXECUTORS_MAX) as usize;
         let version = if is_older { older_version::LEVEL } else { FeatureLevel::NEWEST };
         machine.feature_level = version.max(machine.format);

@@ -188,7 +188,8 @@ impl Simulator {
         }
 
         for (machine_id, order) in self.control_plane.take_orders() {
-            self.machines.get_mut(&machine_id).expect("a machine of the plan").order = Some(order);
+            self.machines.get_mut(&machine_id).expect("the machine is in the plan").order =
+                Some(order);
             self.restart_for_order(machine_id);
         }
     }
@@ -199,13 +200,13 @@ impl Simulator {
         self.control_plane.take_log().into_iter().for_each(|line| self.log(line));
 
         for (machine_id, level) in self.control_plane.take_marks() {
-            let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+            let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
             machine.format = machine.format.max(level);
         }
 
         for StartRequest { machine_id, disk_id, node, format } in starts {
             self.control_plane.end_call(disk_id);
-            let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+            let machine = self.machines.get_mut(&machine_id).expect("the machine is in the plan");
             if machine.disk_id == disk_id && machine.identity.is_none() {
                 machine.format = format;
                 self.start(machine_id, node);

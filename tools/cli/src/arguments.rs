@@ -213,7 +213,7 @@ mod tests {
             ("flin cluster drain", "<NODE>"),
             ("flin queue push mails", "<PAYLOAD>"),
             ("flin queue push mails a --priority 10", "0..=9"),
-            ("flin queue push mails a --delay 5", "as in 500ms"),
+            ("flin queue push mails a --delay 5", "such as 500ms"),
             ("flin queue take mails --wait 16s", "at most 15s"),
             ("flin kv set a", "<VALUE>"),
             ("flin kv set a b --file c", "cannot be used with"),

@@ -273,7 +273,7 @@ fn password(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Resul
 
 pub(crate) fn password_of_file(path: &Path) -> Result<String> {
     let name = path.display();
-    let wrong = |words: &str| Failure::Invalid(format!("cannot use {name} as password: {words}"));
+    let wrong = |words: &str| Failure::Invalid(format!("cannot use {name} as a password: {words}"));
     let read =
         |file| input::read_at_most(input::text(file), PASSWORD_FILE_BYTES_MAX, "a password file");
     let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(&error.to_string()))?;
@@ -294,7 +294,7 @@ fn header(user: Option<&str>, password: &str) -> MetadataValue<Ascii> {
         Some(user) => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))),
         None => format!("Bearer {password}"),
     };
-    let mut value = MetadataValue::try_from(value).expect("visible ASCII can stand in a header");
+    let mut value = MetadataValue::try_from(value).expect("visible ASCII is valid in a header");
     value.set_sensitive(true);
     value
 }

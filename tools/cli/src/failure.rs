@@ -13,18 +13,18 @@ use crate::port::Port;
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
   0   done
-  1   the node cannot be reached, or cannot answer now
+  1   the node cannot be reached, or cannot respond right now
   2   an argument, address, password or name is wrong
   10  the cluster is not healthy (status)
-  11  the cluster refused
+  11  the cluster rejected the request
   12  bench --verify read wrong values
   13  import or export left something out
   14  source and target differ after an import or export
-  65  a backup is missing, damaged or has another key, or its target is not empty";
+  65  a backup is missing, damaged or has a different key, or its target is not empty";
 
 /// Advice on how to enable TLS and choose the CAs to trust.
 pub(crate) const TLS_REMEDY: &str =
-    "--ca-file FILE or FLIN_CA_FILE turns TLS on, and names the CAs to trust";
+    "--ca-file FILE or FLIN_CA_FILE enables TLS and specifies the CAs to trust";
 
 /// The result of a command, or of one of its steps.
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -60,7 +60,7 @@ pub(crate) enum Failure {
     Reply(String),
     /// The node is reachable but cannot serve the request right now, or the connection broke.
     #[error(
-        "{address} cannot do this now: {words}\ntry again in a moment, or ask another node with \
+        "{address} cannot do this now: {words}\ntry again in a moment, or use another node with \
          --address"
     )]
     TryLater { address: String, words: String },
@@ -77,31 +77,31 @@ pub(crate) enum Failure {
     )]
     Unexpected { address: String, code: Code, words: String },
     /// The CLI could not follow a drain to its end.
-    #[error("{source}\nthe draining goes on; `flin cluster members` shows how far it is")]
+    #[error("{source}\nthe drain continues; `flin cluster members` shows its progress")]
     DrainUnobserved { source: Box<Failure> },
     /// The output cannot be written.
-    #[error("cannot write the answer: {0}")]
+    #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
     /// The input cannot be read.
     #[error("cannot read {name}: {source}")]
     Input { name: String, source: std::io::Error },
     /// An input line is not a valid entry.
     #[error(
-        "line {number} is no entry: {words}\n\
-         each line is a JSON object, as in {{\"customer\": \"ada\"}}; {}",
-        if *.is_checked_first { "nothing is published" } else { "those before this one are published" }
+        "line {number} is not a valid entry: {words}\neach line must be a JSON object, as in \
+         {{\"customer\": \"ada\"}}; {}",
+        if *.is_checked_first { "nothing was published" } else { "earlier lines were published" }
     )]
     InvalidLine { number: u64, words: String, is_checked_first: bool },
     /// A command in a script failed.
-    #[error("this was line {number} of the commands; those behind it were not done")]
+    #[error("this was line {number} of the commands; the following lines were not executed")]
     Script { number: u64, source: Box<Failure> },
     /// The address is malformed.
     #[error("`{0}` is not an address\ngive it as HOST:PORT, for example 127.0.0.1:6381")]
     Address(String),
     /// The password is missing or wrong.
     #[error(
-        "{address} wants the client password: {words}\n\
-         give it with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH"
+        "{address} requires the client password: {words}\ngive it with --password-file FILE, \
+         FLIN_PASSWORD or REDISCLI_AUTH"
     )]
     Password { address: String, words: String },
     /// The request is invalid, as detected by either the CLI or the node.
@@ -119,14 +119,14 @@ pub(crate) enum Failure {
     /// A new cluster did not become healthy within the timeout.
     #[error(
         "the cluster was not ready in time: {0}\ncheck that all nodes run with the same bootstrap \
-         file and peer secret, and reach each other on their peer port (6383); then run the same \
-         command again"
+         file and peer secret, and can reach each other on their peer port (6383); then run the \
+         same command again"
     )]
     NotFormed(String),
     /// The upgrade cannot be finalized, because a node has not been upgraded or does not respond.
     #[error(
-        "refused: {0}\nan upgrade is finalized when every node runs the new version and responds; \
-         `flin cluster status` shows their versions"
+        "refused: {0}\nan upgrade can only be finalized when every node runs the new version and \
+         responds; `flin cluster status` shows their versions"
     )]
     NotFinalized(String),
     /// An irreversible operation was not confirmed.
@@ -139,14 +139,14 @@ pub(crate) enum Failure {
     NotRecovered { source: Box<Failure> },
     /// Another command cancelled the drain.
     #[error(
-        "draining {node} was undone by another command\nrun `flin cluster drain` again if it is \
-         still to be emptied"
+        "draining {node} was undone by another command\nrun `flin cluster drain` again if you \
+         still want to drain it"
     )]
     DrainCancelled { node: String },
     /// Another command or the operator kept reverting the settings.
     #[error(
-        "the change was undone {attempts} times by another command or by the operator\nwhere the \
-         operator runs, change the FlinCluster instead"
+        "the change was undone {attempts} times by another command or by the operator\nif the \
+         operator manages this cluster, change the FlinCluster instead"
     )]
     Overwritten { attempts: u32 },
     /// An import or export failed before it completed.
@@ -160,7 +160,7 @@ pub(crate) enum Failure {
     ComparisonInterrupted,
     /// An import or export completed, except for the items that it reported as omitted.
     #[error(
-        "not everything was carried over\nthe lines above name what is missing; the rest is \
+        "not everything was carried over\nthe lines above list what is missing; the rest is \
          complete"
     )]
     Omitted,
@@ -174,7 +174,7 @@ pub(crate) enum Failure {
     #[error("no request was answered\nthe errors above say why")]
     Unanswered,
     /// A benchmark read incorrect values.
-    #[error("{0} were wrong\nthe report above has the first of each kind")]
+    #[error("{0} were wrong\nthe report above shows the first of each kind")]
     Wrong(String),
 }
 
@@ -222,7 +222,8 @@ impl Failure {
                 Failure::Unclear { address, words }
             }
             Code::PermissionDenied => Failure::Refused(format!(
-                "{words}\nlog in as another user with --user, or ask an administrator for the right"
+                "{words}\nlog in as another user with --user, or ask an administrator for the \
+                 permission"
             )),
             Code::Unauthenticated => Failure::Password { address, words },
             Code::InvalidArgument | Code::OutOfRange | Code::NotFound => Failure::Invalid(words),
@@ -313,18 +314,19 @@ fn explain_load(error: &LoadError) -> (u8, &'static str) {
     match error {
         LoadError::Connect { source, .. } if is_tls(source) => (1, TLS_REMEDY),
         LoadError::Refused { message, .. } if message.contains("TLS") => (2, TLS_REMEDY),
-        LoadError::Plan(_) => (2, "`flin bench --help` tells what goes together"),
+        LoadError::Plan(_) => (2, "`flin bench --help` explains which options can be combined"),
         LoadError::Connect { .. } => (1, name_the_port),
         LoadError::NotResp { .. } => (2, name_the_port),
         LoadError::Refused { .. } => {
             (2, "give the password with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH")
         }
-        LoadError::NoCluster { .. } => (2, "leave --cluster out, and every server gets every key"),
+        LoadError::NoCluster { .. } => (2, "omit --cluster to send every key to every server"),
         LoadError::TooFew { .. } => (
             1,
-            "use fewer --connections, or raise what server and shell allow (maxclients, ulimit -n)",
+            "use fewer --connections, or raise the server's and the shell's limits (maxclients, \
+             ulimit -n)",
         ),
-        LoadError::Machine { .. } => (1, "this machine refused it; `ulimit -n` may be too low"),
+        LoadError::Machine { .. } => (1, "the local system refused it; `ulimit -n` may be too low"),
     }
 }
 

@@ -69,7 +69,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         }
         Task::Delete { group, confirmation } => {
             group.find(connection).await?;
-            confirmation.require(&format!("group `{}` and how far it is", group.group))?;
+            confirmation.require(&format!("group `{}` and its position", group.group))?;
             let request = DeleteGroupRequest { topic: group.topic.0, group: group.group };
             connection.answer(streams.delete_group(request).await)?;
             Ok(())

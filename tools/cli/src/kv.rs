@@ -107,7 +107,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
             if connection.answer(keys.set(request).await)?.applied {
                 return Ok(());
             }
-            let reason = if set.if_absent { "is there already" } else { "is not there" };
+            let reason = if set.if_absent { "already exists" } else { "does not exist" };
             Err(Failure::Refused(format!("key `{}` {reason}", set.key)))
         }
         Task::Delete { key } => {

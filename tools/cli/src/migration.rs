@@ -237,7 +237,7 @@ fn run(
 
     let Progress { keys, bytes, libraries, writes, compared, omitted, .. } = monitor.progress();
     if keys + libraries + writes + omitted == 0 {
-        eprintln!("flin: the source is empty; if that is a surprise, check its name");
+        eprintln!("flin: the source is empty; if that is unexpected, check its name");
     }
     let seconds = start.elapsed().as_secs_f64();
     print(&Report { keys, bytes, libraries, writes, compared, omitted, seconds }, format)?;
@@ -272,7 +272,7 @@ fn describe(progress: Progress) -> String {
         Stage::Preparing => "checking the source".to_owned(),
         Stage::Copying => format!("copying: {}, {}", counted(keys, "key"), bytes(progress.bytes)),
         Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
-        Stage::Draining => format!("waiting until Redis gets no more writes: {replayed}"),
+        Stage::Draining => format!("waiting until Redis receives no more writes: {replayed}"),
         Stage::Finishing => "setting expiry times".to_owned(),
         Stage::Comparing => format!("comparing: {}", counted(progress.compared, "key")),
     }

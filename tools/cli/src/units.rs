@@ -64,7 +64,7 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
     };
     factor
         .and_then(|factor| number.parse::<u64>().ok()?.checked_mul(factor))
-        .ok_or_else(|| "expected a time, as in 500ms, 10s, 5m, 2h or 7d".to_owned())
+        .ok_or_else(|| "expected a duration, such as 500ms, 10s, 5m, 2h or 7d".to_owned())
 }
 
 /// Parses a size such as `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are the
@@ -76,7 +76,7 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     Size::parse(text.trim_end())
         .map(|size| size.0)
-        .ok_or_else(|| "expected bytes, as in 1048576, 512KiB, 64MiB, 1GiB or 1GB".to_owned())
+        .ok_or_else(|| "expected a size, such as 1048576, 512KiB, 64MiB, 1GiB or 1GB".to_owned())
 }
 
 #[cfg(test)]

@@ -123,7 +123,7 @@ async fn create(connection: &Connection, user: Create) -> Result<User> {
     let Create { name, role, keys, channels, rules, password } = user;
     if list(connection).await?.iter().any(|user| user.name == name) {
         return Err(Failure::Refused(format!(
-            "the user {name} exists\nchange it with `flin user update`"
+            "the user {name} already exists\nchange it with `flin user update`"
         )));
     }
     let request = PutUserRequest { name, role, keys, channels, rules, ..Default::default() };

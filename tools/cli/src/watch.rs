@@ -29,7 +29,7 @@ pub(crate) struct Watch {
 
 /// Parses the interval between runs.
 pub(crate) fn parse_every(text: &str) -> Result<u64, &'static str> {
-    parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a time of at least 100ms")
+    parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a duration of at least 100ms")
 }
 
 /// Removes the option `name` from a command's words, wherever it appears, and returns its value. An
@@ -60,7 +60,7 @@ impl Watch {
         loop {
             let ShellLine { command, output: line_output } = ShellLine::parse(&self.command)?;
             if !command.is_read_only() {
-                let message = "only what changes nothing can be done again and again";
+                let message = "only read-only commands can be repeated";
                 return Err(Failure::Invalid(message.to_owned()));
             }
 

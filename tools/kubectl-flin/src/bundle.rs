@@ -22,9 +22,10 @@ pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
     let folder = folder.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
     fs::create_dir(&folder)
-        .with_context(|| format!("create the new folder {}", folder.display()))?;
+        .with_context(|| format!("create the new directory {}", folder.display()))?;
     let mut summary = format!(
-        "Wrote {}. Logs may name keys and users: read them before you share them.",
+        "Wrote {}. Logs may contain the names of keys and users: review them before you share \
+         them.",
         folder.display()
     );
 

@@ -86,8 +86,8 @@ impl Cluster {
         );
 
         Ok(format!(
-            "The nodes of {name} restart one at a time. To wait for it:\n  \
-             kubectl wait -n {namespace} flin/{name} --for=condition=Ready --timeout=30m"
+            "The nodes of {name} will restart one at a time. To wait for it:\n  kubectl wait -n \
+             {namespace} flin/{name} --for=condition=Ready --timeout=30m"
         ))
     }
 }
@@ -96,7 +96,7 @@ impl Cluster {
 pub(crate) fn choose<'a>(all: &'a [Value], kind: &str, wanted: Option<&str>) -> Result<&'a Value> {
     match (all, wanted) {
         ([only], None) => Ok(only),
-        (_, None) => bail!("name a {kind}, one of: {}", names(all)),
+        (_, None) => bail!("specify a {kind}, one of: {}", names(all)),
         (_, Some(wanted)) => match all.iter().find(|object| name(object) == wanted) {
             Some(object) => Ok(object),
             None => bail!("there is no {kind} {wanted}, only: {}", names(all)),

@@ -37,7 +37,8 @@ pub(crate) fn merged(cluster: &Cluster, since: &str, all: bool) -> Result<String
     if log.lines.is_empty() && !log.errors.is_empty() {
         bail!("{}", log.errors.join("\n"));
     }
-    log.errors.extend(operators.err().map(|error| format!("no log of the operator: {error}")));
+    log.errors
+        .extend(operators.err().map(|error| format!("cannot get the operator's log: {error}")));
     log.lines.sort_by_key(|(time, _)| *time);
     let nothing =
         log.lines.is_empty().then(|| format!("No warnings or errors in the last {since}."));
@@ -63,7 +64,7 @@ impl MergedLog<'_> {
                 self.lines
                     .extend(kept.map(|(time, line)| (time.parse().ok(), format!("{name} {line}"))));
             }
-            Err(error) => self.errors.push(format!("no log of {name}: {error}")),
+            Err(error) => self.errors.push(format!("cannot get the log of {name}: {error}")),
         }
     }
 }

@@ -161,7 +161,7 @@ impl Connection {
                 } else if let Some(request) = self.pipeline.end() {
                     workload.complete(request, reply, now_ns);
                 } else {
-                    return Err(protocol_error(format!("{reply:?} belongs to no request")));
+                    return Err(protocol_error(format!("{reply:?} does not match any request")));
                 }
                 socket.incoming.consume(bytes);
             }

@@ -102,7 +102,7 @@ impl Measurements {
 impl Default for OperationStats {
     fn default() -> OperationStats {
         let latency_ns = Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, DIGITS)
-            .expect("constants that the histogram takes");
+            .expect("the histogram's bounds are valid");
         OperationStats { answered: 0, in_time: 0, slow: 0, latency_ns }
     }
 }
@@ -120,7 +120,7 @@ impl OperationStats {
         self.answered += other.answered;
         self.in_time += other.in_time;
         self.slow += other.slow;
-        self.latency_ns.add(&other.latency_ns).expect("histograms of the same bounds");
+        self.latency_ns.add(&other.latency_ns).expect("the histograms have the same bounds");
     }
 }
 

@@ -116,8 +116,8 @@ impl Plan {
         }
         if self.prefix.contains(['{', '}']) || self.prefix.chars().any(char::is_control) {
             return Err(
-                "the prefix of keys has braces, which would put all keys into one hash slot, or \
-                          control characters"
+                "the key prefix contains braces, which would put all keys into one hash slot, or \
+                 control characters"
                     .into(),
             );
         }
@@ -127,12 +127,12 @@ impl Plan {
     fn check_verified(&self) -> Result<(), String> {
         let in_flight = (self.connections * self.pipeline) as u64;
         if self.reads_percent == 0 {
-            return Err("only reads are verified, and the workload has none".into());
+            return Err("only reads can be verified, and the workload has none".into());
         }
         if self.value_bytes < STAMP_BYTES {
             return Err(format!(
-                "verified values contain key, version and checksum, which takes {STAMP_BYTES} \
-                 bytes; {} are too few",
+                "verified values contain a key, version and checksum, which take {STAMP_BYTES} \
+                 bytes; {} bytes are not enough",
                 self.value_bytes
             ));
         }
@@ -141,7 +141,7 @@ impl Plan {
         // find an idle one.
         if self.keys < 2 * in_flight || self.keys > VERIFIED_KEYS_MAX {
             return Err(format!(
-                "with {in_flight} requests in flight {} to {VERIFIED_KEYS_MAX} keys can be \
+                "with {in_flight} requests in flight, {} to {VERIFIED_KEYS_MAX} keys can be \
                  verified, not {}",
                 2 * in_flight,
                 self.keys

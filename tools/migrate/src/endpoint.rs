@@ -34,7 +34,7 @@ impl Endpoint {
     pub(crate) fn broken(&self, error: io::Error) -> Error {
         match Refusal::of(&error) {
             Refusal::NoCertificate => self.refused(
-                "it wants a client certificate\nname one with --redis-cert-file and \
+                "it requires a client certificate\nspecify one with --redis-cert-file and \
                  --redis-key-file",
             ),
             _ => self.unavailable(error),

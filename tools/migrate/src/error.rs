@@ -39,7 +39,7 @@ pub enum Error {
     #[error("cannot use the file: {0}")]
     File(#[source] io::Error),
     /// The temporary file that holds the fingerprints of the copied keys cannot be used.
-    #[error("cannot use a temporary file: {0}; TMPDIR names their folder")]
+    #[error("cannot use a temporary file: {0}; set TMPDIR to use another directory")]
     Ledger(#[source] io::Error),
     /// The file or the server's snapshot cannot be read.
     #[error("cannot read the RDB data: {0}")]
@@ -52,15 +52,15 @@ pub enum Error {
     TrailingData,
     /// The target already contains data.
     #[error(
-        "{0} already has data, and nothing was changed\nadd --replace to overwrite what has the \
-         same name"
+        "{0} already has data, so nothing was changed\nadd --replace to overwrite keys and \
+         libraries with the same name"
     )]
     NotEmpty(String),
     /// The target has a function library with the same name as one in the source, but with
     /// different code.
     #[error(
-        "{address} already has another library {name}, and nothing was changed\nadd --replace to \
-         overwrite what has the same name"
+        "{address} already has a different library named {name}, so nothing was changed\nadd \
+         --replace to overwrite keys and libraries with the same name"
     )]
     OtherLibrary {
         /// The server's address.
@@ -70,7 +70,7 @@ pub enum Error {
     },
     /// The target is in cluster mode, and would redirect clients.
     #[error(
-        "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single \
+        "{0} is in cluster mode\nfor Flin, use port 6380; for a Redis Cluster, export to a single \
          Redis, and run `redis-cli --cluster import` from there"
     )]
     ClusterTarget(String),
@@ -93,7 +93,7 @@ pub enum Error {
     /// The comparison found this many keys that differ, and has reported them.
     #[error(
         "source and target differ in {0} of their keys\nthe lines above name them; check that \
-         nobody else writes to either side and that the target evicts no keys, then copy again"
+         nothing else is writing to either side and that the target evicts no keys, then copy again"
     )]
     Different(u64),
     /// Keys may have moved between the source's shards.

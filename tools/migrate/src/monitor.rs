@@ -51,8 +51,7 @@ pub enum Notice {
     Omitted(String),
     /// The source is scanned instead, because replication is unavailable for this reason.
     #[error(
-        "the source does not replicate ({0}); it is scanned, which can miss writes that happen \
-         meanwhile"
+        "the source does not replicate ({0}); scanning it instead, which can miss concurrent writes"
     )]
     Scanning(String),
     /// This key differs between the source and the target.
@@ -63,7 +62,7 @@ pub enum Notice {
     #[error("the target equals the source as it was read, but {0}")]
     ComparedAsRead(String),
     /// The comparison is not possible for this reason.
-    #[error("source and target are not compared: {0}")]
+    #[error("source and target were not compared: {0}")]
     NotCompared(String),
     /// The source user lacks these permissions, which later writes may require.
     #[error("the import may fail later or be incomplete, because {0}")]

@@ -15,7 +15,7 @@ pub(super) fn mismatches(steps: &[&Step], said: &str) -> Vec<String> {
     for step in steps {
         let Some(answer) = answers.next() else {
             mismatches.push(format!(
-                "{}\n          -> no answer, nor to the steps behind it",
+                "{}\n          -> no reply to this step or to any later one",
                 describe(step)
             ));
             break;

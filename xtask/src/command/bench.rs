@@ -135,7 +135,7 @@ pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
     let options = Options::brief(folder.join("kind.json"));
     let bench = in_kind(workspace, &Progress::start(workspace), &options)?;
-    step.note(format!("the figures are in {}", folder.display()));
+    step.note(format!("the results are in {}", folder.display()));
     bench.arg("--page").arg(folder.join("no-page.md")).logged(step.log())
 }
 

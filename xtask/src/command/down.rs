@@ -49,7 +49,7 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
     progress.step("network isolation", |_| network::remove_isolation(workspace))?;
     progress.step("docker daemon", |step| {
         let stopped = docker::stop(workspace)?;
-        step.note(if stopped { "ended" } else { "not started by us" });
+        step.note(if stopped { "ended" } else { "not started by xtask" });
         Ok(())
     })?;
 

@@ -167,7 +167,7 @@ fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBu
 fn host() -> Result<String> {
     let output = run("rustc").arg("-vV").output()?;
     let host = output.lines().find_map(|line| line.strip_prefix("host: "));
-    host.map(str::to_owned).context("rustc names no host")
+    host.map(str::to_owned).context("rustc reports no host")
 }
 
 /// Runs one target on its existing inputs, and then fuzzes from those inputs for `seconds`.
@@ -215,11 +215,15 @@ fn run_target(
     }
 
     let Some(input) = found_input(&output) else {
-        bail!("{target} ended with {status}; the end of {}:\n{}", log.display(), tail_of_file(log));
+        bail!(
+            "{target} exited with {status}; the end of {}:\n{}",
+            log.display(),
+            tail_of_file(log)
+        );
     };
     let kept = keep(&fuzz_dir, target, input)?;
     bail!(
-        "{target}: {}\n  the input is {}\n  once more: {} {}",
+        "{target}: {}\n  the input is {}\n  to reproduce: {} {}",
         reason(&output),
         kept.display(),
         program.display(),

@@ -188,7 +188,7 @@ fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Resul
 
     let attempt = || {
         let reply = redis(&["set", key, value, "ex", "60"])?;
-        ensure!(reply == "OK", "redis-cli on port {RESP_PORT} said: {reply}");
+        ensure!(reply == "OK", "redis-cli on port {RESP_PORT} printed: {reply}");
         let found = flin(&["kv", "get", key])?;
         ensure!(found == value, "flin on {grpc} read: {found}");
         Ok(())

@@ -26,7 +26,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn with_server(workspace: &Workspace, options: &Options) -> Result<()> {
-    let (program, arguments) = options.command.split_first().context("no program is given")?;
+    let (program, arguments) = options.command.split_first().context("no program was given")?;
     let _server = Server::start(workspace, options.server, &options.servers, &options.data)?;
     run(program).args(arguments).shown()
 }

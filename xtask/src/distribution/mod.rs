@@ -58,8 +58,8 @@ pub(crate) fn write_image(
         for binary in &binaries {
             ensure!(
                 rocksdb::shared_library_of(binary, architecture)?.is_none(),
-                "{} links RocksDB as a shared library, but a release needs our static one: \
-                 leave out --programs, or build it with ROCKSDB_COMPILE=1",
+                "{} links RocksDB as a shared library, but a release needs the static one: omit \
+                 --programs, or build it with ROCKSDB_COMPILE=1",
                 binary.display()
             );
         }

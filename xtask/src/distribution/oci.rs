@@ -51,8 +51,8 @@ impl Layout {
             let architecture = &manifest["platform"]["architecture"];
             ensure!(
                 seen.insert(architecture.as_str()),
-                "two images are for {architecture}: merge the output of a machine with another \
-                 architecture"
+                "there are two images for {architecture}: merge the output of a host with a \
+                 different architecture"
             );
         }
         self.add_json(INDEX, &index(manifests))

@@ -52,7 +52,7 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
     }
 
     // A node binary passed with `--node` must have its `flin` in the same directory.
-    let programs = node.parent().context("flin-node is in no folder")?;
+    let programs = node.parent().context("flin-node has no parent directory")?;
     let packages = Programs::new(workspace, "frameworks", Language::Node)?;
     packages.install(step)?;
 
@@ -171,7 +171,7 @@ impl Script {
         let mut printed = output.split_inclusive(END_OF_BLOCK);
         for expected in &self.outputs {
             let block = printed.next().filter(|block| block.ends_with(END_OF_BLOCK));
-            let block = block.context("the shell ended before the page")?;
+            let block = block.context("the shell exited before the end of the page")?;
             let mut lines = block.lines();
             for line in expected.lines() {
                 ensure!(

@@ -42,7 +42,7 @@ impl Framework {
         let known = FRAMEWORKS.map(|framework| framework.name).join(", ");
         let named = |name: &String| {
             let found = FRAMEWORKS.iter().find(|framework| framework.name == name);
-            found.with_context(|| format!("no framework is called `{name}`; there is: {known}"))
+            found.with_context(|| format!("no framework is called `{name}`; there are: {known}"))
         };
         names.iter().map(named).collect()
     }

@@ -25,8 +25,8 @@ impl Process {
     /// Waits until the program has started its steady workload.
     pub(super) fn wait_until_working(&mut self, deadline: Instant) -> Result<()> {
         while !self.output().lines().any(|line| line == "working") {
-            ensure!(self.child.try_wait()?.is_none(), self.failure("ended early"));
-            ensure!(Instant::now() < deadline, self.failure("did not begin its work in time"));
+            ensure!(self.child.try_wait()?.is_none(), self.failure("exited early"));
+            ensure!(Instant::now() < deadline, self.failure("did not start working in time"));
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
@@ -37,8 +37,8 @@ impl Process {
         loop {
             match self.child.try_wait()? {
                 Some(status) if status.success() => return Ok(summary(&self.output())),
-                Some(status) => bail!(self.failure(&format!("ended with {status}"))),
-                None => ensure!(Instant::now() < deadline, self.failure("did not end in time")),
+                Some(status) => bail!(self.failure(&format!("exited with {status}"))),
+                None => ensure!(Instant::now() < deadline, self.failure("did not exit in time")),
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -113,7 +113,7 @@ impl ImageNames {
     fn of(&self, program: &str) -> Result<String> {
         let part = format!("/{program}:");
         let name = self.0.iter().find(|name| name.contains(&part));
-        name.cloned().with_context(|| format!("kubeadm names no image of {program}"))
+        name.cloned().with_context(|| format!("kubeadm lists no image for {program}"))
     }
 }
 
@@ -126,7 +126,7 @@ fn install_files(
     let files = inputs(workspace).join("node/files");
     for file in files_below(&files)? {
         let destination = root.join(file.strip_prefix(&files)?);
-        let folder = destination.parent().context("a file has a folder")?;
+        let folder = destination.parent().context("the file has no parent directory")?;
         std::fs::create_dir_all(folder)?;
         // Set the mode explicitly, because a Git checkout only preserves the executable bit.
         install(&file, &destination, if folder.ends_with("bin") { 0o755 } else { 0o644 })?;
@@ -179,7 +179,7 @@ fn arrange_units(root: &Path) -> Result<()> {
 fn write_container_defaults(root: &Path) -> Result<()> {
     let output = chroot(root, "ctr").args(["oci", "spec"]).output()?;
     let mut spec: Value =
-        serde_json::from_str(&output).context("read the default of containers")?;
+        serde_json::from_str(&output).context("read containerd's default configuration")?;
     if let Some(process) = spec.get_mut("process").and_then(Value::as_object_mut) {
         process.remove("rlimits");
     }
@@ -200,7 +200,9 @@ fn cluster_images(work: &Path, root: &Path, parts: &Parts, names: &ImageNames) -
     for (program, name, place) in single {
         let dir = work.join("layers").join(program);
         let place_in_layer = dir.join(place);
-        std::fs::create_dir_all(place_in_layer.parent().context("a file has a folder")?)?;
+        std::fs::create_dir_all(
+            place_in_layer.parent().context("the file has no parent directory")?,
+        )?;
         std::fs::create_dir_all(dir.join("etc"))?;
         make_tmp(&dir)?;
         install(&parts.programs.join(program), &place_in_layer, 0o755)?;
@@ -275,7 +277,7 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     let deadline = Instant::now() + CONTAINERD_TIMEOUT;
     while !ctr().arg("version").succeeds() {
         if Instant::now() > deadline {
-            bail!("containerd does not answer:\n{}", tail_of_file(&log));
+            bail!("containerd is not responding:\n{}", tail_of_file(&log));
         }
         std::thread::sleep(Duration::from_millis(100));
     }

@@ -102,9 +102,9 @@ impl NodeImage {
     fn make(&self, workspace: &Workspace, progress: &Progress) -> Result<()> {
         if !is_root() {
             bail!(
-                "making a node image takes root (it unpacks a system and mounts file systems): run \
-                 this as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be \
-                 pulled"
+                "building a node image requires root (it unpacks a system and mounts file \
+                 systems): run this as root, or set FLIN_NODE_IMAGE=public if kind's public node \
+                 image can be pulled"
             );
         }
 

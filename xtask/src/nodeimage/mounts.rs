@@ -52,7 +52,7 @@ impl Drop for WorkDir {
         if mounted_below(&self.path).is_empty() {
             std::fs::remove_dir_all(&self.path).ok();
         } else {
-            eprintln!("{} still has mounts in it and is left as it is", self.path.display());
+            eprintln!("{} still contains mounts, so it was not removed", self.path.display());
         }
     }
 }

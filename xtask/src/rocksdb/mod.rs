@@ -127,7 +127,7 @@ fn package_version(workspace: &Workspace) -> Result<String> {
     let lock =
         std::fs::read_to_string(workspace.root.join("Cargo.lock")).context("read Cargo.lock")?;
     let version = locked_version(&lock, PACKAGE);
-    version.map(str::to_owned).with_context(|| format!("Cargo.lock names no {PACKAGE}"))
+    version.map(str::to_owned).with_context(|| format!("Cargo.lock does not list {PACKAGE}"))
 }
 
 /// Returns the version of RocksDB itself, such as `11.8.1`.
@@ -135,7 +135,7 @@ fn library_version(workspace: &Workspace) -> Result<String> {
     let package = package_version(workspace)?;
     let (_, library) = package
         .split_once('+')
-        .with_context(|| format!("{PACKAGE} {package} names no version of RocksDB"))?;
+        .with_context(|| format!("{PACKAGE} {package} does not include a RocksDB version"))?;
     Ok(library.to_owned())
 }
 
@@ -160,8 +160,8 @@ fn package_folder(workspace: &Workspace) -> Result<PathBuf> {
         .flatten()
         .find(|package| package["name"] == PACKAGE)
         .and_then(|package| package["manifest_path"].as_str())
-        .with_context(|| format!("cargo knows no package {PACKAGE}"))?;
-    Path::new(manifest).parent().map(Path::to_owned).context("a manifest is in a directory")
+        .with_context(|| format!("cargo does not know the package {PACKAGE}"))?;
+    Path::new(manifest).parent().map(Path::to_owned).context("the manifest has no parent directory")
 }
 
 #[cfg(test)]

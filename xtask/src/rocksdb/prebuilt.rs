@@ -89,7 +89,7 @@ fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
     for header in HEADERS {
         ensure!(
             read(prefix.join(header))? == read(sources.join(header))?,
-            "the library of conda-forge does not match Cargo.lock ({header} differs)"
+            "conda-forge's library does not match Cargo.lock ({header} differs)"
         );
     }
     Ok(())
@@ -132,7 +132,7 @@ fn probe(prefix: &Path, step: &Step) -> Result<()> {
     compile
         .logged(step.log())
         .and_then(|()| run(&program).logged(step.log()))
-        .context("the library of conda-forge does not work on this machine")
+        .context("conda-forge's library does not work on this host")
 }
 
 /// Returns the path of the shared RocksDB library that `program` depends on, if any.
@@ -151,8 +151,8 @@ pub(crate) fn shared_library_of(
 ///
 /// The path in the cache cannot be used, because a pod could mount a volume over it.
 pub(crate) fn relocate(program: &Path, rocksdb: &Path) -> Result<&'static str> {
-    let name = rocksdb.file_name().context("a library has a name")?;
-    let prefix = rocksdb.ancestors().nth(2).context("a library is in an environment")?;
+    let name = rocksdb.file_name().context("the library's path has no file name")?;
+    let prefix = rocksdb.ancestors().nth(2).context("the library is not in a conda environment")?;
 
     run(prefix.join("bin/patchelf"))
         .arg("--replace-needed")

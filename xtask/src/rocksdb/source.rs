@@ -109,7 +109,7 @@ fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
 fn merge_sources(package: &Path) -> Result<()> {
     let list = package.join(SOURCE_LIST);
     let text = std::fs::read_to_string(&list)
-        .with_context(|| format!("{PACKAGE} lists its sources elsewhere than {SOURCE_LIST}"))?;
+        .with_context(|| format!("{PACKAGE} does not list its sources in {SOURCE_LIST}"))?;
     let mut sources = Vec::new();
     for name in text.split_whitespace().filter(|name| *name != "util/build_version.cc") {
         sources.push((name, package.join("rocksdb").join(name).metadata()?.len()));
@@ -148,7 +148,7 @@ fn newest_library(target: &Path) -> Result<PathBuf> {
     found.sort_by_key(|file| file.metadata().and_then(|meta| meta.modified()).ok());
     match found.pop() {
         Some(file) => Ok(file),
-        None => bail!("{PACKAGE} was built, but {} holds no {LIBRARY}", target.display()),
+        None => bail!("{PACKAGE} was built, but {} does not contain {LIBRARY}", target.display()),
     }
 }
 

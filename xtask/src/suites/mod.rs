@@ -119,7 +119,7 @@ impl Runner<'_> {
         let results = if status.success() { &report.passed } else { &report.failed };
         ensure!(
             !report.aborted && !results.is_empty(),
-            "the tests did not run to their end; the end of {}:\n{}",
+            "the tests did not run to completion; the end of {}:\n{}",
             log.display(),
             tail_of_file(&log)
         );

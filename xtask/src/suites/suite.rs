@@ -59,7 +59,7 @@ impl Suite {
     fn read(workspace: &Workspace, name: &str) -> Result<Self> {
         ensure!(
             NAMES.contains(&name),
-            "no suite is called `{name}`; there is: {}",
+            "no suite is called `{name}`; there are: {}",
             NAMES.join(", ")
         );
         let path = workspace.root.join(format!("e2e/{GROUP}/{name}.toml"));
@@ -81,7 +81,7 @@ impl Suite {
         Programs::new(workspace, GROUP, Language::Python)?.install(step)?;
         let folder = source_folder(workspace, sdist);
         let fetch = || {
-            let (package, _) = sdist.split_once("==").context("`sdist` lacks its version")?;
+            let (package, _) = sdist.split_once("==").context("`sdist` has no version")?;
             let download = pip("download").args(["--no-deps", "--no-binary", package, sdist]);
             download.dir(&folder).logged(step.log())?;
             let unpack = run("tar").args(["--no-same-owner", "--strip-components=1", "-xf"]);

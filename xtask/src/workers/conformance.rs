@@ -134,7 +134,7 @@ impl Test<'_> {
 
     fn finish(&self, mut programs: Programs) -> Result<()> {
         for name in ["producer", "stopped", "leaving"] {
-            programs.processes.remove(name).context("it was started")?.wait()?;
+            programs.processes.remove(name).context("the process was not started")?.wait()?;
         }
         let queue = format!("{}-jobs", programs.name);
         until("an empty queue", || {
@@ -201,7 +201,7 @@ fn read(file: &Path) -> String {
 fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     let began = Instant::now();
     while !holds()? {
-        ensure!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        ensure!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(())

@@ -65,7 +65,7 @@ fn check_page(workspace: &Workspace, page: &str, package: &Installed) -> Result<
         page.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
     ensure!(!blocks.is_empty(), "the page shows no worker");
     for block in blocks {
-        ensure!(examples.contains(block), "shown, and not run:\n{block}");
+        ensure!(examples.contains(block), "this code is shown but never run:\n{block}");
         ensure!(block.lines().count() <= SHOWN_LINES_MAX, "too long:\n{block}");
     }
     Ok(())

@@ -10,7 +10,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::error::{Error, Result};
 
 /// The number of PBKDF2 iterations, as recommended by OWASP.
-const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("it is not zero");
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("the constant is not zero");
 /// The maximum number of iterations that a manifest may specify. A higher count would only waste
 /// the reader's time.
 pub(crate) const ITERATIONS_MAX: u32 = 20_000_000;
@@ -55,7 +55,7 @@ impl Passphrase {
             self.text.as_bytes(),
             &mut bytes,
         );
-        Key(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("it has 256 bits")))
+        Key(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("the key has 256 bits")))
     }
 }
 
@@ -74,7 +74,7 @@ impl Key {
                 Aad::from(context),
                 &mut content,
             )
-            .expect("an object is far below the limit of GCM");
+            .expect("an object is far below GCM's size limit");
         content.extend(nonce);
         content
     }
@@ -91,6 +91,6 @@ impl Key {
 
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
+    SystemRandom::new().fill(&mut bytes).expect("the system's random number generator works");
     bytes
 }

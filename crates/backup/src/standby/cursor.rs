@@ -74,7 +74,7 @@ impl Cursor {
     }
 
     pub fn parse(encoded: Bytes) -> Result<Cursor> {
-        Cursor::decode(encoded).map_err(|error| Error::damaged("the cursor of the standby", error))
+        Cursor::decode(encoded).map_err(|error| Error::damaged("the standby's cursor", error))
     }
 
     pub fn moment(&self) -> Moment {

@@ -95,16 +95,19 @@ fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
         "a cluster cannot follow its own archive".into()
     } else if needed != count {
         format!(
-            "a standby needs the {needed} partitions of its source, and this cluster has {count}"
+            "a standby needs the same {needed} partitions as its source, but this cluster has \
+             {count}"
         )
     } else if backup.key_families != *families && !standby.layout.may_adopt_key_families {
         format!(
-            "a standby needs the key families of its source, {}, and this cluster keeps \
+            "a standby needs the same key families as its source, {}, but this cluster has \
              {families}: create it with version 0.5.0 or later, and leave its key families unset",
             backup.key_families
         )
     } else if backup.feature_level < FeatureLevel::THIRD {
-        "the source needs a finalized upgrade to 0.3.0 or later, and a backup after that".into()
+        "the source must have finalized an upgrade to 0.3.0 or later, and have been backed up \
+         since"
+            .into()
     } else {
         return standby.check_level(backup);
     }))
@@ -118,13 +121,13 @@ fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
         Role::Standby(ref standby) => Ok(standby.id),
         Role::Demoted { token } if snapshot.succeeds == Some(token) => Ok(token),
         Role::Demoted { .. } => Err(Error::Refused(
-            "the newest backup is not of a standby that has taken over from this cluster, which \
-             therefore keeps its data: make a backup of that standby after its planned promotion"
+            "the newest backup is not from a standby that has taken over from this cluster, so \
+             this cluster keeps its data: back up that standby after its planned promotion"
                 .into(),
         )),
         Role::Primary | Role::Promoted { .. } => Err(Error::Refused(
-            "the cluster is in use, and keeps its data: a standby begins as a new cluster, or as \
-             the demoted source of a planned switch"
+            "the cluster is in use, so it keeps its data: a standby must start as a new cluster, \
+             or as the demoted source of a planned switch"
                 .into(),
         )),
     }

@@ -45,7 +45,7 @@ impl<'a> Partitions<'a> {
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "the archive has feature level {}: upgrade the standby, and finalize that",
+            "the archive has feature level {}: upgrade the standby and finalize the upgrade",
             backup.feature_level
         )))
     }
@@ -91,7 +91,7 @@ impl<'a> Partitions<'a> {
 /// Decodes the source's partition state. See [`Standby::source`].
 pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
     PartitionState::decode(standby.source.clone())
-        .map_err(|error| Error::Refused(format!("use a newer program: {error}")))
+        .map_err(|error| Error::Refused(format!("use a newer version of this tool: {error}")))
 }
 
 pub(super) fn overtaken() -> Error {

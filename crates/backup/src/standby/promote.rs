@@ -28,7 +28,7 @@ impl Follower<'_> {
     /// the cluster.
     pub fn has_begun_promotion(&mut self) -> Result<bool> {
         match self.inquire()? {
-            Found::NoStandby => Err(Error::Refused("the cluster is no standby".into())),
+            Found::NoStandby => Err(Error::Refused("the cluster is not a standby".into())),
             found => Ok(matches!(found, Found::Promoting(..) | Found::Promoted(_))),
         }
     }
@@ -79,7 +79,8 @@ impl Follower<'_> {
                 Found::Promoted(cursor) => return Ok(cursor.moment()),
                 Found::NoStandby | Found::Loading => {
                     return Err(Error::Refused(
-                        "the cluster is no standby, or has not loaded a whole backup yet".into(),
+                        "the cluster is not a standby, or has not loaded a complete backup yet"
+                            .into(),
                     ));
                 }
             }

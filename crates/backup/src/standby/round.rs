@@ -35,7 +35,7 @@ impl<'a> Follower<'a> {
         let source = &cursor.cluster_id;
         if let Some(other) = self.cluster_id.as_ref().filter(|wanted| *wanted != source) {
             return Err(Error::Refused(format!(
-                "this standby follows cluster {source}: make a new one for {other}"
+                "this standby follows cluster {source}: create a new standby for {other}"
             )));
         }
 
@@ -167,8 +167,8 @@ fn next_cursor(
     let mut both = ends.iter().zip(&last.ends);
     if log.has_restore || both.clone().any(|(new, old)| new.term != old.term) {
         return Err(Error::Refused(
-            "the source was restored or recovered, and its log does not continue what the standby \
-             has: make a full backup"
+            "the source was restored or recovered, so its log does not continue from the standby's \
+             data: take a full backup"
                 .into(),
         ));
     }

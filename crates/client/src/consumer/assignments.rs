@@ -265,9 +265,9 @@ mod tests {
         assert!(assignments.next().is_none() && assignments.to_read().is_empty());
         finish(&mut assignments, 1, true);
         finish(&mut assignments, 2, false);
-        assert!(assignments.to_release().is_empty(), "the program has the third one");
+        assert!(assignments.to_release().is_empty(), "the application still holds the third entry");
         finish(&mut assignments, 3, true);
-        assert!(assignments.to_release().is_empty(), "the group does not know of the first one");
+        assert!(assignments.to_release().is_empty(), "the first entry is not committed yet");
         for position in assignments.to_commit() {
             assert_eq!(assignments.commit(position, true), None);
         }
@@ -279,7 +279,7 @@ mod tests {
         let mut assignments = assignments();
         assert_eq!(assignments.update(vec![grant(2, false)]), ["s"]);
         finish(&mut assignments, 1, true);
-        assert!(assignments.to_commit().is_empty(), "that was for the old one");
+        assert!(assignments.to_commit().is_empty(), "that entry belonged to the old assignment");
         assert_eq!(assignments.to_read(), [("s".into(), START)]);
         assert_eq!(assignments.update(Vec::new()), ["s"]);
     }

@@ -203,7 +203,7 @@ impl Member {
 fn ignore_transient<T: Default>(result: Result<T>) -> Result<T> {
     match result {
         Err(error @ (Error::TryLater(_) | Error::Unknown(_))) => {
-            warn!(%error, "a member of a group has to wait");
+            warn!(%error, "a consumer group member has to wait");
             Ok(T::default())
         }
         result => result,

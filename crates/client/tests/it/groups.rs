@@ -101,7 +101,7 @@ async fn second_member_gets_its_shards_once_the_first_has_finished_them() {
     }
 
     numbers.sort_unstable();
-    assert!(numbers.into_iter().eq(40..80), "everything once");
+    assert!(numbers.into_iter().eq(40..80), "each entry is delivered once");
     assert!(by_second > 0);
 }
 
@@ -130,7 +130,7 @@ async fn member_that_has_lost_its_shards_is_told() {
         let outcome = consumer.next().await.unwrap();
         assert!(matches!(outcome, Err(Error::ShardLost { .. })), "{outcome:?}");
     }
-    assert_eq!(topics.lag(), 1, "whoever has the shard does it again");
+    assert_eq!(topics.lag(), 1, "the shard's new owner processes the entry again");
 }
 
 #[tokio::test]

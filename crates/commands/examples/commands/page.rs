@@ -10,35 +10,35 @@ const INTRODUCTION: &str = "\
 # Commands
 
 Flin speaks RESP2 and RESP3. Port 6380 serves every key from any node. Port 6384 is for clients of Redis Cluster: it serves
-the keys that the node leads and replies `MOVED` for others.
+the keys that the node leads and replies with `MOVED` for all other keys.
 
-Commands with several keys depend on the partitions of these keys, which the column *scope* describes:
+The guarantees of a multi-key command depend on the partitions that its keys are in. The *scope* column summarizes them:
 
 | scope | on port 6380 | on port 6384 |
 |---|---|---|
 | key | one key, linearizable | the same, or `MOVED` |
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
 | atomic | any keys, as a [transaction](../build/transactions.md) | the same; `CROSSSLOT` unless all keys share a slot |
-| partitions | all partitions, one after the other | the partitions that the node leads |
+| partitions | all partitions, one at a time | the partitions that the node leads |
 | cluster | all partitions; a write is one [transaction](../build/transactions.md) | the same |
 
-Keys with the same `{hash tag}` share a slot and a partition. If a write over several partitions succeeds in some and fails in
-others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded stay done.
+Keys with the same `{hash tag}` share a slot and a partition. If a write to several partitions succeeds in some and fails in
+others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded are not rolled back.
 
 ## Errors
 
 | error | meaning |
 |---|---|
 | `MOVED`, `CROSSSLOT`, `TRYAGAIN`, `CLUSTERDOWN`, `LOADING`, `NOAUTH` | the command was not executed |
-| `OOM` | not executed, because it needs space and a disk of the partition is nearly full; deleting helps |
+| `OOM` | the command was not executed, because it needs space and one of the partition's disks is nearly full; delete data to free space |
 | `UNKNOWNOUTCOME` | a write may or may not have been applied: read before you retry |
 | `ERR`, `WRONGTYPE` | the command cannot be executed; retrying does not help |
 
 ## Reads from replicas
 
-Reads are linearizable. After `READONLY`, any replica serves a connection's reads of keys (`GET`, `MGET`, `EXISTS`, `TTL` and
-so on), at most 3 seconds stale. Two reads may then go back in time. A replica that is cut off or too far behind does not serve
-them: port 6384 replies `MOVED`, port 6380 asks the leader. `SCAN` and `DBSIZE` always use leaders. `READWRITE` and `RESET` end
+Reads are linearizable. After `READONLY`, any replica may serve the connection's key reads (`GET`, `MGET`, `EXISTS`, `TTL` and
+so on). These reads are at most 3 seconds stale, and may return older data than an earlier read did. A replica that is cut off or too far behind does not serve
+them: port 6384 replies with `MOVED`, and port 6380 forwards the read to the leader. `SCAN` and `DBSIZE` always use leaders. `READWRITE` and `RESET` end
 this mode.
 
 A connection still sees its own writes: port 6380 reads from leaders for 3 seconds after each write, so use separate connections
@@ -47,51 +47,51 @@ replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS` of port 6384.
 
 ## Commands on all nodes
 
-Port 6380 is one server: `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`, `SCRIPT KILL`, `FUNCTION KILL` and `STATS`, `PUBSUB`,
-and the reply of `PUBLISH` cover all nodes. On port 6384 all but `PUBLISH` cover one node, as in Redis Cluster. Inside `MULTI`,
-`CLIENT`, `PUBSUB` and the two `KILL` run after the commit.
+Port 6380 behaves like a single server: `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`, `SCRIPT KILL`, `FUNCTION KILL` and `STATS`, `PUBSUB`,
+and the reply of `PUBLISH` cover all nodes. On port 6384, all of them except `PUBLISH` cover only one node, as in Redis Cluster. Inside `MULTI`,
+`CLIENT`, `PUBSUB`, `SCRIPT KILL` and `FUNCTION KILL` run after the commit.
 
-A node that does not answer is waited for once, for half a second.
+If a node does not respond, Flin waits for it only once, for half a second.
 
-| command | if a node does not answer |
+| command | if a node does not respond |
 |---|---|
-| `CLIENT LIST` | has a line with `id=0` and `missing-node=NAME` for it |
-| `CLIENT KILL`, `UNBLOCK`, `PAUSE`, `UNPAUSE` | act on the other nodes, and return an error that names it, unless the one connection that they address was found |
-| `OBJECT IDLETIME` | returns an error that names it |
-| `PUBLISH`, `PUBSUB` | leave out its subscribers, so that programs go on; `missing_nodes` of `INFO` names it |
+| `CLIENT LIST` | includes a line with `id=0` and `missing-node=NAME` for that node |
+| `CLIENT KILL`, `UNBLOCK`, `PAUSE`, `UNPAUSE` | act on the other nodes and return an error that names the missing node, unless they address a single connection and found it |
+| `OBJECT IDLETIME` | returns an error that names the missing node |
+| `PUBLISH`, `PUBSUB` | omit that node's subscribers, so that applications keep working; `missing_nodes` in `INFO` names the node |
 
 ## Databases
 
-Port 6380 has the databases 0 to 15; port 6384 and gRPC have database 0. Keys of the others are stored with a prefix of 12 bytes,
-which counts towards the limit of a key.
+Port 6380 supports databases 0 to 15, while port 6384 and gRPC only support database 0. Keys in databases 1 to 15 are stored with a 12-byte prefix,
+which counts towards the key size limit.
 
 Inside [transactions](../build/transactions.md) and scripts, `KEYS`, `SCAN`, `RANDOMKEY`, `DBSIZE`, `FLUSHDB` and `FLUSHALL` see the
-transaction's own changes, but are not isolated from keys that other clients add or remove meanwhile.
+transaction's own changes, but are not isolated from keys that other clients add or remove concurrently.
 ";
 
 const NOT_SUPPORTED: &str = "
 ## Not supported
 
-Flin reports the version 7.4.0, because Redis 8 also stands for modules such as JSON, search and vector sets. Modules aside, it has every
+Flin reports version 7.4.0, because Redis 8 implies modules such as JSON, search and vector sets. Apart from modules, Flin supports every
 command and option of Redis 8.8 except these:
 
 | command or option | reason |
 |---|---|
 | `ARCOUNT`, `ARDEL`, `ARDELRANGE`, `ARGET`, `ARGETRANGE`, `ARGREP`, `ARINFO`, `ARINSERT`, `ARLASTITEMS`, `ARLEN`, `ARMGET`, `ARMSET`, `ARNEXT`, `AROP`, `ARRING`, `ARSCAN`, `ARSEEK`, `ARSET` | there is no array type: use a list, or a hash with numbers as fields |
 | `XADD IDMP`, `XADD IDMPAUTO`, `XCFGSET`, `XIDMPRECORD` | streams do not store the ids of producers' messages: [topics](../build/topics.md) have idempotent producers |
-| `XNACK` | every pending entry has a consumer: `XCLAIM` with `TIME 0` lets others claim it at once, and [queues](../build/queues.md) have `Q.NACK` |
+| `XNACK` | every pending entry has a consumer: `XCLAIM` with `TIME 0` lets other consumers claim it immediately, and [queues](../build/queues.md) have `Q.NACK` |
 | `HOTKEYS` | `FLIN.HOTKEYS` is always on |
-| `LATENCY GRAPH` | `LATENCY HISTORY` has its numbers |
+| `LATENCY GRAPH` | `LATENCY HISTORY` returns the same data |
 | `MIGRATE` | nodes do not connect to other servers: use `DUMP` and `RESTORE` |
-| `SWAPDB` | the database is a part of each stored key, so a swap would rewrite both databases and could not be atomic |
-| `OBJECT FREQ` | there is no LFU policy, without which Redis refuses it too: use `FLIN.HOTKEYS` |
+| `SWAPDB` | the database is part of each stored key, so a swap would rewrite both databases and could not be atomic |
+| `OBJECT FREQ` | there is no LFU policy, and Redis also rejects the command without one: use `FLIN.HOTKEYS` |
 | `BGREWRITEAOF` | the log is compacted automatically, as far as followers and backups allow |
 | `MEMORY DOCTOR`, `MEMORY MALLOC-STATS`, `MEMORY PURGE`, `MEMORY STATS` | they describe a heap that holds all keys; Flin's keys are on disk: use `INFO memory` and the [metrics](metrics.md#disk-and-memory) |
 | `MODULE LOAD`, `MODULE LOADEX`, `MODULE UNLOAD` | modules are compiled against the internals of Redis |
-| `FAILOVER`, `PSYNC`, `REPLCONF`, `REPLICAOF`, `SLAVEOF`, `SYNC` | Raft replicates and fails over |
+| `FAILOVER`, `PSYNC`, `REPLCONF`, `REPLICAOF`, `SLAVEOF`, `SYNC` | Raft handles replication and failover |
 | `CLUSTER ADDSLOTS`, `CLUSTER ADDSLOTSRANGE`, `CLUSTER BUMPEPOCH`, `CLUSTER DELSLOTS`, `CLUSTER DELSLOTSRANGE`, `CLUSTER FAILOVER`, `CLUSTER FLUSHSLOTS`, `CLUSTER FORGET`, `CLUSTER MEET`, `CLUSTER MIGRATION`, `CLUSTER REPLICATE`, `CLUSTER RESET`, `CLUSTER SAVECONFIG`, `CLUSTER SET-CONFIG-EPOCH`, `CLUSTER SETSLOT`, `CLUSTER SLOT-STATS`, `CLUSTER SYNCSLOTS`, `RESTORE-ASKING`, `SHUTDOWN`, `TRIMSLOTS` | the cluster places partitions itself; the operator and `flin cluster` manage nodes |
 | `CLUSTER COUNT-FAILURE-REPORTS`, `CLUSTER LINKS`, `CLUSTER MYSHARDID`, `CLUSTER REPLICAS`, `CLUSTER SLAVES` | there is no cluster bus, and every node is both leader and follower |
-| `DEBUG`, `LOLWUT`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG` | they concern the internals of Redis |
+| `DEBUG`, `LOLWUT`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG` | they are specific to Redis internals |
 ";
 
 /// Returns the complete content of `docs/reference/commands.md`.

@@ -6,7 +6,7 @@ use flin_commands::Command;
 #[test]
 fn the_generated_page_is_committed() {
     // Read the path at run time, because several checkouts may share one build.
-    let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
+    let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets the package directory");
     let path = format!("{package}/../../docs/reference/commands.md");
     let committed = std::fs::read_to_string(path).expect("docs/reference/commands.md is committed");
     assert!(

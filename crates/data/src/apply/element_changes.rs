@@ -115,7 +115,7 @@ impl ElementChanges {
 
     /// Returns the elements that an optimistic transaction has put or removed.
     pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
-        assert!(self.removed.is_none(), "a workspace removes no range");
+        assert!(self.removed.is_none(), "an optimistic transaction never removes a range");
         self.changed.into_iter().collect()
     }
 

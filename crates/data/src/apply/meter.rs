@@ -44,7 +44,7 @@ impl<'a> MeteredReader<'a> {
     }
 
     fn check(&self) -> Result<()> {
-        if self.is_exceeded() { Err(EngineError::new("read rows", "too many")) } else { Ok(()) }
+        if self.is_exceeded() { Err(EngineError::new("read rows", "over limit")) } else { Ok(()) }
     }
 
     fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {

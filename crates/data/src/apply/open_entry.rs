@@ -301,7 +301,7 @@ impl<'a> OpenEntry<'a> {
                 kept.extend_from_slice(&self.encoded[write.bytes.clone()]);
             }
             let mut context = self.apply.context(partition);
-            for write in decode_to_end::<Write>(kept.into()).expect("they were encoded here") {
+            for write in decode_to_end::<Write>(kept.into()).expect("we encoded these writes") {
                 context.next_write(write)?;
             }
         }

@@ -319,7 +319,7 @@ impl Record {
 
 /// Returns the error for a record that was written by a newer build or by no build at all.
 pub(crate) fn unreadable_record(partition: PartitionId) -> EngineError {
-    EngineError::new(format!("read a record of partition {partition}"), "its form is unknown")
+    EngineError::new(format!("read a record of partition {partition}"), "unknown record format")
 }
 
 /// The size of a collection, which is stored in its record.

@@ -78,7 +78,7 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
     /// Never reads beyond `indexes`, because the engine may hold tombstones there for every value
     /// that was ever popped.
     fn visit_from(&self, mut indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
-        let missing = || EngineError::new("read a list", "some of its values are missing");
+        let missing = || EngineError::new("read a list", "some values are missing");
         if indexes.is_empty() {
             return Ok(());
         }

@@ -85,5 +85,5 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
 
 /// Returns the error for rows that no build would write.
 pub(super) fn corrupt() -> EngineError {
-    EngineError::new("read a list", "its nodes are inconsistent")
+    EngineError::new("read a list", "the list's nodes are inconsistent")
 }

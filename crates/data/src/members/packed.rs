@@ -26,7 +26,7 @@ impl Packed {
         let mut rest = &bytes[..];
         let parts = iter::from_fn(|| split_bytes(&mut rest)).count();
         if !rest.is_empty() || !parts.is_multiple_of(2) {
-            return Err(EngineError::new("read a hash or set", "its record is cut"));
+            return Err(EngineError::new("read a hash or set", "the record is truncated"));
         }
         Ok(Packed { bytes, count: parts / 2 })
     }

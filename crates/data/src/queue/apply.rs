@@ -388,7 +388,7 @@ impl Queue<'_> {
                 break;
             }
 
-            let missing = || EngineError::new("lease a message", "its status is missing");
+            let missing = || EngineError::new("lease a message", "the message's status is missing");
             let old = load_status(&self.elements, id)?.ok_or_else(missing)?;
             self.remove_first_ready(rank, id);
             if old.has_expired(self.now) {

@@ -135,5 +135,5 @@ pub(super) fn node_element(id: u64) -> Bytes {
 
 /// Returns the error for elements that no build of Flin could have written.
 pub(super) fn corrupt() -> EngineError {
-    EngineError::new("read a sorted set", "its elements are inconsistent")
+    EngineError::new("read a sorted set", "the elements are inconsistent")
 }

@@ -30,7 +30,7 @@ pub enum UnreadableEntry {
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// The entry belongs to another partition's log.
-    #[error("it has the section of another one")]
+    #[error("the entry contains another partition's section")]
     OtherPartition,
 }
 

@@ -35,10 +35,10 @@ pub(crate) enum StringValue<'a> {
 pub(crate) fn length_of(record: &Record) -> Result<usize> {
     match record.layout {
         Layout::Plain => Ok(record.value.len()),
-        Layout::Pointer => Err(EngineError::new("read a string", "its record has only a pointer")),
+        Layout::Pointer => Err(EngineError::new("read a string", "the record is only a pointer")),
         Layout::Blocks => match record.value.last_chunk() {
             Some(length) => Ok(u64::from_be_bytes(*length) as usize),
-            None => Err(EngineError::new("read a string", "its record is cut")),
+            None => Err(EngineError::new("read a string", "the record is truncated")),
         },
     }
 }

@@ -121,7 +121,7 @@ fn substring(length: usize, start: i64, end: i64) -> Range<usize> {
         return 0..0;
     }
 
-    let offset = |index: i64| usize::try_from(index).expect("from zero to the length");
+    let offset = |index: i64| usize::try_from(index).expect("the index is in range");
     offset(start)..offset(end) + 1
 }
 

@@ -180,7 +180,7 @@ fn delay_between_attempts_doubles_up_to_its_limit() {
     assert_eq!(
         (jobs.take(1, 5_000), jobs.lengths()),
         (vec![], [0, 0, 1, 0]),
-        "the lease has ended"
+        "the lease has expired"
     );
 }
 

@@ -18,7 +18,7 @@ const APPLIED: Read = Read::Transaction(TransactionRead::Applied);
 const FLUSH: u64 = 9;
 
 fn key(database: i64, name: impl ToString) -> Bytes {
-    Database::new(database).expect("a database of clients").key(&name.to_string().into())
+    Database::new(database).expect("a client database").key(&name.to_string().into())
 }
 
 fn script() -> Bytes {

@@ -26,7 +26,11 @@ fn a_stream_keeps_its_limits() {
     assert_eq!(ask(&mut partition, 1, StreamRead::Summary), Reply::Nil);
     assert_eq!(partition.write(1, limit(Some(200), None, None)), Reply::Ok);
     partition.write(1, add(250));
-    assert_eq!(ask(&mut partition, 1, StreamRead::Length), Reply::Int(250), "in hundreds");
+    assert_eq!(
+        ask(&mut partition, 1, StreamRead::Length),
+        Reply::Int(250),
+        "entries are trimmed in batches of 100"
+    );
     partition.write(1, add(100));
     assert_eq!(ask(&mut partition, 1, StreamRead::Length), Reply::Int(250));
 
@@ -59,7 +63,7 @@ fn a_stream_keeps_its_limits() {
     assert_eq!(
         ask(&mut partition, 1_100, StreamRead::Length),
         Reply::Int(2),
-        "what is too old went"
+        "entries that are too old were trimmed"
     );
     let behind = StreamRead::Behind { id: EntryId { ms: 1_000, sequence: 0 } };
     assert_eq!(ask(&mut partition, 1_100, behind), Reply::Int(1));
@@ -92,7 +96,11 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     (0..2).for_each(|_| drop(partition.write(1, add())));
     assert_eq!(length(&mut partition, 1), Reply::Int(300));
     (0..5).for_each(|_| drop(partition.write(1, add())));
-    assert_eq!(length(&mut partition, 1), Reply::Int(300), "one that is needed in part stays");
+    assert_eq!(
+        length(&mut partition, 1),
+        Reply::Int(300),
+        "a batch that is still partly needed is kept"
+    );
 
     partition.write(1, limit(Some(0), None, Some(400_000)));
     (0..5).for_each(|_| drop(partition.write(1, add())));
@@ -110,7 +118,11 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     partition.write(1, limit(None, Some(1_000), Some(0)));
     partition.write(1, add());
     partition.write(1_100, add());
-    assert_eq!(length(&mut partition, 1_100), Reply::Int(150), "what is too old went");
+    assert_eq!(
+        length(&mut partition, 1_100),
+        Reply::Int(150),
+        "entries that are too old were trimmed"
+    );
 
     // An exact trim removes part of a batch, unlike an approximate trim.
     let trim = |roughly| Trim { keep: TrimStrategy::Length(40), roughly, most: 0 };
@@ -119,7 +131,7 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     assert_eq!(partition.write(1_100, stream(StreamWrite::Trim(all))), Reply::Int(40));
     let summary = Read::Stream { key: "events".into(), read: StreamRead::Summary };
     let Reply::Array(summary) = partition.read(1_100, &summary) else { panic!("there") };
-    assert_eq!(summary[..2], [0, 0].map(Reply::Int), "nothing is left, and no bytes");
+    assert_eq!(summary[..2], [0, 0].map(Reply::Int), "no entries and no bytes are left");
 }
 
 /// An operation on a stream that keeps the latest entry for each key.
@@ -234,5 +246,5 @@ fn producers_are_forgotten_that_are_silent_for_long() {
     assert!(append(2_000, "p0".into(), 5), "takes the place of p1");
     assert!(!append(2_000, "p2".into(), 5));
     assert!(append(100_000_000, "late".into(), 1));
-    assert!(append(100_000_000, "p2".into(), 5), "nobody remembers");
+    assert!(append(100_000_000, "p2".into(), 5), "the producer has been forgotten");
 }

@@ -274,7 +274,7 @@ impl Model {
             | Write::Queue { .. }
             | Write::Stream { .. }
             | Write::Topic { .. } => {
-                panic!("sorted sets, queues, streams and topics have models of their own")
+                panic!("sorted sets, queues, streams and topics have their own models")
             }
             Write::Atomic(_) | Write::IfUnchanged { .. } => return Err(Refusal::NestedBatch),
             Write::Ask(read) => return self.answer(read),
@@ -285,7 +285,7 @@ impl Model {
             // The number of records left to remove depends on which keys were accessed earlier, so
             // the test checks that separately.
             Write::ExpireDue { .. } | Write::IndexTimers => Reply::Int(0),
-            Write::Rename { .. } | Write::String { .. } => unreachable!("is compared with Redis"),
+            Write::Rename { .. } | Write::String { .. } => unreachable!("tested against Redis"),
         })
     }
 
@@ -340,7 +340,7 @@ impl Model {
                 }
             }
             Read::Count => Reply::Int(self.live_keys().len() as i64),
-            other => panic!("{other:?} is tested by its pages"),
+            other => panic!("{other:?} is covered by the paging tests"),
         })
     }
 
@@ -380,7 +380,7 @@ fn change_members(stored: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWri
             stored.insert(place(member), sum.to_string().into());
             Reply::Int(sum)
         }
-        MembersWrite::IncrementFloat { .. } => unreachable!("is compared with Redis"),
+        MembersWrite::IncrementFloat { .. } => unreachable!("tested against Redis"),
         MembersWrite::Expire { .. } | MembersWrite::Persist { .. } => unreachable!("not generated"),
         // The tests always pop every member, because popping fewer would be random.
         MembersWrite::Pop { .. } => {
@@ -413,7 +413,7 @@ fn ask_members(stored: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Re
             };
             Reply::Array(stored.iter().flat_map(select_parts).map(Reply::Bytes).collect())
         }
-        other => panic!("{other:?} is tested by itself"),
+        other => panic!("{other:?} is tested separately"),
     }
 }
 
@@ -477,7 +477,7 @@ fn change_list(values: &mut Vec<Bytes>, write: &ListWrite) -> Outcome {
             *values = values[span(values.len(), *start, *stop)].to_vec();
             Reply::Ok
         }
-        ListWrite::Move { .. } => panic!("it is about two lists"),
+        ListWrite::Move { .. } => panic!("a move involves two lists"),
     })
 }
 

@@ -156,7 +156,9 @@ impl Partition {
         self.write(now, Write::ExpireDue { limit: 1 });
         match self.try_read(now, read) {
             ReadOutcome::Reply(reply) => reply,
-            ReadOutcome::ExpireFirst => panic!("{read:?} at {now} answers after one expiry"),
+            ReadOutcome::ExpireFirst => {
+                panic!("{read:?} at {now} should succeed after one expiry pass")
+            }
         }
     }
 

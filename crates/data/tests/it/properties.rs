@@ -125,7 +125,7 @@ proptest! {
 
         let now = partition.state.last_time.0;
         let Reply::Int(mark) = partition.read(now, &Read::Mark { key: key.clone() }) else {
-            panic!("a mark is a number")
+            panic!("a version is a number")
         };
         let held = |model: &Model| format!("{:?}", model.any(&key));
         let before = held(&model);

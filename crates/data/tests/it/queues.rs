@@ -209,7 +209,7 @@ impl Model {
                 }
                 Reply::Int(1)
             }
-            QueueWrite::Remove { .. } => unreachable!("is of feature level 4"),
+            QueueWrite::Remove { .. } => unreachable!("requires feature level 4"),
             QueueWrite::Purge => {
                 self.known.clear();
                 Reply::Int(std::mem::take(&mut self.messages).len() as i64)

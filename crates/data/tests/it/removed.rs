@@ -94,7 +94,7 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
         apply.finish(&mut batch, |_, after| state = after).expect("the store does not fail");
         let passed = engine.passed.get();
         engine.write(batch);
-        assert!(passed <= PASSED_MAX, "{passed} marks in round {number}");
+        assert!(passed <= PASSED_MAX, "{passed} tombstones were skipped in round {number}");
     }
 }
 

@@ -59,7 +59,7 @@ impl Model {
         match write {
             StreamWrite::Add { if_present: true, .. } if !self.is_there => Reply::Nil,
             StreamWrite::Add { id, fields, trim, .. } => {
-                let following = self.last.next().expect("no test gives the greatest");
+                let following = self.last.next().expect("no test uses the maximum id");
                 let id = match *id {
                     NewEntryId::Now => following.max(EntryId { ms: self.now, sequence: 0 }),
                     NewEntryId::In(ms) if ms == self.last.ms => following,
@@ -114,7 +114,7 @@ impl Model {
                 Reply::Array(entries.iter().map(&mut add).collect())
             }
             StreamWrite::SetLastId { .. } | StreamWrite::Limit(_) => {
-                unreachable!("has a test of its own")
+                unreachable!("tested separately")
             }
             StreamWrite::Trim(trim) => Reply::Int(self.trim(trim)),
             StreamWrite::Delete { ids } => {
@@ -176,7 +176,7 @@ impl Model {
         };
 
         match write {
-            ConsumerGroupWrite::Create { .. } => unreachable!("done above"),
+            ConsumerGroupWrite::Create { .. } => unreachable!("handled above"),
             ConsumerGroupWrite::SetEntriesRead { .. } => Reply::Ok,
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 let row = |id: &EntryId, numbers: [u64; 2]| {
@@ -199,7 +199,7 @@ impl Model {
                     *old = delivered(old.deliveries + 1);
                 }
                 for (id, _) in entries
-                    .range(state.last.next().expect("not the greatest")..)
+                    .range(state.last.next().expect("the id is not the maximum")..)
                     .take(at_most(*count) - rows.len())
                 {
                     rows.push(row(id, [0, 0]));
@@ -232,7 +232,7 @@ impl Model {
                 Reply::Int((before - state.pending.len()) as i64)
             }
             ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
-                let from = state.last.next().expect("no test gives the greatest");
+                let from = state.last.next().expect("no test uses the maximum id");
                 let found: Vec<_> = entries.range(from..).take(at_most(*count)).collect();
                 let Some((last, _)) = found.last() else { return Reply::Nil };
                 state.last = **last;
@@ -339,7 +339,7 @@ fn unpacked(reply: Reply) -> Vec<Reply> {
                 let mut next = Some(EntryId::parse(id, 0).expect("an id"));
                 let entries = Batch::open(frame.clone()).expect("a batch").entries().expect("open");
                 let entries = entries.into_iter().skip(*passed as usize).map(|entry| {
-                    let id = next.expect("there are not so many");
+                    let id = next.expect("the entries do not exhaust the ids");
                     next = id.next();
                     told(id, Some(&entry.into_parts().1))
                 });

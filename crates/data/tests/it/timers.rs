@@ -21,7 +21,7 @@ fn sweep(partition: &mut Partition, now: u64) -> usize {
     {
         partition.write(now, Write::ExpireDue { limit: 1_000 });
         entries += 1;
-        assert!(entries < 100, "the sweep does not end");
+        assert!(entries < 100, "the sweep never finishes");
     }
     partition.records();
     entries

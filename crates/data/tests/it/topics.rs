@@ -273,7 +273,7 @@ fn whoever_speaks_late_keeps_what_nobody_else_has() {
 
     world.now += 2 * SESSION_MS;
     world.join("bob");
-    assert_eq!(world.members["bob"].len(), 2, "somebody else was there first");
+    assert_eq!(world.members["bob"].len(), 2, "another member joined first");
     world.read("ada", 1);
     world.commit("ada");
     assert!(world.members["ada"].is_empty());

@@ -324,7 +324,7 @@ mod tests {
     fn error_of(results: Vec<Result<(), OperationError>>) -> RequestError {
         match all_writes(results) {
             Err(OperationError::Failed { error, .. }) => error,
-            other => panic!("{other:?} is no failed request"),
+            other => panic!("{other:?} is not a failed request"),
         }
     }
 

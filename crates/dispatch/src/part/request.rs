@@ -294,7 +294,7 @@ impl PartRequest {
                 Err(Abort::Restart.into())
             }
             Err(Stop::Reply(_) | Stop::Refused(_) | Stop::Dry(_)) => {
-                unreachable!("a command that has rows makes these its reply")
+                unreachable!("a command that has its rows turns these outcomes into a reply")
             }
         }
     }
@@ -378,7 +378,7 @@ impl PartRequest {
     /// Applies the effects of the request's latest run, which has committed.
     pub(super) fn committed(&mut self, services: &Services) {
         let Output { outcome, joint_work, .. } =
-            self.output.as_mut().expect("what has committed has run");
+            self.output.as_mut().expect("a committed request has run");
 
         services.usage.add(outcome.lookups);
         if outcome.is_transaction {
@@ -391,7 +391,7 @@ impl PartRequest {
 
     /// Takes the output of the request's latest run.
     pub(super) fn take_output(&mut self) -> Output {
-        self.output.take().expect("what has committed has run")
+        self.output.take().expect("a committed request has run")
     }
 }
 

@@ -63,7 +63,7 @@ mod tests {
         let backoff = Backoff::default();
         let skipped_after = |is_refused| {
             backoff.record(7, is_refused);
-            assert!(!backoff.skips(8), "another kind is not concerned");
+            assert!(!backoff.skips(8), "other kinds are not affected");
             (0..).take_while(|_| backoff.skips(7)).count()
         };
         assert_eq!([true; 8].map(skipped_after), [0, 1, 3, 7, 15, 31, 63, 63]);

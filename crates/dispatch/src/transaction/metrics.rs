@@ -19,13 +19,17 @@ impl TransactionMetrics {
     /// Adds the counters to `registry`.
     pub fn register(&self, registry: &mut Registry) {
         for (name, help, counter) in [
-            ("transaction_runs", "Runs of transactions, repeated ones included", &self.runs),
+            ("transaction_runs", "Transaction attempts, including retries", &self.runs),
             ("transactions_committed", "Transactions that committed", &self.committed),
-            ("transactions_aborted", "Transactions that failed without an effect", &self.aborted),
+            (
+                "transactions_aborted",
+                "Transactions that failed without taking effect",
+                &self.aborted,
+            ),
             ("transactions_unknown", "Transactions with an unknown outcome", &self.unknown),
             (
                 "spanning_transactions",
-                "Transactions whose keys lie in several Raft groups",
+                "Transactions whose keys span several Raft groups",
                 &self.spanning,
             ),
         ] {

@@ -77,7 +77,7 @@ impl<F> Index<F> {
                 // back.
                 group.locations.compact(metadata.base, dropped);
                 while group.cached.len() as u64 > group.locations.len() {
-                    let data = group.cached.pop_front().expect("more are cached than there are");
+                    let data = group.cached.pop_front().expect("the cache is not empty");
                     self.eviction.removed(&data.1);
                 }
                 return;
@@ -139,8 +139,8 @@ impl<F> Index<F> {
         for (id, group) in &mut self.groups {
             group.locations.finish_replay().map_err(|entry| {
                 format!(
-                    "entry {entry} of group {id} is in no segment; an older one was removed or is \
-                     damaged"
+                    "entry {entry} of group {id} is in no segment; an older segment was removed or \
+                     is corrupted"
                 )
             })?;
             group.check_terms().map_err(|what| format!("the log of group {id} {what}"))?;
@@ -277,7 +277,7 @@ impl GroupLog {
         }
 
         if previous != last_term {
-            return Err(format!("ends in term {previous}, and should in {last_term}"));
+            return Err(format!("ends in term {previous} instead of term {last_term}"));
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ impl Change {
             LogEdit::Remove { group, replica } => (group, Change::Remove(replica)),
             LogEdit::Append { group, ref entries } => {
                 let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
-                    return Err(format!("append of no entries to group {group}"));
+                    return Err(format!("empty append to group {group}"));
                 };
                 for pair in entries.windows(2) {
                     if pair[1].index != pair[0].index.next() || pair[1].term < pair[0].term {
@@ -126,7 +126,7 @@ pub(super) fn apply(
         Change::Append { first, first_term, last, last_term } => {
             if first <= base || first > end.next() {
                 return Err(format!(
-                    "append to group {group} at index {first}, its log spans {base}..={end}"
+                    "append to group {group} at index {first}, but its log spans {base}..={end}"
                 ));
             }
 
@@ -157,11 +157,11 @@ pub(super) fn apply(
                 Ok(GroupMetadata { base: index, base_term, ..metadata })
             }
             _ => Err(format!(
-                "compaction of group {group} to index {index}, its log spans {base}..={end}"
+                "compaction of group {group} to index {index}, but its log spans {base}..={end}"
             )),
         },
         Change::Reset { index, .. } if index < base => {
-            Err(format!("reset of group {group} to index {index}, compacted to {base}"))
+            Err(format!("reset of group {group} to index {index}, below its base {base}"))
         }
         Change::Reset { index, term } => Ok(without_entries(metadata, index, term)),
         Change::Remove(removed) if removed == replica => {
@@ -185,15 +185,16 @@ fn create(
 ) -> Result<GroupMetadata, String> {
     match metadata.map(|metadata| metadata.record) {
         Some(GroupRecord::Hosted(present)) => {
-            Err(format!("group {group} is hosted already, as replica {present}"))
+            Err(format!("group {group} is already hosted, as replica {present}"))
         }
         // Replica ids are assigned in ascending order, so a lower id must come from a delayed
         // message.
         Some(GroupRecord::Removed(gone)) if replica <= gone => Err(format!(
-            "replica {replica} of group {group} is not newer than {gone}, removed here"
+            "replica {replica} of group {group} is not newer than {gone}, which was removed from \
+             this node"
         )),
         _ if replica == ReplicaId(0) => {
-            Err(format!("replica 0 of group {group}: ids of replicas begin with 1"))
+            Err(format!("replica 0 of group {group}: replica ids start at 1"))
         }
         _ => Ok(GroupMetadata {
             record: GroupRecord::Hosted(replica),
@@ -290,7 +291,7 @@ mod tests {
         assert!(refused(tombstone, again(3)));
         assert!(refused(tombstone, appended(1, 1)));
         assert!(!refused(tombstone, again(5)));
-        assert!(refused(hosted(), again(9)), "hosted already");
+        assert!(refused(hosted(), again(9)), "already hosted");
     }
 
     #[test]
@@ -301,6 +302,6 @@ mod tests {
         let all = all.expect("the last index is in the log");
         assert_eq!((all.base, all.base_term, all.last), (LogIndex(8), Term(6), LogIndex(8)));
         let again = apply(GROUP, Some(all), compacted(6), |_| None);
-        assert_eq!(again, Ok(all), "what is compacted stays so");
+        assert_eq!(again, Ok(all), "compacted entries stay compacted");
     }
 }

@@ -97,13 +97,12 @@ impl LogOptions {
         let LogOptions { segment_bytes, budget_bytes, .. } = self;
         if !SEGMENT_BYTES.contains(segment_bytes) {
             let (min, max) = SEGMENT_BYTES.into_inner();
-            let what = format!("log segments of {segment_bytes} bytes, not {min} to {max}");
+            let what = format!("log segment size {segment_bytes} is outside {min} to {max}");
             return Err(LogError::Refused(what));
         }
         if *budget_bytes < 4 * segment_bytes {
-            let what = format!(
-                "a log budget of {budget_bytes} bytes, below four segments of {segment_bytes}"
-            );
+            let what =
+                format!("log budget {budget_bytes} is less than four segments of {segment_bytes}");
             return Err(LogError::Refused(what));
         }
         Ok(())

@@ -163,7 +163,7 @@ pub(super) fn decode_entry(
     Ok(Entry { index, term, kind, data })
 }
 
-const TRUNCATED: &str = "the entry is cut short";
+const TRUNCATED: &str = "the entry is truncated";
 
 fn entry_checksum(group: GroupId, index: LogIndex, after_crc: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();

@@ -112,7 +112,7 @@ impl<D: Disk> SharedLog<D> {
                 let offset = offset + *in_record as u32;
                 let location = EntryLocation { term, segment, offset, length };
                 let is_known = index.relocate(group, at, location);
-                debug_assert!(is_known, "only the writer, whose lock is held, changes the index");
+                debug_assert!(is_known, "only the writer changes the index, and its lock is held");
             }
         }
         Ok(())
@@ -196,7 +196,7 @@ impl<F> Index<F> {
                 if expected != Some(index) {
                     runs.push(Run { group: *id, sources: Vec::new() });
                 }
-                let run = runs.last_mut().expect("one was begun");
+                let run = runs.last_mut().expect("a run was started above");
                 run.sources.push(self.locate(*id, index).expect("within the log"));
                 expected = Some(index.next());
             }

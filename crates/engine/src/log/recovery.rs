@@ -202,7 +202,7 @@ fn open_segment<D: Disk>(disk: &D, path: PathBuf, sequence: u64) -> Result<Opene
     })?;
 
     if header.sequence != sequence || header.previous >= sequence {
-        return Err(corrupt("the header is that of another segment"));
+        return Err(corrupt("the header belongs to another segment"));
     }
     if length < header.length.into() {
         return Err(corrupt(&format!("the file has {length} bytes instead of {}", header.length)));
@@ -251,7 +251,7 @@ fn replay_segment<F: DiskFile>(
 
     let length = end.map_or(segment.length, u64::from);
     if length > segment.length || length < HEADER_BYTES as u64 {
-        let what = format!("the next segment says that this one ends at {length}");
+        let what = format!("the next segment's header says that this segment ends at {length}");
         return Err(corrupt(segment.length as usize, what));
     }
 
@@ -271,13 +271,13 @@ fn replay_segment<F: DiskFile>(
             // An invalid record is only a torn write if nothing proves that it was durable. Sealed
             // segments and checkpoints are always durable.
             let promised_by = if end.is_some() || tail.start == 0 {
-                Some("segment")
+                Some("its position in the log")
             } else {
-                find_proof_of_sync(&tail.bytes, segment.sequence, offset).map(|_| "record")
+                find_proof_of_sync(&tail.bytes, segment.sequence, offset).map(|_| "a later record")
             };
             let promised_by = promised_by.filter(|_| !is_active(Bug::TruncateCorruption));
             let Some(proof) = promised_by else { break };
-            let what = format!("a bad record, which a later {proof} says was durable");
+            let what = format!("a bad record, although {proof} proves that it was durable");
             return Err(corrupt(offset, what));
         };
 

@@ -43,8 +43,8 @@ impl<F> Replay<'_, F> {
             let replayed = self.index.metadata(group);
             if replayed != Some(metadata) {
                 return Err(format!(
-                    "the checkpoint has {metadata:?} for group {group}, and the older segments \
-                     lead to {replayed:?}"
+                    "the checkpoint has {metadata:?} for group {group}, but replaying the older \
+                     segments gives {replayed:?}"
                 ));
             }
         }
@@ -52,7 +52,7 @@ impl<F> Replay<'_, F> {
         let replayed = self.index.groups.len();
         if count != replayed {
             return Err(format!(
-                "the checkpoint has {count} groups, and the older segments {replayed}"
+                "the checkpoint has {count} groups, but the older segments have {replayed}"
             ));
         }
         Ok(())
@@ -64,7 +64,7 @@ impl<F> Replay<'_, F> {
             Operation::Change { group, change } => self.change(group, change),
             Operation::Append { group, first, entries } => {
                 let (Some(head), Some(tail)) = (entries.first(), entries.last()) else {
-                    return Err(format!("an append of no entries to group {group}"));
+                    return Err(format!("an empty append to group {group}"));
                 };
                 let last = LogIndex(first.0.saturating_add(entries.len() as u64 - 1));
                 let first_term = head.term;

@@ -96,7 +96,7 @@ impl<F> Writer<F> {
         }
 
         if bytes > RECORD_BYTES_MAX {
-            let what = format!("{bytes} bytes at once, the limit is {RECORD_BYTES_MAX}");
+            let what = format!("{bytes} bytes in one write, but the limit is {RECORD_BYTES_MAX}");
             return Err(LogError::Refused(what));
         }
         Ok(())

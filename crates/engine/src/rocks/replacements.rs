@@ -80,7 +80,7 @@ impl LastingReader<'_> {
     /// is only valid if no replacement had begun by the time it finished.
     fn check(&self, is_affected: impl Fn(&KeyRange) -> bool) -> Result<()> {
         if lock(&self.replaced.0).iter().any(is_affected) {
-            return Err(EngineError::new("read a view", "the data were replaced meanwhile"));
+            return Err(EngineError::new("read a view", "the data was replaced concurrently"));
         }
         Ok(())
     }

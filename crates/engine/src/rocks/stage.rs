@@ -78,7 +78,7 @@ impl RocksEngine {
         let dir = self.stage_dir(name)?;
         let failed = failed("discard the stage", name);
         if dir.join(INSTALLING).try_exists().map_err(&failed)? {
-            return Err(failed(io::Error::other("it is being installed")));
+            return Err(failed(io::Error::other("the stage is being installed")));
         }
         self.clear(&dir).map_err(failed)
     }
@@ -98,7 +98,7 @@ impl RocksEngine {
             } else if let Some(marker) = if_exists(fs::read(&marker_path)).map_err(&recover)? {
                 let act = || format!("complete the install of the stage {}", dir.display());
                 let ranges = decode_ranges(&marker)
-                    .ok_or_else(|| EngineError::new(act(), "its marker is damaged"))?;
+                    .ok_or_else(|| EngineError::new(act(), "the install marker is corrupted"))?;
                 self.complete_install(&dir, &ranges).map_err(|e| EngineError::new(act(), e))?;
             } else {
                 self.clear(&dir).map_err(&recover)?;
@@ -159,7 +159,7 @@ impl RocksEngine {
 /// consume the links without affecting the stage.
 fn link_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let count = decode_finished(&fs::read(dir.join(FINISHED))?)
-        .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the stage is damaged"))?;
+        .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the stage is corrupted"))?;
     let link = |number| {
         let link = dir.join(format!("{number:06}.link.sst"));
         if_exists(fs::remove_file(&link))?;
@@ -401,7 +401,7 @@ mod tests {
         assert_eq!(
             encode_ranges(&ranges[..1])[4..],
             *b"\x04\0\0\0\0\0\0\0fromto",
-            "as 0.2.0 has it"
+            "the format that 0.2.0 wrote"
         );
         assert_eq!(decode_ranges(&encode_ranges(&ranges[..1])), Some(ranges[..1].into()));
 

@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(passed_by_a_scan(), 49_500);
         let deadline = Instant::now() + Duration::from_secs(120);
         while passed_by_a_scan() > 0 {
-            assert!(Instant::now() < deadline, "the tombstones stay");
+            assert!(Instant::now() < deadline, "the tombstones were not removed");
         }
 
         drop(engine);

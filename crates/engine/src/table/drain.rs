@@ -86,7 +86,7 @@ impl<'a> DrainedRows<'a> {
         let (key, value) = match edit {
             RowEdit::Put { key, value } => (key, Some(value)),
             RowEdit::Delete { key } => (key, None),
-            RowEdit::DeleteRange { .. } => unreachable!("a record changes single rows"),
+            RowEdit::DeleteRange { .. } => unreachable!("a record only changes individual rows"),
         };
         if self.content.lacks_hash_index && !Space::Expiry.has(key) {
             return;

@@ -38,7 +38,7 @@ impl Row {
             return Row::Large(Arc::new((Bytes::copy_from_slice(key), value)));
         }
 
-        let key_len = u32::try_from(key.len()).expect("no request is as long as 4 GiB");
+        let key_len = u32::try_from(key.len()).expect("requests are smaller than 4 GiB");
         let Some(value) = value else {
             return Row::Small { bytes: key.into(), key_len, exists: false };
         };

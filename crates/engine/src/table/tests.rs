@@ -35,7 +35,7 @@ fn scan(
         pairs.push((key.to_vec(), value.to_vec()));
         if pairs.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
-    direction.scan(reader, from, to, &mut visit).expect("an engine in memory answers");
+    direction.scan(reader, from, to, &mut visit).expect("an in-memory engine cannot fail to read");
     pairs
 }
 
@@ -116,7 +116,7 @@ proptest! {
         let _stopped = engine.shared.begin_drain();
         below.crash(lost.index(below.unflushed_batches() + 1));
         let left = content(&below);
-        prop_assert!(states[flushed..].contains(&left), "{left:?} is no state after {flushed}");
+        prop_assert!(states[flushed..].contains(&left), "bad state {left:?} after {flushed}");
     }
 
     #[test]
@@ -220,11 +220,11 @@ fn put(name: &str, value: &str) -> Edit {
 }
 
 fn write(engine: &impl Engine, edits: Vec<Edit>) {
-    engine.write(WriteBatch { edits }).expect("an engine in memory takes it");
+    engine.write(WriteBatch { edits }).expect("an in-memory engine cannot fail to write");
 }
 
 fn get(engine: &impl Engine, name: &str) -> Option<Bytes> {
-    engine.get(&key(name)).expect("an engine in memory answers")
+    engine.get(&key(name)).expect("an in-memory engine cannot fail to read")
 }
 
 fn text(value: &str) -> Option<Bytes> {
@@ -306,7 +306,7 @@ fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
             assert_eq!(view.get(&key("a"))?, text("1"));
             Ok(())
         })
-        .expect("an engine in memory answers");
+        .expect("an in-memory engine cannot fail to read");
     assert_eq!(get(&engine, "a"), text("2"));
 }
 
@@ -375,7 +375,7 @@ fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
                     assert_eq!(view.get(&key("b"))?, last);
                     Ok(())
                 };
-                engine.with_snapshot(&mut read).expect("an engine in memory answers");
+                engine.with_snapshot(&mut read).expect("an in-memory engine cannot fail to read");
             }
         });
         for names in [["a", "b"], ["b", "a"]] {

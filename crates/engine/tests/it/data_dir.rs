@@ -21,7 +21,7 @@ fn identity_of_a_new_directory_is_kept() {
     assert_eq!(data.identity(), None);
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST)
-        .expect("writing it again is no error");
+        .expect("writing it again succeeds");
     fs::write(data.log_dir().join("some.log"), b"data").expect("write");
     drop(data);
     let expected =
@@ -183,7 +183,7 @@ fn marks_stay_until_the_directory_is_emptied() {
 fn mark_that_cannot_be_read_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = DataDir::open(dir.path()).expect("open");
-    fs::create_dir(dir.path().join("log-lost")).expect("something that is no file");
+    fs::create_dir(dir.path().join("log-lost")).expect("something that is not a file");
     assert!(data.marked(Mark::LogLost).is_err());
 }
 
@@ -249,7 +249,7 @@ fn nonce_survives_a_restart_until_it_is_cleared() {
     assert_eq!(data.nonce().expect("read").as_deref(), Some("5f1c"));
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
     data.clear_nonce().expect("clear");
-    data.clear_nonce().expect("clearing it again is no error");
+    data.clear_nonce().expect("clearing it again succeeds");
     assert_eq!(data.nonce().expect("read"), None);
 }
 
@@ -265,7 +265,7 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
         fs::write(dir.path().join(file), b"data").expect("write");
     }
     data.retire("").expect("retire");
-    assert!(dir.path().join("log/1.log").exists(), "a process that runs keeps its data");
+    assert!(dir.path().join("log/1.log").exists(), "a running process keeps its data");
     drop(data);
 
     let mut data = DataDir::open(dir.path()).expect("open the retired directory");

@@ -134,7 +134,7 @@ fn stage_can_be_empty_discarded_and_replaced(engine: &dyn Engine) {
     assert!(engine.install("x", &[(b"a".into(), b"z".into())]).is_err(), "it is not finished");
     drop(unfinished);
     engine.discard_stage("x").expect("discard");
-    engine.discard_stage("x").expect("an absent one is no error");
+    engine.discard_stage("x").expect("discarding a missing stage succeeds");
 
     let mut first = engine.stage("y").expect("stage");
     first.put(b"a", b"first").expect("put");

@@ -99,7 +99,7 @@ impl CrashTest {
                 let is_expected = self.history[oldest..].contains(&found);
                 assert!(
                     is_expected,
-                    "after {how:?} the log has\n{found:#?}\nof {:#?}",
+                    "after {how:?} the log has\n{found:#?}\nexpected one of {:#?}",
                     self.history
                 );
                 self.history = vec![found];
@@ -137,7 +137,7 @@ fn write_and_sync_take_one_disk_operation_each() {
     assert_eq!(disk.operations(), before + 1);
     log.sync().expect("sync");
     assert_eq!(disk.operations(), before + 2);
-    log.sync().expect("sync of nothing new");
+    log.sync().expect("sync with nothing new to write");
     assert_eq!(disk.operations(), before + 2);
 }
 

@@ -210,8 +210,8 @@ fn write_refused_by_a_full_disk_succeeds_once_there_is_space() {
     let LogError::Disk { source, .. } = &refused.1 else { panic!("{:?}", refused.1) };
     assert_eq!(source.kind(), std::io::ErrorKind::StorageFull);
     log.sync().expect("what was written can still be synced");
-    assert_eq!(all_entries(&log, 1).expect("and read").len() as u64, last - 5);
-    log.write(&[compact(1, last)]).expect("and little things fit");
+    assert_eq!(all_entries(&log, 1).expect("the log can still be read").len() as u64, last - 5);
+    log.write(&[compact(1, last)]).expect("small writes still fit");
 
     disk.set_full(false);
     log.write(&[refused.0]).expect("the same write succeeds once there is space");
@@ -260,7 +260,11 @@ fn corruption(disk: &MemoryDisk) -> String {
     let before = disk.list(&log_dir()).expect("list");
     let error = open(disk).expect_err("the log is incomplete");
     assert!(matches!(error, LogError::Corrupt { .. }), "{error:?}");
-    assert_eq!(disk.list(&log_dir()).expect("list"), before, "a refused log keeps its files");
+    assert_eq!(
+        disk.list(&log_dir()).expect("list"),
+        before,
+        "a log that fails to open keeps its files"
+    );
     error.to_string()
 }
 

@@ -90,7 +90,7 @@ fn log_full_of_live_entries_is_not_changed() {
         log.write(&[append(1, vec![entry(index, 6, vec![1; 500])])]).expect("write");
     }
     let bytes = log.size_bytes();
-    log.reclaim().expect("there is nothing to reclaim, which is no error");
+    log.reclaim().expect("reclaiming succeeds with nothing to reclaim");
     assert_eq!(log.size_bytes(), bytes);
 }
 
@@ -160,7 +160,7 @@ fn dropped_segment_can_still_be_read_by_its_readers() {
                     Ok(entries) => {
                         let good =
                             entries.iter().all(|e| e.data[..] == [(e.index.0 - 6) as u8; 500]);
-                        assert!(good, "an entry of another time");
+                        assert!(good, "an entry has stale or foreign data");
                     }
                     Err(LogError::Compacted { .. }) => {}
                     Err(error) => panic!("{error}: {error:?}"),

@@ -30,10 +30,10 @@ fn main() -> Result<()> {
         "random" => |round| round.random(&*round.open(false)?, 50_000, 300_000),
         "large" => |round| round.random(&*round.open(false)?, 500_000, 1_000_000),
         "short" => |round| round.short_runs(200),
-        _ => bail!("`{name}` is none of relaxed, fsync, random, large and short"),
+        _ => bail!("`{name}` is not one of relaxed, fsync, random, large and short"),
     };
     let rounds: usize = arguments.next().map_or(Ok(5), |text| text.parse()).context("rounds")?;
-    ensure!(rounds > 0, "no rounds, no figures");
+    ensure!(rounds > 0, "at least one round is required");
 
     let mut figures = [Figures::new(), Figures::new()];
     for round in 0..rounds {

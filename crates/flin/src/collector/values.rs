@@ -257,7 +257,7 @@ impl<D: ValueDisk> Collection<'_, D> {
                         warn!(
                             %error,
                             cause = error.source,
-                            "a file stays until this key is set or deleted"
+                            "a file cannot be freed until this key is overwritten or deleted"
                         );
                     }
                     Err(_) => {}

@@ -46,7 +46,7 @@ fn number(index: u64) -> Batch {
 fn numbers(database: &Database) -> u64 {
     let present = (0..).take_while(|index| get(database, index.to_string()) != Reply::Nil).count();
     let Reply::Int(keys) = database.count().unwrap() else { panic!("a count") };
-    assert_eq!(present as i64, keys, "nothing is there without what was written before it");
+    assert_eq!(present as i64, keys, "no write survives without the writes before it");
     present as u64
 }
 
@@ -105,7 +105,10 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
         machine.lose_power(run.seed);
         there = numbers(&machine.open(durability).unwrap());
         // The last write was not acknowledged, but it may still have survived.
-        assert!((durable..=next + 1).contains(&there), "{there} of {durable} to {next}");
+        assert!(
+            (durable..=next + 1).contains(&there),
+            "{there} writes survived, expected {durable} to {next} + 1"
+        );
     }
 }
 
@@ -148,7 +151,7 @@ fn failed_sync_stops_all_writes_and_loses_nothing() {
         let stopped = database.put(number(1));
         assert!(matches!(stopped, Err(Error::Stopped(_))), "{stopped:?}");
     }
-    assert_eq!(numbers(&database), 1, "reads go on");
+    assert_eq!(numbers(&database), 1, "reads continue");
 
     drop(database);
     machine.lose_power(0);
@@ -200,7 +203,7 @@ fn expired_key_is_absent_at_once_and_leaves_nothing_behind() {
     assert_eq!(get(&database, "session"), Reply::Nil);
     assert_eq!(database.count().unwrap(), Reply::Int(0));
     now(1_000);
-    assert_eq!(get(&database, "session"), Reply::Nil, "a clock that is set back revives nothing");
+    assert_eq!(get(&database, "session"), Reply::Nil, "setting the clock back revives no key");
 
     let pairs = || {
         let mut pairs = 0;

@@ -40,6 +40,6 @@ pub fn last_step<D: ValueDisk>(database: &Database<D>) -> usize {
 
     let written =
         (1..=last).flat_map(|step| [key(step), "step".into()].map(|key| (key, value(step))));
-    assert!(found == written.collect(), "the keys are not those after step {last}");
+    assert!(found == written.collect(), "the keys do not match the state after step {last}");
     last
 }

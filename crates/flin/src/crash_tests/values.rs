@@ -63,7 +63,10 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
             machine.lose_power(4 * operations + seed);
             let database = machine.open(durability).unwrap();
             let last = last_step(&database);
-            assert!((durable..=begun).contains(&last), "{last} of {durable} to {begun}");
+            assert!(
+                (durable..=begun).contains(&last),
+                "step {last} survived, expected {durable} to {begun}"
+            );
 
             collect(&database).unwrap();
             assert_eq!(last_step(&database), last);

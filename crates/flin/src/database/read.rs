@@ -137,6 +137,6 @@ fn read_at(
     state.last_time = state.last_time.max(now);
     match read_partition(reader, PARTITION, &state, now, read).map_err(Error::of_read)? {
         ReadOutcome::Reply(reply) => Ok(reply.accepted()?),
-        ReadOutcome::ExpireFirst => unreachable!("the state has the time of the read"),
+        ReadOutcome::ExpireFirst => unreachable!("the state is already at the read's time"),
     }
 }

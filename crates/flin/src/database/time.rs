@@ -46,7 +46,11 @@ impl<D: ValueDisk> Database<D> {
             let ahead = self.clock.now();
             self.clock.reset();
             self.reset_stored_time(writer).inspect_err(|_| self.clock.advance_to(ahead))?;
-            warn!(lead_ms, "the system clock was set back, and an embedded database follows it");
+            warn!(
+                lead_ms,
+                "the system clock was set back, and an embedded database's time follows \
+                it"
+            );
             Ok(())
         })
     }

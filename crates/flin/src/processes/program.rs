@@ -60,7 +60,7 @@ impl Program {
 
         let mut lines = self.output.by_ref().map_while(Result::ok);
         let reply = lines.find_map(|line| Some(line.split_once(REPLY)?.1.to_owned()));
-        let reply = reply.unwrap_or_else(|| panic!("the child has ended in `{command}`"));
+        let reply = reply.unwrap_or_else(|| panic!("the child exited during `{command}`"));
         reply.strip_prefix("ok ").map(str::to_owned).ok_or(reply)
     }
 

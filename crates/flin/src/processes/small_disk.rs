@@ -74,7 +74,7 @@ fn try_write(program: &mut Program, command: &str) -> bool {
 fn write_eventually(program: &mut Program, command: &str) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !try_write(program, command) {
-        assert!(Instant::now() < deadline, "there is no room for `{command}`");
+        assert!(Instant::now() < deadline, "no space left for `{command}`");
         thread::sleep(Duration::from_millis(10));
     }
 }

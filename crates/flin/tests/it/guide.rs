@@ -34,7 +34,7 @@ fn all_code_of_the_pages_is_run_here() {
             assert!(run.contains(&block), "this code is not run:\n{block}");
         }
     }
-    assert_eq!(GUIDE.matches("```").count(), 2 * blocks(GUIDE).len(), "all blocks are of Rust");
+    assert_eq!(GUIDE.matches("```").count(), 2 * blocks(GUIDE).len(), "all code blocks are Rust");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn queues_retry_and_keep_dead_letters() {
         assert_eq!(first.payload, "high");
         // The older names of `nack` and `ack`.
         assert!(jobs.give_back(&first, Duration::ZERO, "broken")?);
-        assert!(!jobs.acknowledge(&first)?, "its lease has ended");
+        assert!(!jobs.acknowledge(&first)?, "its lease has expired");
         assert_eq!(jobs.dead()?[0].reason.as_deref(), Some(&b"broken"[..]));
 
         drop((jobs, db));

@@ -73,7 +73,7 @@ fn key_expires_after_its_time_to_live() {
     db.set_with_ttl("code", "1234", Duration::from_millis(20)).unwrap();
     let deadline = Instant::now() + Duration::from_secs(60);
     while db.contains("code").unwrap() {
-        assert!(Instant::now() < deadline, "waited for a key to expire");
+        assert!(Instant::now() < deadline, "timed out waiting for a key to expire");
         thread::yield_now();
     }
     assert_eq!((db.get("code").unwrap(), db.ttl("code").unwrap()), (None, None));

@@ -149,7 +149,7 @@ impl Executor {
         let now_ms = self.clock.monotonic_ms();
         if now_ms >= self.next_mismatch_log_ms {
             self.next_mismatch_log_ms = now_ms + MISMATCH_LOG_INTERVAL_MS;
-            error!(%partition, %index, "this replica has computed another result than its leader");
+            error!(%partition, %index, "this replica computed a different result from its leader");
         }
     }
 

@@ -112,7 +112,7 @@ impl Executor {
             if leader.has_work() || !leader.parked.is_empty() {
                 self.busy.insert(group);
             }
-            self.groups.get_mut(&group).expect("it was there above").leader = leader;
+            self.groups.get_mut(&group).expect("the group was looked up above").leader = leader;
         }
 
         if wakes_worker {
@@ -232,7 +232,7 @@ impl Execution<'_> {
             if prefetched == 0 {
                 prefetched = self.prefetch();
             }
-            let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("one waits");
+            let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("not empty");
             prefetched -= 1;
 
             let had_room = match request {

@@ -166,7 +166,8 @@ impl Follower<'_> {
         let applied = state.applied;
         if applied.next() != index {
             return Err(self.unreadable(format!(
-                "it has section {index} of partition {partition}, which is at {applied}"
+                "it has section {index} of partition {partition}, but that partition is at \
+                 {applied}"
             )));
         }
 

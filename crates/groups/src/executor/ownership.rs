@@ -79,7 +79,7 @@ impl Executor {
             gained.values_mut().for_each(|record| record.applied = index);
         }
 
-        let machine = self.groups.get_mut(&group).expect("it was there above");
+        let machine = self.groups.get_mut(&group).expect("the group was looked up above");
         let mut batch = WriteBatch::default();
         let frozen = machine.change_owners(&ownership, gained.clone(), &mut batch);
         (machine.state.applied, machine.state.applied_term) = (index, term);

@@ -126,7 +126,7 @@ impl Worker {
     /// revokes the executor's permit. The next permit starts after the step.
     fn propose_step(&mut self, group: GroupId, step: HandoverStep) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
-        debug!(%group, ?step, "proposing a step of a hand-over");
+        debug!(%group, ?step, "proposing a handover step");
         hosted.replica.set_eager_commit(true);
         // If Raft rejects the proposal, the next turn retries it.
         if let Ok(index) = hosted.replica.propose(Envelope::of_step(step).encode()) {

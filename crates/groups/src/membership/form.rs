@@ -38,9 +38,9 @@ pub async fn form(
         }
 
         match groups.change(Change::Form { genesis: genesis.clone() }).await {
-            Ok(()) => info!("the cluster's first state is agreed"),
+            Ok(()) => info!("the initial cluster state is committed"),
             Err(RequestError::NotLeader { .. } | RequestError::TryLater(_)) => {}
-            Err(error) => warn!(%error, "could not propose the cluster's first state"),
+            Err(error) => warn!(%error, "could not propose the initial cluster state"),
         }
     }
 }

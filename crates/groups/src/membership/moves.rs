@@ -66,7 +66,7 @@ impl Worker {
                     self.dirty.insert(group);
                 }
                 // The next tick tries again.
-                Err(error) => debug!(%group, ?change, %error, "a configuration change has to wait"),
+                Err(error) => debug!(%group, ?change, %error, "postponing a configuration change"),
             },
             MoveStep::TransferLeader => {
                 let mut excluded = self.leaving_peers.clone();

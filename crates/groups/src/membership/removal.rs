@@ -90,7 +90,7 @@ impl Worker {
             is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
         self.retired
             .insert(group, (hosted.id, self.tick + if is_merged { RETIRED_TICKS } else { 0 }));
-        info!(%group, replica = %hosted.id, "this node's replica is removed");
+        info!(%group, replica = %hosted.id, "this node's replica was removed");
 
         let revoked = hosted.revoke_permit();
         hosted.fail_requests(&RequestError::NotLeader { leader: None });

@@ -71,8 +71,8 @@ impl Worker {
 fn log_clock_change(before_ms: i64, ahead_ms: i64) {
     match (before_ms, ahead_ms) {
         (0, 0) => {}
-        (0, _) => warn!(ahead_ms, "the clock of this machine is wrong: using that of the majority"),
-        (_, 0) => info!("the clock of this machine agrees with the majority again"),
+        (0, _) => warn!(ahead_ms, "this host's clock is wrong; using the majority's time instead"),
+        (_, 0) => info!("this host's clock agrees with the majority again"),
         _ => {}
     }
 }

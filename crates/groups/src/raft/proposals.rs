@@ -64,7 +64,7 @@ impl Group {
     pub(crate) fn take_proposal(&mut self, proposal: Proposal) {
         if let Some(permit) = self.permit.filter(|permit| permit.id == proposal.permit) {
             let expected = self.proposals.last().map_or(permit.after, |last| last.index).next();
-            assert_eq!(proposal.index, expected, "an executor numbers its entries without a gap");
+            assert_eq!(proposal.index, expected, "an executor numbers its entries consecutively");
             self.proposals.push(proposal);
         }
     }

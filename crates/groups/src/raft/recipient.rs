@@ -77,7 +77,7 @@ impl Recipient {
             RETRY_DELAY_MS.saturating_mul(2_u64.saturating_pow(failed)).min(RETRY_DELAY_MS_MAX)
         });
         if self.attempts > 0 && self.last_error.is_none() {
-            let why = "it needs another snapshot after the last one has arrived";
+            let why = "it needs another snapshot although the last one arrived";
             self.last_error = Some(why.to_owned());
         }
         (self.attempt, self.matched) =
@@ -189,12 +189,12 @@ impl Recipient {
     fn problem(&self, peer: Option<&PeerProgress>) -> String {
         let waits_for = match (&self.attempt, peer) {
             (Attempt::Running(running), _) if running.last.is_complete => {
-                return "it has the snapshot, and has not installed it yet".to_owned();
+                return "it has received the snapshot but not installed it yet".to_owned();
             }
-            (_, Some(peer)) if !peer.active => "it does not answer",
-            (Attempt::Running(_), _) => "it takes no more of the snapshot",
-            (_, Some(peer)) if !peer.caught_up => "it does not catch up with the log",
-            _ => "the change of members waits for a majority of the group",
+            (_, Some(peer)) if !peer.active => "it is not responding",
+            (Attempt::Running(_), _) => "it has stopped receiving the snapshot",
+            (_, Some(peer)) if !peer.caught_up => "it is not catching up with the log",
+            _ => "the membership change is waiting for a majority of the group",
         };
         self.last_error.clone().unwrap_or_else(|| waits_for.to_owned())
     }

@@ -41,7 +41,7 @@ impl Worker {
         {
             info!(
                 %group,
-                "ignored a snapshot: another replica of this node has some of its partitions"
+                "ignored a snapshot: another replica on this node holds some of its partitions"
             );
         } else if let Some(hosted) = self.groups.get_mut(&group) {
             self.staged.insert(group, content.partitions.keys().copied().collect());
@@ -89,8 +89,8 @@ impl Worker {
 
         warn!(
             %group,
-            "discarding the outdated data of a replica: the disk has no room for a snapshot beside \
-             them"
+            "discarding a replica's outdated data: the disk has no space for both that data and a \
+             snapshot"
         );
         self.begin_replacement(group, NewState::Discarded(needed), None, Some(done))
     }
@@ -154,8 +154,10 @@ impl Worker {
         let group = hosted.replica.group();
         let head = ready.snapshot.as_ref().expect("an installation begins with a snapshot");
         if (state.applied, state.applied_term) != (head.index, head.term) {
-            let what =
-                format!("the staged snapshot is of {}, raft took {}", state.applied, head.index);
+            let what = format!(
+                "the staged snapshot is of {}, but Raft accepted {}",
+                state.applied, head.index
+            );
             return Err(Fatal::Entry { group, index: head.index, what });
         }
 

@@ -177,7 +177,10 @@ impl Worker {
             };
 
             if watch.stalled_ticks == ticks_max {
-                warn!("the engine takes no writes: transferring all leaderships to other nodes");
+                warn!(
+                    "the engine is not accepting writes: transferring all leaderships to other \
+                       nodes"
+                );
             }
             if watch.stalled_ticks >= ticks_max {
                 queue.refuse_requests(&RequestError::NotLeader { leader: None });

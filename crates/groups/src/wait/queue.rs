@@ -223,7 +223,7 @@ impl WaitQueue {
                 let is_first = before.is_none();
                 let holder = before.unwrap_or(waiter);
                 holder.begin(turn);
-                let held = holder.turn.as_mut().expect("it has just begun");
+                let held = holder.turn.as_mut().expect("the turn has just begun");
                 held.is_for_one = false;
                 // A waiter in `BLMOVE` may itself be the pusher, and must not wait for its own
                 // turn.

@@ -239,7 +239,7 @@ fn staged_page_gives_way_to_other_writes_for_a_while_if_the_engine_is_behind() {
     assert_eq!(ask(&mut node, Write::set("other", "1")), Ok(Reply::Ok));
     assert_eq!(poll(&mut staged), None);
     node.run_seconds(1);
-    assert_eq!(poll(&mut staged), None, "only now it goes to the executor");
+    assert_eq!(poll(&mut staged), None, "only now is the read sent to the executor");
     node.run_seconds(1);
     assert!(poll(&mut staged).is_some_and(|result| result.is_ok()));
 }

@@ -38,10 +38,13 @@ fn isolated_follower_answers_until_it_is_too_stale() {
         let alone = cluster.elapsed - isolated_at;
         let Some(reply) = cluster.read(follower, "a") else { break alone };
         assert_ne!(Some(reply), value("3"), "the follower cannot know this write");
-        assert!(alone <= STALENESS_MAX, "what was written {alone:?} ago is missing");
+        assert!(alone <= STALENESS_MAX, "a write made {alone:?} ago is missing");
         cluster.run_tick();
     };
-    assert!(alone > STALENESS_MAX / 2, "it was fresh, and stopped to answer after {alone:?}");
+    assert!(
+        alone > STALENESS_MAX / 2,
+        "the follower was fresh, but stopped answering after {alone:?}"
+    );
 
     cluster.isolated = None;
     for _ in 0..TICKS_MAX {
@@ -50,7 +53,7 @@ fn isolated_follower_answers_until_it_is_too_stale() {
             return;
         }
     }
-    panic!("the follower is connected again and does not answer");
+    panic!("the follower has reconnected but does not answer");
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn leader_below_level_3_applies_old_entries_and_logs_neither_writes_nor_expiry()
 
         node.run_seconds(10);
         assert!(has_row(&node, b"n") && has_row(&node, b"brief"));
-        assert!(last_entry(&node).data.is_empty(), "the last entry is that of the election");
+        assert!(last_entry(&node).data.is_empty(), "the last entry is the one from the election");
     }
 }
 

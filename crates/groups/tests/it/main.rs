@@ -38,7 +38,7 @@ fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
     let mut answer = node.write(write);
     node.turn();
     node.turn();
-    poll(&mut answer).expect("a single voter commits at once")
+    poll(&mut answer).expect("a single voter commits immediately")
 }
 
 /// Returns a report from a leader on another node, whose group does not include `gone`.
@@ -84,7 +84,7 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     node.turn();
     assert!(
         node.replicas().contains(&(GROUP, old)),
-        "nobody has reported that its group does not need it"
+        "the replica has not been reported as unneeded"
     );
 
     // The removed replica campaigns forever, in terms that no other member knows about.
@@ -112,7 +112,7 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
     node.advance_clock(Duration::from_millis(500));
     assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
     node.advance_clock(Duration::from_millis(100));
-    assert_eq!(node.read_now("a"), None, "the lease has ended");
+    assert_eq!(node.read_now("a"), None, "the lease has expired");
 
     // The lease is renewed as long as there are reads.
     for _ in 0..20 {

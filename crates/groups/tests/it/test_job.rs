@@ -132,7 +132,7 @@ impl SubmittedJob {
 
     /// See [`TestJob::results`].
     pub fn results(&self) -> Vec<Option<BatchResult>> {
-        self.job.lock().expect("no test panics with it").results.clone()
+        self.job.lock().expect("no test panics while holding the lock").results.clone()
     }
 }
 

@@ -243,7 +243,7 @@ impl<S: Survivors> Coordinator<'_, S> {
         // Assign the groups that lost all their replicas to the serving nodes, round-robin.
         let empty = empty.into_iter().zip(serving.into_iter().cycle()).collect();
         let names: Vec<String> = gone.iter().map(|node| label(newest, *node)).collect();
-        info!(gone = ?names, ?empty, "the loss is accepted");
+        info!(gone = ?names, ?empty, "accepted the data loss");
 
         let change = Change::AcceptLoss { gone, empty };
         let changed = self.router.change(change).await;

@@ -85,7 +85,7 @@ fn force_recover_group(
 ) -> Result<(), ForceError> {
     let ForcedReplica { replica, term, .. } = *forced;
     if hosted(&**log, group) != Some(replica) {
-        warn!(%group, %replica, "the replica to recover is not here any more");
+        warn!(%group, %replica, "the replica to recover is no longer on this node");
         return Ok(());
     }
     let Some(state) = GroupState::load(&**engine, group)? else {
@@ -120,7 +120,7 @@ fn force_recover_group(
     // Only reset the log once the engine has made all of the log's entries durable.
     engine.flush()?;
     reset_log_after(&**log, group, index, term)?;
-    info!(%group, %replica, %index, "the replica is the only voter of its group now");
+    info!(%group, %replica, %index, "the replica is now the only voter in its group");
     Ok(())
 }
 

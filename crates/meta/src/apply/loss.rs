@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(run(&mut cluster, accept(&[1, 2], &[])), Ok(false));
         let state = |node| cluster.members[&NodeId(node)].state;
         assert_eq!((state(1), state(3)), (MemberState::Replaced, MemberState::Serving));
-        assert_eq!(cluster.placement, four().placement, "their groups say what is left");
+        assert_eq!(cluster.placement, four().placement, "the groups have not reported yet");
         assert!(refused(&mut cluster, accept(&[9], &[])).contains("node 9 is no member"));
     }
 

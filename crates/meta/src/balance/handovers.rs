@@ -59,7 +59,10 @@ pub(super) fn blocked(
     let wanted = outline.handovers.iter().map(|wanted| wanted.source);
     let sources = wanted.chain(state.handovers.values().map(|open| open.source));
     if let Some(node) = sources.flat_map(|group| unreachable(state, down, group)).min() {
-        reasons.push(format!("splits and merges wait for node {node}, which does not respond"));
+        reasons.push(format!(
+            "splits and merges are waiting for node {node}, which is not \
+            responding"
+        ));
     }
 
     if state.group_ids_left() == 0 && outline.handovers.iter().any(|wanted| wanted.target.is_none())

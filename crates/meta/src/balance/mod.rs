@@ -178,13 +178,13 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
     }
 
     if state.rebalance.paused {
-        reasons.push(format!("moves are paused, {waiting} replicas wait"));
+        reasons.push(format!("moves are paused, {waiting} replicas are waiting"));
     }
 
     let serving = state.serving().count();
     if serving < usize::from(state.replication_factor) {
         reasons.push(format!(
-            "replicationFactor {} needs as many nodes that serve, there are {serving}",
+            "replicationFactor {} needs that many serving nodes, but there are {serving}",
             state.replication_factor
         ));
     }
@@ -193,8 +193,8 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
         work.iter().filter(|work| !work.can_decide).map(|w| w.group).collect();
     if let Some(first) = without_majority.first() {
         reasons.push(format!(
-            "{} groups have lost most of their replicas, group {first} first: bring their nodes \
-             back",
+            "{} groups have lost most of their replicas, starting with group {first}: bring their \
+             nodes back",
             without_majority.len()
         ));
     }

@@ -21,7 +21,7 @@ fn up_and_down_again_moves_little_and_ends_with_one_group() {
             simulation.scale(nodes);
             let needed = simulation.additions_needed();
             let moved = simulation.settle();
-            assert!(moved * 10 <= needed * 11, "seed {seed}: {moved} of {needed}");
+            assert!(moved * 10 <= needed * 11, "seed {seed}: {moved} moves, {needed} needed");
             assert_eq!(simulation.sizes().len(), groups, "seed {seed}");
             assert!(
                 groups == 1 || leads(&simulation).iter().all(|leads| *leads >= 11),
@@ -145,7 +145,7 @@ fn a_split_waits_for_a_node_that_is_down_and_says_so() {
     simulation.down = [NodeId(2)].into();
     let plan = simulation.plan();
     assert_eq!((plan.moves, plan.handovers, plan.balanced), (vec![], vec![], false));
-    let reason = "splits and merges wait for node 2, which does not respond";
+    let reason = "splits and merges are waiting for node 2, which is not responding";
     assert_eq!(plan.blocked.as_deref(), Some(reason));
 }
 
@@ -217,7 +217,7 @@ fn a_fixed_number_is_changed_at_will_and_data_stay_even_where_it_allows_that() {
         assert_eq!(simulation.plan().uneven.is_none(), even, "{count}: {:?}", simulation.held());
     }
     let reason = "with raftGroups 1, the 5 nodes hold from 0 to 64 partitions: set it to 5, or \
-        unset it so that it follows the nodes";
+        unset it so that it follows the number of nodes";
     assert_eq!(simulation.plan().uneven.unwrap().message, reason);
     simulation.fix_groups(None).unwrap();
     simulation.settle();

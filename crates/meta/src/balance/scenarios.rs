@@ -73,7 +73,7 @@ fn a_drain_that_is_reversed_takes_running_moves_back() {
     }
     simulation.settle();
     simulation.assert_settled();
-    assert!(simulation.added <= 8, "{} replicas were moved in vain", simulation.added);
+    assert!(simulation.added <= 8, "{} replicas were moved unnecessarily", simulation.added);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn paused_moves_wait_and_say_so() {
     simulation.pause(true).expect("a good setting");
     let plan = simulation.plan();
     assert_eq!((plan.moves.len(), plan.replicas_left, plan.balanced), (0, 48, false));
-    assert_eq!(plan.blocked.as_deref(), Some("moves are paused, 48 replicas wait"));
+    assert_eq!(plan.blocked.as_deref(), Some("moves are paused, 48 replicas are waiting"));
     assert_eq!(simulation.settle(), 0);
 }
 
@@ -133,7 +133,7 @@ fn without_room_a_lost_node_keeps_its_replicas() {
     simulation.change(Change::SetLost { node: NodeId(3), lost: true }).expect("it serves");
     let plan = simulation.plan();
     assert_eq!((plan.moves.len(), plan.replicas_left), (0, 9));
-    let reason = "replicationFactor 3 needs as many nodes that serve, there are 2";
+    let reason = "replicationFactor 3 needs that many serving nodes, but there are 2";
     assert_eq!(plan.blocked.as_deref(), Some(reason));
     assert!(plan.leaders.values().all(|replica| {
         simulation.state.groups().any(|group| {

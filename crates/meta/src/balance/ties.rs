@@ -133,7 +133,10 @@ fn scale_up_under_scattered_transactions_moves_nothing_and_says_why() {
     assert_eq!(cluster.reason(), Some(UnevenReason::KeysUsedTogether));
 
     let summary = cluster.summary();
-    assert!(summary.starts_with("the scale-up from 3 to 6 nodes spread no work or data, because"));
+    assert!(summary.starts_with(
+        "the scale-up from 3 to 6 nodes did not spread any work or data, \
+        because"
+    ));
     assert!(summary.contains("64 of 64 partitions") && summary.contains("hash tag"), "{summary}");
 }
 
@@ -174,7 +177,7 @@ fn ties_are_gathered_only_after_ten_times_the_moves_and_spread_again_after_they_
     cluster.run(1_200, 12);
     assert!(cluster.groups_of(0..64) > 1);
     let hints = advice(&cluster.simulation.state, &cluster.usage());
-    assert!(hints[0].contains("Flin gathers them"), "{hints:?}");
+    assert!(hints[0].contains("Flin moves them into one Raft group"), "{hints:?}");
 
     cluster.run(1_200, 12);
     assert_eq!(cluster.groups_of(0..64), 1);

@@ -54,7 +54,7 @@ fn too_few_groups(state: &ClusterState, outline: &Outline, count: u16) -> Option
 
     Some(format!(
         "with raftGroups {count}, the {nodes} nodes hold from {least} to {most} partitions: set it \
-         to {enough}, or unset it so that it follows the nodes"
+         to {enough}, or unset it so that it follows the number of nodes"
     ))
 }
 

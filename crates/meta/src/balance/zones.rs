@@ -28,7 +28,7 @@ pub fn uneven_zones(state: &ClusterState) -> Option<String> {
     let zone = state.zone_of(candidates.nodes[emptiest]).filter(|_| most > least + 1)?;
     Some(format!(
         "zone {zone} has {size} of the {} nodes: to keep replicas in different zones, nodes hold \
-         from {least} to {most} partitions. For even data, give each zone equally many nodes",
+         from {least} to {most} partitions. For even data, give each zone the same number of nodes",
         each.len()
     ))
 }
@@ -50,8 +50,8 @@ pub fn exposed_to_zone(state: &ClusterState) -> Option<String> {
 
     let (zone, count) = exposed.into_iter().max_by_key(|(_, count)| *count)?;
     Some(format!(
-        "{count} of {} partitions have their majority in zone {zone}, and stop while that zone is \
-         down",
+        "{count} of {} partitions have their majority in zone {zone} and are unavailable while \
+         that zone is down",
         state.partitions
     ))
 }
@@ -126,8 +126,8 @@ mod tests {
             held.iter().zip([32, 32, 64, 32, 32]).all(|(load, share)| load.abs_diff(share) <= 1),
             "{held:?}"
         );
-        let message = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes hold \
-                     from 32 to 64 partitions. For even data, give each zone equally many nodes";
+        let message = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes \
+            hold from 32 to 64 partitions. For even data, give each zone the same number of nodes";
         assert_eq!(uneven_zones(&simulation.state).as_deref(), Some(message));
 
         scale(&mut simulation, 6);
@@ -138,8 +138,8 @@ mod tests {
     fn shares_are_equal_until_the_upgrade_is_final_and_the_status_names_the_zone() {
         let mut simulation = Simulation::fresh(64, 3, &["a", "b", "c", "a"], 7);
         simulation.settle();
-        let message =
-            "32 of 64 partitions have their majority in zone a, and stop while that zone is down";
+        let message = "32 of 64 partitions have their majority in zone a and are unavailable while \
+            that zone is down";
         assert_eq!(exposed_to_zone(&simulation.state).as_deref(), Some(message));
         assert_eq!(uneven_zones(&simulation.state), None);
 

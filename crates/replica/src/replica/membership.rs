@@ -55,7 +55,7 @@ impl Replica {
 
         // raft-rs silently replaces a disallowed change with an empty entry.
         let index = self.raft.raft.raft_log.last_index();
-        assert_eq!(self.raft.raft.pending_conf_index, index, "raft allows what was checked before");
+        assert_eq!(self.raft.raft.pending_conf_index, index, "raft accepts a validated change");
         self.conf_changes.add(LogIndex(index));
         Ok(LogIndex(index))
     }
@@ -80,7 +80,7 @@ impl Replica {
 
         let (first, _) = self.unapplied.first_key_value().expect("it contains `index`");
         assert_eq!(*first, index, "an earlier change was not reported");
-        assert_eq!(self.configuration_at(index), *next, "what the change at {index} leads to");
+        assert_eq!(self.configuration_at(index), *next, "the configuration after entry {index}");
         self.apply_change(index, next);
     }
 
@@ -162,7 +162,7 @@ impl Replica {
             let state = self
                 .raft
                 .apply_conf_change(&conf_change::to_raft(&change))
-                .expect("raft allows what `Configuration::after` does");
+                .expect("raft accepts every change that `Configuration::after` accepts");
             assert!(convert::is_state_of(state, next), "raft and state agree on the voters");
             self.update_newest_replica();
             self.last_contact.retain(|replica, _| next.nodes.contains_key(replica));

@@ -323,7 +323,7 @@ impl Cluster {
         if told > known {
             let mut changes = member.log.durable_changes(GROUP).into_iter();
             let early = changes.find(|index| *index > known && *index <= told);
-            assert_eq!(early, None, "{id} tells that a change is committed and may forget it");
+            assert_eq!(early, None, "{id} announces a committed change that it could forget");
         }
     }
 

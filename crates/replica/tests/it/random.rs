@@ -329,7 +329,10 @@ impl Simulation {
                 self.totals.writes += u64::from(write);
             }
             Event::Installed(index) => {
-                assert!(index <= self.safety.floor, "{id} installed what nobody applied");
+                assert!(
+                    index <= self.safety.floor,
+                    "{id} installed a state that no replica applied"
+                );
                 self.totals.snapshots += 1;
             }
             Event::Read(read) => {

@@ -60,7 +60,7 @@ fn leader_replicates_before_the_sync_and_commits_after_it() {
     assert!(ready.must_sync && ready.messages_after_sync.is_empty() && ready.committed.is_empty());
     let [LogEdit::Append { entries, .. }, LogEdit::HardState { state, .. }] = &ready.edits[..]
     else {
-        panic!("an append, and the commit that rides along: {:?}", ready.edits);
+        panic!("expected an append with a piggybacked commit: {:?}", ready.edits);
     };
     assert_eq!((entries[0].index, state.commit), (index, LogIndex(6)));
     log.write(&ready.edits).unwrap();

@@ -74,7 +74,7 @@ impl SafetyChecker {
         let Entry { index, term, kind, data } = entry;
         let seen = Committed { term, kind, data: data.clone(), configuration };
         let first = self.committed.entry(index).or_insert_with(|| seen.clone());
-        assert_eq!(*first, seen, "{id} applied another entry at {index}");
+        assert_eq!(*first, seen, "{id} applied a different entry at {index}");
         self.floor = self.floor.max(index);
         let Some(write) = self.writes.remove(&(index, term)) else { return false };
         assert_eq!(write.data, data, "{index} of term {term} is not what was proposed");

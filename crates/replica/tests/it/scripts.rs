@@ -313,7 +313,7 @@ impl ScriptRunner {
             }
             messages.into_iter().for_each(|in_flight| self.deliver(in_flight, out));
         }
-        panic!("the cluster does not come to rest");
+        panic!("the cluster does not settle");
     }
 
     fn deliver(&mut self, in_flight: InFlight, out: &mut String) {

@@ -26,7 +26,11 @@ fn decode(limits: Limits, pieces: &[&[u8]]) -> Decoded {
                 Ok(Some(request)) => requests.push(request),
                 Ok(None) => break,
                 Err(error) => {
-                    assert_eq!(decoder.decode(&mut input), Err(error.clone()), "errors last");
+                    assert_eq!(
+                        decoder.decode(&mut input),
+                        Err(error.clone()),
+                        "the decoder keeps returning the error"
+                    );
                     return (requests, Some(error));
                 }
             }
@@ -165,7 +169,7 @@ proptest! {
         let mut decoded = Vec::new();
         for piece in cut(&wire, &cuts) {
             input.extend_from_slice(piece);
-            while let Some(reply) = decoder.decode(&mut input).expect("it was encoded by us") {
+            while let Some(reply) = decoder.decode(&mut input).expect("we encoded it ourselves") {
                 decoded.push(reply);
             }
         }
@@ -209,12 +213,13 @@ fn a_broken_limit_is_named() {
         ("*1\r\n$61\r\n", "max_bulk_bytes (60)"),
         ("GET aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "max_inline_bytes (40)"),
     ] {
-        let error = error_of(SMALL, input).expect("the limit is broken");
+        let error = error_of(SMALL, input).expect("the limit is exceeded");
         assert!(error.contains(limit), "{error}");
     }
     let tight = Limits { request_bytes_max: 100, ..SMALL };
     let argument = format!("${}\r\n{}\r\n", 50, "x".repeat(50));
-    let error = error_of(tight, &format!("*3\r\n{argument}{argument}")).expect("too much in all");
+    let error = error_of(tight, &format!("*3\r\n{argument}{argument}"))
+        .expect("the total exceeds the limit");
     assert!(error.contains("max_request_bytes (100)"), "{error}");
 }
 

@@ -177,7 +177,7 @@ impl Lua {
     /// Runs `protected`, a protected Lua call in which allocations may fail, and returns its
     /// status.
     fn run_lua(&self, protected: impl FnOnce() -> c_int) -> Result<c_int> {
-        assert_eq!(self.traversals.get(), 0, "code could change a table that is traversed");
+        assert_eq!(self.traversals.get(), 0, "code could change a table that is being traversed");
         self.limits().ensure_running()?;
 
         self.shared().runs_lua.set(true);

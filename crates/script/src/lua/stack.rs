@@ -70,7 +70,7 @@ impl Lua {
                     ffi::lua_pushlstring_(self.thread, bytes.as_ptr().cast(), bytes.len());
                 })?,
                 Value::Table(Table(slot)) | Value::Function(slot) | Value::Thread(slot) => {
-                    assert!(ptr::eq(slot.lua, self), "the value is of another frame");
+                    assert!(ptr::eq(slot.lua, self), "the value belongs to another frame");
                     ffi::lua_pushvalue(self.thread, slot.index);
                 }
             }
@@ -229,7 +229,7 @@ impl Held<'_, 1> {
 
 impl<const N: usize> Drop for Held<'_, N> {
     fn drop(&mut self) {
-        assert_eq!(self.lua.floor.get(), self.last, "a later guard still lives");
+        assert_eq!(self.lua.floor.get(), self.last, "a later guard is still alive");
         self.lua.floor.set(self.outer_floor);
         for at in 0..N {
             // SAFETY: Nothing borrows from this slot, or from the slots above it that move down.

@@ -56,7 +56,7 @@ impl Lua {
 
     /// Asserts that `count` values can be popped and that there is a table below them.
     fn expect_table_below(&self, count: u8) {
-        assert_eq!(self.traversals.get(), 0, "the table could be one that is traversed");
+        assert_eq!(self.traversals.get(), 0, "the table may be in the middle of a traversal");
         let index = self.expect_pushed(count.into()) - c_int::from(count);
         // SAFETY: A positive index that is below the top is always valid.
         let is_table = index > 0 && unsafe { ffi::lua_istable(self.thread, index) } != 0;

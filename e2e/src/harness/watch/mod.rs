@@ -140,7 +140,7 @@ impl Observer {
             Ok(Ok(observation)) => Ok(observation.clone()),
             Ok(Err(_)) => bail!("the watcher ended"),
             Err(_) => Err(anyhow!(
-                "not in {} s: {what}\n  seen instead: {}",
+                "timed out after {} s: {what}\n  seen instead: {}",
                 time_limit.as_secs(),
                 self.observation.borrow().summary()
             )),
@@ -179,12 +179,12 @@ async fn follow_facts(mut job: Job, observer: &Observer) -> Result<Infallible> {
             OutputLine::Note(Note::ProbeResult(probe)) => {
                 observer.observation.send_modify(|observation| observation.probe = probe)
             }
-            OutputLine::Note(Note::Problem { text }) => bail!("the Job that measures: {text}"),
+            OutputLine::Note(Note::Problem { text }) => bail!("the probe Job reported: {text}"),
             OutputLine::Other(text) => eprintln!("    watch: {text}"),
             OutputLine::Note(_) | OutputLine::Record(_) => {}
         }
     }
-    bail!("the Job that measures ended")
+    bail!("the probe Job exited")
 }
 
 async fn follow_object(cluster: &FlinCluster, observer: &Observer) -> Result<Infallible> {

@@ -156,7 +156,8 @@ impl Observation {
         format!(
             "{}; {}; scale {}, rollout {}\n  measured: {}",
             summary(&self.object),
-            self.disruptions.map_or("no budget".to_owned(), |max| format!("{max} may go")),
+            self.disruptions
+                .map_or("no budget".to_owned(), |max| format!("{max} may be disrupted")),
             self.object["status"]["scale"],
             self.object["status"]["rollout"],
             self.probe.summary()

@@ -82,13 +82,13 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
         wrong.push(("ready", format!("readyReplicas is {reported} while {count} pods are ready")));
     }
     if !observation.is_current() {
-        wrong.push(("generation", "the status is of an earlier generation".to_owned()));
+        wrong.push(("generation", "the status is from an earlier generation".to_owned()));
     }
 
     let healthy = observation.is("Degraded", "False");
     let short = observation.cluster().map_or(0, |cluster| cluster.under_replicated);
     if healthy && short > 0 && !observation.is("Progressing", "True") {
-        let message = format!("Degraded is False while {short} partitions miss a replica");
+        let message = format!("Degraded is False while {short} partitions are missing a replica");
         wrong.push(("replicas", message));
     }
     let missed = observation.missed(ready);
@@ -108,7 +108,8 @@ fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     let mut wrong = Vec::new();
     let moving = cluster.moving;
     let left = cluster.replicas_left;
-    let message = |what: &str| format!("{what} while {moving} replicas move and {left} are left");
+    let message =
+        |what: &str| format!("{what} while {moving} replicas are moving and {left} remain");
 
     if observation.has_yet_to_move() {
         if observation.is("Progressing", "False") {
@@ -118,15 +119,15 @@ fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
             wrong.push(("rebalancing", message("Rebalancing is False")));
         }
     } else if cluster.balanced && observation.is("Rebalancing", "True") {
-        wrong.push(("balanced", "Rebalancing is True while all is in balance".to_owned()));
+        wrong.push(("balanced", "Rebalancing is True while the cluster is balanced".to_owned()));
     }
 
     let silent = observation.probe.silent;
     if observation.disruptions.is_some_and(|max| max > 0) && (moving > 0 || short > 0 || silent > 0)
     {
         let message = format!(
-            "a node may be disrupted while {moving} replicas move, {short} partitions miss one and \
-             {silent} are silent"
+            "a node may be disrupted while {moving} replicas are moving, {short} partitions are \
+             missing a replica and {silent} are silent"
         );
         wrong.push(("budget", message));
     }

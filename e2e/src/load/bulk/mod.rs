@@ -134,7 +134,10 @@ impl<'a> Bulk<'a> {
 
         loop {
             let messages = elements(client.call(series.tag(0), &words).await?)?;
-            ensure!(client.failures.unknown == 0, "a reply of Q.POP is lost with its messages");
+            ensure!(
+                client.failures.unknown == 0,
+                "a Q.POP reply was lost, along with its messages"
+            );
             if messages.is_empty() {
                 break;
             }
@@ -222,7 +225,7 @@ fn compare(series: &Series, batch: &[u64], found: &[Value]) -> Result<()> {
 fn message_number(series: &Series, message: Value) -> Result<u64> {
     let fields = elements(message)?;
     let payload = fields.get(2).and_then(Value::bytes).context("a message has no payload")?;
-    let number = u64::from_be_bytes(*payload.first_chunk().context("a message is cut short")?);
+    let number = u64::from_be_bytes(*payload.first_chunk().context("a message is truncated")?);
     ensure!(payload == series.value(number), "message {number} is wrong");
     Ok(number)
 }
@@ -230,7 +233,7 @@ fn message_number(series: &Series, message: Value) -> Result<u64> {
 fn elements(reply: Value) -> Result<Vec<Value>> {
     match reply {
         Value::Array(elements) => Ok(elements),
-        other => bail!("{other:?} was answered where an array belongs"),
+        other => bail!("expected an array, got {other:?}"),
     }
 }
 

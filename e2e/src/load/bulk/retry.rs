@@ -48,13 +48,13 @@ impl RetryingClient {
         loop {
             let (why, unknown) = match self.client.attempt(tag.as_bytes(), &words).await {
                 Answer::Done(reply) => return Ok(reply),
-                Answer::Refused(why) => bail!("{name} was refused: {why}"),
+                Answer::Refused(why) => bail!("{name} was rejected: {why}"),
                 Answer::NotDone(why) => (why, 0),
                 Answer::Unknown(why) => (why, 1),
             };
 
             let waited = began.elapsed();
-            ensure!(waited < RETRY_TIME_MAX, "{name} was not done in {waited:.0?}: {why}");
+            ensure!(waited < RETRY_TIME_MAX, "{name} did not finish within {waited:.0?}: {why}");
             self.failures.add(Failures { count: 1, unknown, example: Some(why) });
             sleep(RETRY_PAUSE).await;
         }

@@ -60,7 +60,10 @@ struct TopicWorker {
 pub(super) async fn run(
     Options { common, shards, consumers, together, text }: Options,
 ) -> Result<()> {
-    ensure!(common.connections > 0 && shards > 0, "there are publishers and shards");
+    ensure!(
+        common.connections > 0 && shards > 0,
+        "at least one publisher and one shard are required"
+    );
     // Use a new topic, because the consumers of an earlier run never left their group.
     let name = format!("topic-{:08x}", SmallRng::from_os_rng().random::<u32>());
     let failed = |why: String| anyhow!("{name}: {why}");

@@ -70,7 +70,7 @@ impl Broker {
                 let Some(message) = taken.first() else { return Ok(false) };
                 match ask(client, queue, &[b"Q.ACK", name, &message.note]).await? {
                     Value::Int(1) => Ok(true),
-                    other => Err(format!("an acknowledgement was answered {other:?}")),
+                    other => Err(format!("an acknowledgement returned {other:?}")),
                 }
             }
             Broker::Nats(queue) => match queue.take().await? {

@@ -39,7 +39,7 @@ struct QueueWorker {
 /// # Errors
 /// Fails if a queue cannot be created.
 pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
-    ensure!(common.connections > 0 && queues > 0, "there are workers and queues");
+    ensure!(common.connections > 0 && queues > 0, "at least one worker and one queue are required");
     let topology = Arc::<Topology>::default();
     let pool = ValuePool::new(common.value_size);
     let mut workers = Vec::new();

@@ -122,7 +122,7 @@ async fn restore(
     for slice in namespace.api::<EndpointSlice>().list(&service).await? {
         ensure!(
             json!(slice)["endpoints"][0].is_null(),
-            "clients reach a cluster that is not restored"
+            "clients can reach a cluster that has not been restored"
         );
     }
 

@@ -58,7 +58,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         restored["bootstrap"] = json!({"restoreFrom": {"store": new_store, "time": "latest"}});
         let cluster = FlinCluster::create_available(namespace, CLUSTER, restored).await?;
         Session::open(&cluster).await?.compare(&written, &expected).await?;
-        Ok(format!("{written}, restored after new passwords, store, passphrase and keys"))
+        Ok(format!("{written}, restored after changing the passwords, store, passphrase and keys"))
     })
     .await;
     let removed = s3.remove().await;
@@ -113,7 +113,7 @@ async fn change_in_turn(
     await_archive(schedule, Timestamp::now()).await.context("after new passwords")?;
 
     let operator_password = change_operator_password(namespace);
-    await_backup_after(schedule, "a new password of the operator", operator_password).await?;
+    await_backup_after(schedule, "a new operator password", operator_password).await?;
 
     // A merge patch keeps any fields that it omits, so remove the volume explicitly.
     let mut store = new_store.clone();
@@ -126,7 +126,7 @@ async fn change_in_turn(
     await_backup_after(schedule, "a new passphrase", passphrase).await?;
 
     let keys = async { change_secret(namespace, S3_SECRET, s3.replace_keys().await?).await };
-    await_backup_after(schedule, "new keys of S3", keys).await
+    await_backup_after(schedule, "new S3 keys", keys).await
 }
 
 /// Makes a change, and waits until the schedule is ready with different settings than before.

@@ -58,8 +58,8 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let pause = switch(&mut bank, &east, &west).await?;
         let (lost, loss) = lose(&mut bank, &west, &east, &store).await?;
         Ok(format!(
-            "{} transfers; the planned switch lost none and paused them for {pause:.1?}; \
-             the loss of the source took the last {lost}, of {loss:.1?}",
+            "{} transfers; the planned switchover lost none and paused them for {pause:.1?}; \
+             losing the source lost the last {lost}, spanning {loss:.1?}",
             bank.0.len()
         ))
     })
@@ -96,7 +96,7 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
     ensure!(found == acknowledged + 1, "the standby had {} of {acknowledged} transfers", found - 1);
 
     let standby = await_standby(standby, "Promoted").await?;
-    ensure!(standby["reloadedBecause"].is_null(), "the standby has begun again: {standby}");
+    ensure!(standby["reloadedBecause"].is_null(), "the standby reloaded from scratch: {standby}");
     Ok(pause)
 }
 
@@ -128,7 +128,7 @@ async fn lose(
 
     let lost = &bank.0[audit(&mut Session::open(standby).await?).await?..];
     let loss = lost.first().zip(lost.last()).map_or(Duration::ZERO, |(first, last)| *last - *first);
-    ensure!(loss <= LOSS_MAX, "the transfers of {loss:.1?} are lost");
+    ensure!(loss <= LOSS_MAX, "the last {loss:.1?} of transfers were lost");
     Ok((lost.len(), loss))
 }
 
@@ -199,6 +199,6 @@ async fn audit(session: &mut Session) -> Result<usize> {
     let jobs: BTreeMap<String, usize> = from_redis_value(session.call("Q.LEN jobs").await?)?;
     let events: usize = from_redis_value(session.call("XLEN events[0]").await?)?;
     let is_complete = jobs.get("ready") == Some(&count) && events == count;
-    ensure!(is_complete, "{count} transfers have left {events} events, and the jobs {jobs:?}");
+    ensure!(is_complete, "{count} transfers produced {events} events and the jobs {jobs:?}");
     Ok(count)
 }

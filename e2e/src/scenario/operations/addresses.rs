@@ -46,7 +46,7 @@ async fn zones(cluster: &FlinCluster) -> Result<()> {
 
 async fn node_ports(cluster: &FlinCluster) -> Result<()> {
     let object = apply(cluster, json!({"externalAccess": {"type": "NodePort"}})).await?;
-    let members = object["status"]["members"].as_array().context("there are members")?;
+    let members = object["status"]["members"].as_array().context("the status lists no members")?;
     let is_external = |member: &Value| {
         members.iter().any(|shown| shown["externalAddress"] == member["clientAddress"])
     };
@@ -65,6 +65,6 @@ async fn node_ports(cluster: &FlinCluster) -> Result<()> {
     await_members(cluster, "they advertise their names again", |member| !is_external(member))
         .await?;
     let service = cluster.namespace.api::<Service>().get_opt("exposed-0-external").await?;
-    ensure!(service.is_none(), "the Service is left");
+    ensure!(service.is_none(), "the Service still exists");
     Ok(())
 }

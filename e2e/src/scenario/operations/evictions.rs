@@ -48,7 +48,7 @@ pub(crate) async fn run_maintenance(kubernetes: &Kubernetes) -> Result<String> {
 
         apply(cluster, json!({"maintenance": {"node": "drained-1"}})).await?;
         let is_idle = |member: &Value| member["name"] != "drained-1" || member["leaders"] == 0;
-        await_members(cluster, "the node in maintenance leads nothing", is_idle).await?;
+        await_members(cluster, "the node in maintenance leads no group", is_idle).await?;
         ensure!(!evict(cluster, "drained-2").await?, "another node was evicted");
         await_eviction(cluster, "drained-1").await?;
         apply(cluster, json!({"maintenance": null})).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn run_unhealthy(kubernetes: &Kubernetes) -> Result<String> {
         cluster.change(json!({"podTemplate": {"spec": {"containers": [sidecar]}}})).await?;
         cluster.await_reason("Ready", "False", "RolloutBlocked").await?;
         ensure!(!evict(&cluster, "broken-0").await?, "a healthy node was evicted");
-        ensure!(evict(&cluster, "broken-2").await?, "the broken pod holds up a drain");
+        ensure!(evict(&cluster, "broken-2").await?, "the broken pod blocks a drain");
         Ok("the broken pod was evicted, a healthy one was not".to_owned())
     })
     .await
@@ -127,8 +127,8 @@ async fn drain(loaded: &LoadedCluster, machine: &Machine) -> Result<()> {
 /// pod to terminate.
 async fn await_eviction(cluster: &FlinCluster, pod: &str) -> Result<()> {
     let uid = cluster.pod(pod).await?.uid().unwrap_or_default();
-    await_condition(&format!("{pod} may go"), TIMEOUT, async || {
-        Ok(Poll::when(evict(cluster, pod).await?, "the PodDisruptionBudget does not let it"))
+    await_condition(&format!("{pod} may be evicted"), TIMEOUT, async || {
+        Ok(Poll::when(evict(cluster, pod).await?, "the PodDisruptionBudget does not allow it"))
     })
     .await?;
     await_condition(&format!("{pod} is gone"), TIMEOUT, async || {

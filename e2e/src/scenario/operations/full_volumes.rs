@@ -63,13 +63,13 @@ async fn fill_and_grow(namespace: &TestNamespace, disks: &SmallDisks) -> Result<
     let mut history = History::default();
     history.extend(traffic(&cluster, "write", "before", epoch_us).await?.records);
 
-    disks.fill(LEFT_MIB).await.context("fill the disks nearly")?;
+    disks.fill(LEFT_MIB).await.context("nearly fill the disks")?;
     await_degraded(&cluster, "DisksNearlyFull").await?;
     ensure_writes_are_refused(&cluster).await?;
 
     restart_on_full_disks(&cluster, disks).await?;
     let advice = await_degraded(&cluster, "DisksFull").await?;
-    ensure!(advice.contains("raise spec.storage.size"), "the advice is another one: {advice}");
+    ensure!(advice.contains("raise spec.storage.size"), "unexpected advice: {advice}");
 
     cluster.change(json!({"storage": {"size": "2Gi"}})).await?;
     expand(&cluster, disks).await.context("grow the volumes")?;
@@ -120,7 +120,7 @@ async fn ensure_writes_are_refused(cluster: &FlinCluster) -> Result<()> {
     let is_refused = reply.error().is_some_and(|error| error.starts_with("OOM"));
     ensure!(is_refused, "a write to nearly full disks got {reply:?}");
     let reply = connection.call(&[b"GET", b"refused"], REQUEST_TIMEOUT).await?;
-    ensure!(reply == redis::Value::Nil, "a read of the refused key got {reply:?}");
+    ensure!(reply == redis::Value::Nil, "a read of the rejected key got {reply:?}");
     Ok(())
 }
 
@@ -162,7 +162,7 @@ fn has_run_out_of_space(pod: &Pod) -> bool {
 async fn ensure_no_loss_was_reported(namespace: &TestNamespace) -> Result<()> {
     let events = namespace.api::<Event>().list(&ListParams::default()).await?.items;
     let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));
-    ensure!(find("DisksFull").is_some(), "there is no event DisksFull");
+    ensure!(find("DisksFull").is_some(), "there is no DisksFull event");
     let loss = find("DataLost").or(find("MemberDataLost")).map(|event| &event.message);
     ensure!(loss.is_none(), "lost data was reported: {loss:?}");
     Ok(())

@@ -24,8 +24,8 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         hibernate(&cluster).await.context("hibernate")?;
         delete_statefulset(&cluster).await.context("delete the StatefulSet")?;
-        lose_status(&cluster).await.context("lose the status")?;
-        protect(&cluster).await.context("protect it")?;
+        lose_status(&cluster).await.context("delete the status")?;
+        protect(&cluster).await.context("enable deletion protection")?;
         let value = cluster.flin(&["kv", "get", "greeting"]).await?;
         ensure!(value.contains("hello"), "the key has the value {value:?}");
 
@@ -36,7 +36,8 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             Ok(Poll::when(claims.items.is_empty(), "it exists"))
         })
         .await?;
-        Ok("the data outlived hibernation, its StatefulSet and its status".to_owned())
+        Ok("the data survived hibernation and the loss of the StatefulSet and the status"
+            .to_owned())
     })
     .await
 }
@@ -94,7 +95,7 @@ async fn protect(cluster: &FlinCluster) -> Result<()> {
 
     let object = protected?;
     let reported = condition(&object, "DeletionProtected");
-    ensure!(reported["status"] == "True", "the condition DeletionProtected is {reported}");
+    ensure!(reported["status"] == "True", "the DeletionProtected condition is {reported}");
     ensure_refused(of_cluster, "the FlinCluster has spec.deletionProtection")?;
     ensure_refused(of_namespace, "in the namespace has spec.deletionProtection")
 }

@@ -59,7 +59,7 @@ fn ensure_refused<T>(result: Result<T, impl Into<anyhow::Error>>, words: &str) -
     let error = result.err().map(|error| format!("{:#}", error.into()));
     ensure!(
         error.as_ref().is_some_and(|error| error.contains(words)),
-        "not refused with {words:?}: {error:?}"
+        "not rejected with {words:?}: {error:?}"
     );
     Ok(())
 }

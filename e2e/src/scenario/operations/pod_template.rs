@@ -15,23 +15,28 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let cluster = FlinCluster::create(namespace, "patched", spec()).await?;
         let is_stuck =
             |object: &Value| object["status"]["members"].to_string().contains("Unschedulable");
-        cluster.await_status("a node finds no machine", TIMEOUT, is_stuck).await?;
-        apply(&cluster, json!({"replicas": 3})).await.context("shrink it while it forms")?;
+        cluster.await_status("a node cannot be scheduled", TIMEOUT, is_stuck).await?;
+        apply(&cluster, json!({"replicas": 3}))
+            .await
+            .context("shrink the cluster while it forms")?;
         let pod = json!(cluster.pod("patched-0").await?.spec);
         ensure!(pod["securityContext"]["runAsUser"] == USER, "the pod is not patched: {pod}");
         let requests = &pod["containers"][0]["resources"]["requests"];
-        ensure!(requests["memory"] == "1Gi", "the limit is not reserved: {requests}");
+        ensure!(
+            requests["memory"] == "1Gi",
+            "the memory request does not match the limit: {requests}"
+        );
 
         let before = pod_uids(&cluster).await?;
         apply(&cluster, json!({"resources": {"limits": {"memory": "1024Mi"}}})).await?;
         mistake(&cluster, "volumes", json!([{"name": "data"}]), "InvalidSpec", "volumes[data]")
             .await?;
         mistake(&cluster, "dnsPolicy", json!("Maybe"), "RefusedByKubernetes", "dnsPolicy").await?;
-        ensure!(pod_uids(&cluster).await? == before, "pods were restarted for nothing");
+        ensure!(pod_uids(&cluster).await? == before, "pods were restarted unnecessarily");
         let sidecar = json!([{"name": "agent", "image": "missing", "imagePullPolicy": "Never"}]);
         mistake(&cluster, "containers", sidecar, "RolloutBlocked", "container agent").await?;
         ensure!(pod_uids(&cluster).await?[..2] == before[..2], "the sidecar reached other pods");
-        Ok("5 -> 3 nodes while forming; three mistakes were named and reverted".to_owned())
+        Ok("5 -> 3 nodes while forming; three mistakes were reported and reverted".to_owned())
     })
     .await
 }
@@ -58,6 +63,6 @@ async fn mistake(
 ) -> Result<()> {
     cluster.change(json!({"podTemplate": {"spec": {field: value}}})).await?;
     let message = cluster.await_reason("Ready", "False", reason).await?;
-    ensure!(message.contains(words), "the message lacks {words:?}: {message}");
+    ensure!(message.contains(words), "the message does not mention {words:?}: {message}");
     apply(cluster, json!({"podTemplate": {"spec": {field: null}}})).await.map(drop)
 }

@@ -34,7 +34,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
         disks.remove().await?;
         classes.delete(CLASS, &DeleteParams::default()).await?;
-        result.map(|()| "refused, withdrawn, then grown to 2Gi without a restart".to_owned())
+        result.map(|()| "rejected, withdrawn, then grown to 2Gi without a restart".to_owned())
     })
     .await
 }
@@ -60,7 +60,7 @@ fn size(size: &str) -> Value {
 async fn refuse(cluster: &FlinCluster) -> Result<()> {
     cluster.change(size("2Gi")).await?;
     let message = cluster.await_reason("Ready", "False", "StorageResizeNotSupported").await?;
-    ensure!(message.contains(CLASS), "the class is not named: {message}");
+    ensure!(message.contains(CLASS), "the message does not name the class: {message}");
     apply(cluster, size("1Gi")).await.map(drop)
 }
 
@@ -82,10 +82,10 @@ pub(super) async fn expand(cluster: &FlinCluster, disks: &SmallDisks) -> Result<
     let claims = cluster.namespace.api::<PersistentVolumeClaim>();
     let requested =
         |claim: &PersistentVolumeClaim| json!(claim.spec)["resources"]["requests"].clone();
-    await_condition("every claim asks for 2Gi", TIMEOUT, async || {
+    await_condition("every claim requests 2Gi", TIMEOUT, async || {
         let all = claims.list(&ListParams::default()).await?.items;
         let small = all.iter().filter(|claim| requested(claim)["storage"] != "2Gi").count();
-        Ok(Poll::when(small == 0, format!("{small} do not")))
+        Ok(Poll::when(small == 0, format!("{small} claims do not")))
     })
     .await?;
 

@@ -121,7 +121,7 @@ async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
                 break;
             }
             if tokio::time::Instant::now() > deadline {
-                bail!("{queue} is not drained in {} s: {lengths:?}", DRAIN_MAX.as_secs());
+                bail!("{queue} was not drained within {} s: {lengths:?}", DRAIN_MAX.as_secs());
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -142,10 +142,7 @@ async fn dead(admin: &mut RecordingClient<'_>) -> Result<Vec<DeadLetter>> {
 
         let shown = dead.len();
         let counted = lengths.dead;
-        ensure!(
-            shown as u64 == counted,
-            "{queue} counts {counted} dead messages and shows {shown}"
-        );
+        ensure!(shown as u64 == counted, "{queue} counts {counted} dead letters but lists {shown}");
 
         letters.extend(dead.iter().map(|message| DeadLetter {
             queue: queue.clone(),

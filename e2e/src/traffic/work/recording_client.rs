@@ -169,7 +169,7 @@ impl<'a> RecordingClient<'a> {
             };
 
             if Instant::now() > deadline {
-                bail!("{queue}: not answered in {} s: {why}", RETRY_MAX.as_secs());
+                bail!("{queue}: no reply within {} s: {why}", RETRY_MAX.as_secs());
             }
             sleep(PAUSE).await;
         }

@@ -49,7 +49,7 @@ pub(in crate::console) struct Row {
 
 impl Default for Snapshot {
     fn default() -> Self {
-        let gaps = vec!["The node is still looking through all keys.".to_owned()];
+        let gaps = vec!["The node is still scanning all keys.".to_owned()];
         Snapshot { queues: Vec::new(), topics: Vec::new(), gaps, time_ms: 0, is_ready: false }
     }
 }
@@ -81,12 +81,15 @@ impl Snapshot {
         let mut gaps = gaps.sentences();
         if inventory.is_truncated || !has_all_of_bullmq {
             gaps.push(
-                "There are too many queues and topics to list all. Find others under Keys.".into(),
+                "There are too many queues and topics to list them all. Look for the others under \
+                 Keys."
+                    .into(),
             );
         }
         if reads >= LAG_READS_MAX && topics.iter().any(|row| row.groups.is_none()) {
             gaps.push(
-                "There are too many topics to list all lags. Open a topic to see its own.".into(),
+                "There are too many topics to show the lag of each. Open a topic to see its lag."
+                    .into(),
             );
         }
         Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), is_ready: true }

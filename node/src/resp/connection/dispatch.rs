@@ -26,7 +26,7 @@ impl Connection<'_> {
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
             tracing::warn!(
                 peer = %self.session.info.peer,
-                "an HTTP request on a RESP port; closed"
+                "closed a connection that sent an HTTP request to a RESP port"
             );
             return Flow::Drop;
         }
@@ -95,7 +95,7 @@ impl Connection<'_> {
             return Flow::Go;
         }
 
-        let command = command.expect("an unknown command was refused above");
+        let command = command.expect("unknown commands were rejected above");
         self.sampler.request(&self.port.options, self.session.database, command, arguments);
 
         if is_queued {

@@ -64,7 +64,7 @@ impl Connection<'_> {
                     progress_timeout.acknowledged(written? as u64);
                 }
                 () = sleep(progress_timeout.left()) => {
-                    return Err(self.record_slow_client("it takes no replies"));
+                    return Err(self.record_slow_client("it is not reading its replies"));
                 }
                 received = reader.read_buf(&mut self.input), if reads_ahead => match received? {
                     0 => reads_ahead = false,

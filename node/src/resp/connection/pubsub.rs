@@ -123,7 +123,7 @@ impl Connection<'_> {
         }
 
         for inbox in self.session.inboxes().into_iter().flatten() {
-            let lost = || self.record_slow_client("it does not keep up with its messages");
+            let lost = || self.record_slow_client("it is not keeping up with its messages");
             let messages = inbox.take().ok_or_else(lost)?;
             self.output.unsplit(messages);
         }

@@ -60,15 +60,16 @@ pub(super) enum SendError {
     Read(#[from] ReadError),
     #[error(transparent)]
     Open(#[from] OpenError),
-    #[error("the snapshot was refused: {}", .0.message())]
+    #[error("the snapshot was rejected: {}", .0.message())]
     Refused(Status),
     #[error("no connection made progress for {} s; the last one ended with: {last}", .waited.as_secs())]
     Cut { waited: Duration, last: OpenError },
     #[error(
-        "the peer took {taken} frames and then less than {least_bytes_per_second} bytes per second"
+        "the peer received {taken} frames and then slowed to less than {least_bytes_per_second} \
+         bytes per second"
     )]
     TooSlow { taken: u64, least_bytes_per_second: u64 },
-    #[error("the peer received everything and did not decide within {} s", .waited.as_secs())]
+    #[error("the peer received everything but gave no verdict within {} s", .waited.as_secs())]
     Undecided { waited: Duration },
     #[error(transparent)]
     InvalidAcknowledgement(#[from] InvalidAcknowledgement),
@@ -281,7 +282,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
 }
 
 fn silence() -> OpenError {
-    OpenError::Call(Status::deadline_exceeded("it does not answer"))
+    OpenError::Call(Status::deadline_exceeded("it is not responding"))
 }
 
 impl TransferState {

@@ -470,7 +470,7 @@ async fn receiver_that_keeps_an_unfinished_stage_ends_when_it_is_told_to() {
         network.tasks.wait().await;
     };
     tokio::select! {
-        _ = sending => panic!("it ends by itself"),
+        _ = sending => panic!("the transfer should end on its own"),
         () = stop => {}
     }
     assert_eq!(network.installed(GroupId(3)), None);

@@ -61,14 +61,14 @@ async fn client_that_takes_no_reply_is_let_go() {
     let mut answer = ask(&server).await;
     all_released(&server).await;
     assert_eq!(server.memory.slow_clients(), 1);
-    answer.message().await.expect_err("a part of the reply never came");
+    answer.message().await.expect_err("part of the reply never arrived");
 }
 
 #[tokio::test]
 async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
     let server = TestServer::open().await;
     let others = server.memory.reservation();
-    others.try_resize(MEMORY_BYTES).expect("nobody else has any");
+    others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
     let refused = server.keys().set(set("k", "v")).await.expect_err("there is no memory");
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert!(refused.message().ends_with("try later"), "{refused}");

@@ -156,7 +156,7 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
     let done: usize = say(&redis, "SCARD done").await;
     assert!(
         done >= transfers_min.load(SeqCst),
-        "{done} of {transfers_min:?} acknowledged transfers"
+        "only {done} of {transfers_min:?} acknowledged transfers are present"
     );
     assert_eq!(say::<[isize; 2]>(&redis, "MGET a b").await, [-(done as isize), done as isize]);
 

@@ -84,7 +84,7 @@ async fn other_groups_make_room_for_a_list_that_cannot_be_evicted_until_all_is_f
         assert!(length < 1_000, "the list grows beyond the limit");
     };
     assert_eq!((rejection.code(), rejection.detail()), (Some("OOM"), Some(OOM)));
-    assert!(length > 40, "{length} jobs are less than the limit");
+    assert!(length > 40, "only {length} jobs fit, which is below the limit");
     let () = redis.ltrim("jobs", 0, 9).await.unwrap();
     assert_eq!(redis.rpush("jobs", job).await, Ok(11));
 }

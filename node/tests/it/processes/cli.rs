@@ -22,7 +22,7 @@ async fn run(cluster: &Cluster, line: &str) -> Output {
     let mut command = Command::new(program);
     command.env_clear().env("FLIN_ADDRESS", grpc_address).args(line.split_whitespace());
     let output = timeout(TIMEOUT, command.kill_on_drop(true).output()).await;
-    output.unwrap_or_else(|_| panic!("`flin {line}` does not end")).expect("flin starts")
+    output.unwrap_or_else(|_| panic!("`flin {line}` does not exit")).expect("flin starts")
 }
 
 /// Runs a `flin` command that must succeed and returns its output.
@@ -62,7 +62,7 @@ async fn cli_forms_a_cluster_and_removes_a_node_once_it_is_drained() {
 
     answer(&cluster, "cluster drain n3").await;
     cluster.terminate(3).await;
-    assert_eq!(answer(&cluster, "cluster remove n3").await, "node 4 (n3) is removed\n");
+    assert_eq!(answer(&cluster, "cluster remove n3").await, "node 4 (n3) was removed\n");
     assert_eq!(member_names(&cluster).await, ["n0", "n1", "n2"]);
     assert_eq!(answer(&cluster, "kv get greeting").await, "hello");
 }

@@ -42,7 +42,7 @@ pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
 
     let mut compile = Command::new("cc");
     compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
-    assert!(compile.status().expect("cc links Rust programs too").success());
+    assert!(compile.status().expect("cc is installed, because Rust links with it").success());
     library
 }
 

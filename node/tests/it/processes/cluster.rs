@@ -260,7 +260,7 @@ impl Cluster {
     pub fn kill(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         process.kill().expect("the process can be killed");
-        process.wait().expect("the process ended");
+        process.wait().expect("the process has exited");
     }
 
     /// Sends `SIGTERM` to a node and waits until it exits.
@@ -277,7 +277,7 @@ impl Cluster {
         running.iter().for_each(|node| self.signal(*node, Signal::TERM));
         for node in running {
             let status = self.ended(node).await;
-            assert!(status.success(), "node {node} ended with {status}\n{}", self.log(node));
+            assert!(status.success(), "node {node} exited with {status}\n{}", self.log(node));
         }
     }
 
@@ -464,7 +464,7 @@ pub async fn wait_for_exit(process: &mut Child) -> ExitStatus {
         if let Some(status) = process.try_wait().expect("the process can be waited for") {
             return status;
         }
-        assert!(Instant::now() < deadline, "the process does not end");
+        assert!(Instant::now() < deadline, "the process does not exit");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

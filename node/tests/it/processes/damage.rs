@@ -332,7 +332,7 @@ async fn node_that_was_paused_cannot_allow_a_repair_and_old_data_stays_until_it_
     cluster.kill(damaged);
     damage(&cluster.data(damaged), Path::new(""), MANIFEST, Damage::Deleted);
     cluster.launch(damaged);
-    cluster.wait_for_log(damaged, "no other node answers").await;
+    cluster.wait_for_log(damaged, "no other node is responding").await;
 
     // The dead leader's reports are still waiting in the paused node's sockets.
     cluster.resume(paused);

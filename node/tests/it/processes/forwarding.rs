@@ -138,7 +138,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
             || matches!(command.group, Group::Scripting | Group::PubSub);
         let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);
-        assert!(is_tried, "{} is not tried", command.name);
+        assert!(is_tried, "{} is not tested", command.name);
     }
     requests.extend(new_requests);
 

@@ -128,6 +128,6 @@ async fn node_with_a_bad_block_is_repaired_after_minutes() {
     let is_repaired = |answer: &Answer| is_whole(answer) && !has_first_members(answer);
     cluster.ask_within(5 * TIMEOUT, 0, is_repaired).await;
 
-    assert!(started.elapsed() > Duration::from_secs(120), "the node gave its data up too soon");
+    assert!(started.elapsed() > Duration::from_secs(120), "the node discarded its data too soon");
     assert_keys(&mut cluster.redis(1).await, "k", KEYS).await;
 }

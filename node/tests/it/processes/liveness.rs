@@ -167,7 +167,7 @@ async fn write_until_stalled(writer: &mut Wire) -> usize {
         let Ok(reply) = timeout(STALL_TIME, writer.reply()).await else { return number };
         assert_eq!(shown(&reply.expect("the connection stays")), "OK");
     }
-    panic!("the writes have filled the table many times, so its drain is not stalled");
+    panic!("the writes have filled the row cache many times, so its flush is not stalled");
 }
 
 /// Reads `key` on a new connection while the executor is stalled.
@@ -246,7 +246,7 @@ async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() 
     };
     probed(&cluster, stall).await;
 
-    cluster.wait_for_log(leader, "the engine takes no writes").await;
+    cluster.wait_for_log(leader, "the engine is not accepting writes").await;
     assert!(latest_term(&cluster).await > term);
 }
 
@@ -336,7 +336,7 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
         for _ in 0..CONNECTIONS {
             clients.spawn(ping(connector.clone(), address.clone()));
         }
-        timeout(TIMEOUT, clients.join_all()).await.expect("each is served or refused")
+        timeout(TIMEOUT, clients.join_all()).await.expect("each client is served or rejected")
     };
     let clients = probed(&cluster, wave).await;
     assert_eq!(latest_term(&cluster).await, term);

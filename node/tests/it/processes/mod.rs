@@ -205,7 +205,7 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
     cluster.launch(0);
     cluster.ready().await;
     stop.store(true, Ordering::Relaxed);
-    let recorded = writer.await.expect("the writer ended");
+    let recorded = writer.await.expect("the writer has finished");
     recorded.check(&cluster.redis(0).await).await;
     cluster.wait_for(0, |answer| answer.under_replicated == 0 && answer.leaderless == 0).await;
 }
@@ -219,9 +219,9 @@ async fn a_node_told_to_stop_hands_over_and_no_client_elsewhere_notices() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let status = cluster.terminate(0).await;
     assert_eq!(status.code(), Some(0), "{}", cluster.log(0));
-    assert!(cluster.log(0).contains("every leadership is handed over"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("transferred all leaderships"), "{}", cluster.log(0));
     stop.store(true, Ordering::Relaxed);
-    let recorded = writer.await.expect("the writer ended");
+    let recorded = writer.await.expect("the writer has finished");
     assert!(recorded.maybe.is_empty(), "a client saw errors: {:?}", recorded.maybe);
     recorded.check(&cluster.redis(2).await).await;
 }
@@ -241,12 +241,12 @@ async fn nodes_restarted_one_after_the_other_hand_over_each_time() {
         let status = cluster.terminate(node).await;
         let log = cluster.log(node).split_off(before);
         assert_eq!(status.code(), Some(0), "{log}");
-        assert!(log.contains("every leadership is handed over"), "{log}");
+        assert!(log.contains("transferred all leaderships"), "{log}");
         cluster.launch(node);
         cluster.ready().await;
 
         stop.store(true, Ordering::Relaxed);
-        let recorded = writer.await.expect("the writer ended");
+        let recorded = writer.await.expect("the writer has finished");
         assert!(recorded.maybe.is_empty(), "a client saw errors: {:?}", recorded.maybe);
         stop.store(false, Ordering::Relaxed);
     }
@@ -281,7 +281,7 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     let mut redis = cluster.redis(2).await;
     assert_keys(&mut redis, "before", 100).await;
     assert_keys(&mut redis, "late", 100).await;
-    let length: usize = redis.strlen("big-299").await.expect("a majority is there");
+    let length: usize = redis.strlen("big-299").await.expect("a majority is available");
     assert_eq!(length, value.len());
 }
 

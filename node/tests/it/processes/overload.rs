@@ -33,7 +33,7 @@ async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
     for node in 0..nodes {
         let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / MIB as f64;
         eprintln!("node {node}: at most {peak:.0} of {mebibytes} MiB");
-        assert!(peak < mebibytes, "node {node} had {peak:.0} MiB in use, {mebibytes} at most");
+        assert!(peak < mebibytes, "node {node} used {peak:.0} MiB, but the limit is {mebibytes}");
     }
 }
 
@@ -60,7 +60,7 @@ async fn insist(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
             Value::Error(message) => panic!("an error that does not say what to do: {message}"),
             value => return (value, rejections),
         }
-        assert!(Instant::now() < deadline, "refused {rejections} times and never done");
+        assert!(Instant::now() < deadline, "rejected {rejections} times and never completed");
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -266,7 +266,7 @@ async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
 async fn five_thousand_connections_are_served() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
-        .expect("a process may use what it is allowed");
+        .expect("a process may raise its limit to the hard limit");
     // A node allots a little over a quarter of its open file limit to each client port.
     let allowed = limit.maximum.map_or(usize::MAX, |files| files as usize / 4);
     let connections = allowed.min(5_000);

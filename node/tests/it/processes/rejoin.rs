@@ -66,7 +66,7 @@ async fn the_only_founder_does_not_found_again_when_its_bootstrap_file_is_old() 
     cluster.write_bootstrap("Forming");
     cluster.launch(0);
     assert_node_0_came_back(&mut cluster).await;
-    assert!(cluster.log(0).contains("the bootstrap file is old"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("the bootstrap file is outdated"), "{}", cluster.log(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,7 +48,7 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
 
     cluster.ready().await;
     stop.store(true, Ordering::Relaxed);
-    let recorded = writer.await.expect("the writer ended");
+    let recorded = writer.await.expect("the writer has finished");
     assert!(recorded.maybe.is_empty(), "a client saw errors: {:?}", recorded.maybe);
     recorded.check(&cluster.redis(4).await).await;
     assert_keys(&mut cluster.redis(3).await, "k", 1_000).await;
@@ -112,7 +112,7 @@ async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_director
     cluster.remove(1, first.node_id).await;
     let status = cluster.ended(node).await;
     assert_eq!(status.code(), Some(RETIRED), "{}", cluster.log(node));
-    assert!(cluster.log(node).contains("removed from the cluster; starts anew as a new node"));
+    assert!(cluster.log(node).contains("removed from the cluster; restarting as a new node"));
     assert!(cluster.data(node).join("retired").exists());
     cluster.ask(0, |answer| settled(answer, 3)).await;
     assert_keys(&mut cluster.redis(0).await, "k", 1_000).await;

@@ -48,7 +48,7 @@ async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     let has_run = async { while duration_ms(&other.ask("FUNCTION STATS").await) < Some(1_500) {} };
     tokio::select! {
         () = has_run => {}
-        reply = busy.reply() => panic!("it has held up the loop until {:?}", reply.as_ref().map(shown)),
+        reply = busy.reply() => panic!("blocked the loop until {:?}", reply.as_ref().map(shown)),
     }
 
     assert_eq!(other.ask("FUNCTION KILL").await, "OK");

@@ -81,7 +81,7 @@ async fn a_receiver_that_stands_still_holds_up_nobody() {
     // for any event.
     tokio::time::sleep(Duration::from_secs(4)).await;
     stop.store(true, Ordering::Relaxed);
-    let recorded = writer.await.expect("the writer ended");
+    let recorded = writer.await.expect("the writer has finished");
 
     cluster.resume(node);
     cluster.ask(0, |answer| settled(answer, 4)).await;
@@ -139,7 +139,10 @@ async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
     let sent = cluster.metric(0, "flin_snapshot_bytes_sent_total").await;
     // Restarting the transfers would send 3.5 times the state. Resuming them only resends the data
     // that was in flight.
-    assert!(sent < 1.3 * 2.0 * state_bytes, "{sent} bytes for two times {state_bytes}");
+    assert!(
+        sent < 1.3 * 2.0 * state_bytes,
+        "{sent} bytes were sent for two snapshots of {state_bytes}"
+    );
 
     // The new nodes' replicas are complete.
     cluster.ready().await;
@@ -241,7 +244,7 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
     stop.store(true, Ordering::Relaxed);
 
     // The new node is part of every majority from here on, and answers the reads from its own rows.
-    let recorded = writer.await.expect("the writer ended");
+    let recorded = writer.await.expect("the writer has finished");
     [sender, leaves].into_iter().for_each(|gone| cluster.kill(gone));
     let mut redis = cluster.redis(node).await;
     recorded.check(&redis).await;

@@ -11,7 +11,7 @@ const VALUES: usize = 256;
 const VALUE_BYTES: usize = 32 << 10;
 
 fn rebalance(answer: &Answer) -> &Rebalance {
-    answer.rebalance.as_ref().expect("every node says it")
+    answer.rebalance.as_ref().expect("every node reports the rebalance")
 }
 
 /// Returns a transfer of user data that has started but not finished.
@@ -66,14 +66,14 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     let answer = cluster.ask_within(Duration::from_secs(120), 0, is_stalled).await;
     let stalled = &rebalance(&answer).stalled;
     println!("{stalled}");
-    assert!(stalled.contains("to n3 makes no progress") && stalled.contains("bring n3 back"));
+    assert!(stalled.contains("to n3 is making no progress") && stalled.contains("bring n3 back"));
     let leads_meta = |name: &String| {
         answer
             .members
             .iter()
             .any(|member| member.name == *name && member.node_id == answer.meta_leader)
     };
-    let balancer = (0..3).find(|node| leads_meta(&format!("n{node}"))).expect("one that runs");
+    let balancer = (0..3).find(|node| leads_meta(&format!("n{node}"))).expect("a running node");
     cluster.wait_for_metric(balancer, "flin_rebalance_stalled", 1.0).await;
     assert_eq!(redis.strlen::<_, usize>("big-0").await.expect("served"), VALUE_BYTES);
 

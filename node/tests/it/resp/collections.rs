@@ -162,7 +162,11 @@ async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
     assert_eq!(wire.ask("Q.LEN jobs").await, r#"["ready" :0 "leased" :1 "delayed" :0 "dead" :0]"#);
     cluster.clock.pass_ms(1_000);
     assert_eq!(wire.ask("Q.TAKE jobs WAIT 10000").await, message(&receipt(2), 2));
-    assert_eq!(wire.ask(&format!("Q.ACK jobs {id}-1")).await, ":0", "somebody else has it");
+    assert_eq!(
+        wire.ask(&format!("Q.ACK jobs {id}-1")).await,
+        ":0",
+        "another consumer holds the lease"
+    );
     assert_eq!(wire.ask(&format!("Q.ACK jobs {id}-2")).await, ":1");
     assert_eq!(wire.ask("TYPE jobs").await, "none");
 }
@@ -185,7 +189,7 @@ async fn a_queue_with_several_shards_is_like_any_other() {
     assert_eq!(wire.ask("Q.LEN jobs").await, lengths(13, 0, 0));
     for shard in 1..4 {
         let length = wire.ask(&format!("Q.LEN jobs[{shard}]")).await;
-        assert_ne!(length, lengths(0, 0, 0), "each has some");
+        assert_ne!(length, lengths(0, 0, 0), "each shard has some");
         let settings = wire.ask(&format!("Q.CONFIG jobs[{shard}]")).await;
         assert!(settings.starts_with(r#"["max-deliveries" :1"#), "{settings}");
     }

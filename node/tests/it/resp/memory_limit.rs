@@ -26,7 +26,7 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
     let memory = ClientMemory::new(MEMORY_BYTES);
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
-    others.try_resize(MEMORY_BYTES).expect("nobody else has any");
+    others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
 
     let request = format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20));
     let mut wire = Wire::connect(port.address).await;
@@ -49,7 +49,7 @@ async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
     let memory = ClientMemory::new(MEMORY_BYTES);
     let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
-    others.try_resize(MEMORY_BYTES).expect("nobody else has any");
+    others.try_resize(MEMORY_BYTES).expect("no other client holds any memory");
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("MULTI").await, "OK");
     assert_eq!(wire.ask("SET b 1").await, "QUEUED");

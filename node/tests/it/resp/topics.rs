@@ -57,7 +57,7 @@ async fn who_knows_the_shards_may_name_one() {
     assert_eq!(wire.ask("T.SHARDS other").await, r#"["other"]"#);
     wire.ask("T.CREATE odd[1] 1").await;
     let place = r#"["odd[1][0]" "1700000000000-0"]"#;
-    assert_eq!(wire.ask("T.PUBLISH odd[1] ada total 70").await, place, "a topic of such a name");
+    assert_eq!(wire.ask("T.PUBLISH odd[1] ada total 70").await, place, "a topic with such a name");
 }
 
 /// Returns a batch of the entries `n 0`, `n 1` and so on, quoted as a request argument.
@@ -98,7 +98,11 @@ async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
     assert_eq!(wire.ask(&format!("T.BATCH orders {three}")).await, ambiguous);
     let gone = "-ERR no such topic, create it first";
     assert_eq!(wire.ask(&format!("T.BATCH orders[2] {three}")).await, gone);
-    assert_eq!(wire.ask(&format!("T.BATCH events {three}")).await, ends, "a stream is one");
+    assert_eq!(
+        wire.ask(&format!("T.BATCH events {three}")).await,
+        ends,
+        "a stream counts as one shard"
+    );
     let corrupted = wire.ask("T.BATCH events hello").await;
     assert!(corrupted.starts_with("-ERR the batch is not a whole frame of LZ4 "), "{corrupted}");
     assert_eq!(wire.ask("XLEN events").await, ":3");

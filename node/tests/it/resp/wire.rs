@@ -35,7 +35,9 @@ impl<S: AsyncRead + Unpin> Wire<S> {
     /// Reads the next reply. Returns `None` if the server has closed the connection.
     pub async fn reply(&mut self) -> Option<Value> {
         match self.try_reply().await {
-            Err(error) if error.kind() == ErrorKind::TimedOut => panic!("no reply in time"),
+            Err(error) if error.kind() == ErrorKind::TimedOut => {
+                panic!("timed out waiting for a reply")
+            }
             reply => reply.ok(),
         }
     }
@@ -91,7 +93,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let _ = self.stream.shutdown().await;
         let mut answer = Vec::new();
         let read = timeout(TIMEOUT, self.stream.read_to_end(&mut answer)).await;
-        let _ = read.expect("an end in time");
+        let _ = read.expect("the connection closes in time");
         answer
     }
 }

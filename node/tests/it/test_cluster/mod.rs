@@ -188,5 +188,5 @@ pub async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(timeout(TIMEOUT, polling).await.is_ok(), "{condition} does not hold in time");
+    assert!(timeout(TIMEOUT, polling).await.is_ok(), "timed out waiting for: {condition}");
 }

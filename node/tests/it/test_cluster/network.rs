@@ -176,7 +176,7 @@ impl Outbox for NetworkOutbox {
     }
 
     fn send_snapshot(&self, _: Transfer) {
-        unreachable!("no log is compacted and no replica moves, so nobody needs a snapshot");
+        unreachable!("no log is compacted and no replica moves, so no snapshot is needed");
     }
 }
 

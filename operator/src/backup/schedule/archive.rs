@@ -91,7 +91,10 @@ pub(super) async fn reconcile(
     } else if pod.is_none() || created.as_ref().is_some_and(is_recent) {
         ArchiveHealth::Starting
     } else {
-        let message = format!("recent writes are not archived: see the log of Deployment {name}");
+        let message = format!(
+            "recent writes are not being archived: see the log of Deployment \
+            {name}"
+        );
         ArchiveHealth::Behind(message)
     })
 }

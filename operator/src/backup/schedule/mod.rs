@@ -131,7 +131,7 @@ pub async fn reconcile(
     let last = status.last_backup.as_ref().map(|backup| backup.name.as_str()).filter(|_| watches);
     if watch::reconcile(applier, &schedule, last.zip(pod)).await? {
         (status.last_backup_missing, status.fingerprint) = (true, None);
-        let message = "the last backup is no longer in the store, so another one is made";
+        let message = "the last backup is no longer in the store, so a new one is being taken";
         not_ready = Some(NotReady::new(reason::BACKUP_FAILED, message));
     }
 

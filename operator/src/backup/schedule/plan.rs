@@ -173,7 +173,7 @@ fn backup_problem(
     has_backup: bool,
     is_due: bool,
 ) -> Option<(&'static str, String)> {
-    const MISSING: &str = "no backup has succeeded with the present cluster, store and Secrets";
+    const MISSING: &str = "no backup has succeeded with the current cluster, store and Secrets";
     let describe = |backup: &FlinBackup| {
         let message = backup.status.as_ref().map(|status| status.transfer.message.as_str());
         let message = message.filter(|message| !message.is_empty()).unwrap_or("it is new");

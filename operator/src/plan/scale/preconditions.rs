@@ -68,7 +68,8 @@ impl Planner<'_> {
         if replication_factor as usize > nodes {
             return Err(UnmetPrecondition::Wait(format!(
                 "spec.replicationFactor is {replication_factor} and each partition has {current} \
-                 replicas: waiting for {replication_factor} nodes to put them on, there are {nodes}"
+                 replicas: waiting for {replication_factor} nodes to place them on, but there are \
+                 {nodes}"
             )));
         }
         if replication_factor > current { self.check_capacity() } else { Ok(()) }

@@ -60,7 +60,7 @@ async fn status_says_why_a_backup_does_not_start_or_has_failed() {
     create(&test, store());
     pass(&test).await;
     test.put_task_pod(&test.only(JOBS), json!({"waiting": {"message": "secret not found"}}));
-    assert!(pass(&test).await.message.ends_with("keeps trying: secret not found"));
+    assert!(pass(&test).await.message.ends_with("keeps retrying: secret not found"));
     test.end_job(1, &json!({"error": "the store is full"}));
     let status = pass(&test).await;
     assert!(status.phase == Failed && status.message.ends_with("failed: the store is full"));

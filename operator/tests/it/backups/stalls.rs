@@ -33,7 +33,7 @@ async fn quota_is_named_in_one_warning_and_after_the_deadline() {
     assert_eq!(test.only(JOBS)["spec"]["activeDeadlineSeconds"], 86_400);
     test.put_warning(&test.only(JOBS), "exceeded quota: team");
     for _ in 0..2 {
-        assert!(pass(&test).await.message.ends_with("keeps trying: exceeded quota: team"));
+        assert!(pass(&test).await.message.ends_with("keeps retrying: exceeded quota: team"));
     }
     let [note] = test.api.notes().try_into().unwrap();
     assert!(note.starts_with("Warning BackupStalled") && note.contains("quota"), "{note}");

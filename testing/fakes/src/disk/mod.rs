@@ -178,7 +178,7 @@ impl MemoryDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no operation of the memory disk panics half way")
+        self.0.lock().expect("no operation on the memory disk panics halfway")
     }
 }
 

@@ -370,7 +370,7 @@ fn replies_of(reply: Value) -> Vec<Reply> {
     match reply {
         Value::Array(values) => values.into_iter().map(reply_of).collect(),
         reply if reply == Value::OK => Vec::new(),
-        other => panic!("a transaction has the reply {other:?}"),
+        other => panic!("unexpected reply to a transaction: {other:?}"),
     }
 }
 
@@ -379,7 +379,7 @@ fn reply_of(value: Value) -> Reply {
         Value::Bulk(bytes) => Reply::Bytes(bytes),
         Value::Integer(length) => Reply::Int(length),
         Value::Null => Reply::Nil,
-        other => panic!("a command has the reply {other:?}"),
+        other => panic!("unexpected reply to a command: {other:?}"),
     }
 }
 

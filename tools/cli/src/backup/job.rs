@@ -57,7 +57,9 @@ impl Job {
             }
             Task::Prune(keep) => {
                 let retention = keep.retention().ok_or_else(|| {
-                    Failure::Invalid("say what stays, with --keep or --keep-for".into())
+                    Failure::Invalid(
+                        "specify which backups to keep, with --keep or --keep-for".into(),
+                    )
                 })?;
                 Report::Deleted {
                     deleted: repository.prune(options.cluster_id.clone(), retention)?,
@@ -103,7 +105,7 @@ impl Job {
             |_| {
                 Err(Failure::Connect {
                     address: self.target.address().into(),
-                    reason: "it does not answer".into(),
+                    reason: "it is not responding".into(),
                 })
             },
         )
@@ -114,7 +116,7 @@ impl Job {
     fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report> {
         let created = self.repository.create(&self.connect()?, name)?;
         if !created.existed && created.backup.users.is_none() {
-            eprintln!("flin: the backup has no users, because the node has version 0.2.0");
+            eprintln!("flin: the backup has no users, because the node runs version 0.2.0");
         }
 
         let pruned =

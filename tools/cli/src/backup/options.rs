@@ -19,7 +19,7 @@ const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
 const KEY_FILE_BYTES_MAX: usize = 4_096;
 /// The minimum rate limit. At a lower rate, nodes would close a snapshot between two page reads.
 const RATE_MIN: u64 = 1 << 20;
-const HEADING: &str = "Options of all backup commands";
+const HEADING: &str = "Options for all backup commands";
 
 /// A backup command and the store that it operates on.
 #[derive(Debug, Args)]
@@ -186,7 +186,8 @@ impl Options {
                 Ok(Arc::new(Folder::new(store)))
             }
             _ => Err(Failure::Invalid(
-                "name a folder or s3://BUCKET/PREFIX with --store or FLIN_BACKUP_STORE".into(),
+                "specify a directory or s3://BUCKET/PREFIX with --store or FLIN_BACKUP_STORE"
+                    .into(),
             )),
         }
     }
@@ -215,7 +216,7 @@ fn parse_name(text: &str) -> flin_backup::Result<String> {
 fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
     NonZeroU64::new(parse_bytes(text)?)
         .filter(|rate| rate.get() >= RATE_MIN)
-        .ok_or_else(|| "the least rate is 1MiB".into())
+        .ok_or_else(|| "the minimum rate is 1MiB".into())
 }
 
 fn parse_time(text: &str) -> Result<Until, &'static str> {

@@ -67,7 +67,7 @@ impl Standby {
             (None, _) => "the standby cannot be promoted yet".into(),
         };
         text.extend(
-            self.reloaded_because.iter().map(|why| format!("; it began again after: {why}")),
+            self.reloaded_because.iter().map(|why| format!("; it started over after: {why}")),
         );
         text.extend(self.problem.iter().map(|problem| format!("; {problem}")));
         text + "\n"
@@ -161,8 +161,11 @@ impl Printable for Report {
                 bytes(done.bytes)
             ),
             Report::Created { data, existed, .. } => {
-                let remark =
-                    if *existed { " (it existed; nothing was written or deleted)" } else { "" };
+                let remark = if *existed {
+                    " (it already existed; nothing was written or deleted)"
+                } else {
+                    ""
+                };
                 format!("backup {}: {}{remark}\n", data.name, data.summary())
             }
             Report::Verified(backup) => {
@@ -188,7 +191,7 @@ impl Printable for Report {
             Report::Watched { watched, exists } => match exists {
                 Some(true) => format!("{watched} is in the store\n"),
                 Some(false) => format!("{watched} is not in the store\n"),
-                None => "the store has not answered\n".into(),
+                None => "the store has not responded\n".into(),
             },
             Report::Listed { backups } => columns(
                 &["NAME", "TIME", "RESTORABLE UNTIL", "KEYS", "SIZE", "ENCRYPTED", "CLUSTER"],
@@ -205,14 +208,13 @@ impl Printable for Report {
 pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
     let Some(RestoredUsers { added, existing, managed, refused }) = users else {
         return vec![
-            "the backup has no users: it is that of an embedded database, or of version 0.2.0"
-                .into(),
+            "the backup has no users: it is from an embedded database or from version 0.2.0".into(),
         ];
     };
 
     let groups = [
         ("users that were added", added),
-        ("users that keep the passwords and rights that they have in the target", existing),
+        ("users that keep their existing passwords and permissions in the target", existing),
         ("users that were left to their FlinUsers", managed),
     ];
     let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());

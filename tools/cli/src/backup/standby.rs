@@ -48,16 +48,19 @@ impl Job {
         if is_forced {
             match self.probe_store().and_then(|()| follower.catch_up(started_ms)) {
                 Err(Error::Cancelled) => return Err(Error::Cancelled.into()),
-                Err(error) => eprintln!("flin: {error}; going on with what the standby has"),
+                Err(error) => eprintln!(
+                    "flin: {error}; continuing with the standby's current \
+                    data"
+                ),
                 Ok(()) => {}
             }
             if follower.recover().is_err() || follower.moment().is_none() {
-                eprintln!("waiting until the standby has a whole backup");
+                eprintln!("waiting until the standby has loaded a complete backup");
                 let has_moment = |follower: &Follower<'_>| Ok(follower.moment().is_some());
                 self.follow_until(&mut follower, &cluster, IDLE_PAUSE, has_moment)?;
             }
         } else {
-            eprintln!("waiting until the archive has the demotion of the source");
+            eprintln!("waiting for the source's demotion to appear in the archive");
             let has_demotion = |follower: &Follower<'_>| follower.has_demotion(started_ms);
             self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, has_demotion)?;
         }

@@ -167,7 +167,7 @@ impl Options {
 fn parse_value_size(text: &str) -> Result<usize, String> {
     let size = parse_bytes(text)?;
     let size = usize::try_from(size).ok().filter(|size| *size <= VALUE_BYTES_MAX);
-    size.ok_or_else(|| format!("a value has at most {}", bytes(VALUE_BYTES_MAX as u64)))
+    size.ok_or_else(|| format!("a value can be at most {}", bytes(VALUE_BYTES_MAX as u64)))
 }
 
 /// Describes the progress of a run in one line.

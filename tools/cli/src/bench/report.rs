@@ -141,7 +141,7 @@ impl Printable for Report {
         let connections = counted(self.connections as u64, "connection");
         let data = format!("{} of {}", counted(self.keys, "key"), bytes(self.value_bytes as u64));
         let reads = self.reads_percent;
-        let used = format!("{:.0}% of a processor", self.generator_processors * 100.0);
+        let used = format!("{:.0}% of a CPU", self.generator_processors * 100.0);
         let ceiling = self.ceiling_per_second.map_or(String::new(), |per_second| {
             format!(", at most {per_second:.0} requests/s on this machine")
         });
@@ -163,7 +163,7 @@ impl Printable for Report {
             lines.push(("Misses", format!("{} reads found no value", self.misses)));
         }
         if self.verified && self.wrong.is_empty() {
-            lines.push(("Verified", "every value read was right".to_owned()));
+            lines.push(("Verified", "every value read was correct".to_owned()));
         }
         lines.extend(self.errors.iter().map(|kind| ("Errors", kind.to_string())));
         lines.extend(self.wrong.iter().map(|kind| ("WRONG", kind.to_string())));
@@ -254,9 +254,9 @@ mod tests {
                 "Servers a:6380, b:6380",
                 "Load 64 connections, 16 requests in flight each; 50% reads; 1000 keys of 256 B",
                 "Measured 10.0 s",
-                "Generator 25% of a processor, at most 200000 requests/s on this machine",
+                "Generator 25% of a CPU, at most 200000 requests/s on this machine",
                 "Planned 300 requests/s, 7 of them not sent by the end",
-                "Verified every value read was right",
+                "Verified every value read was correct",
                 "Errors 3 timeout, the first: a:6380: no answer in 10000 ms",
                 "",
                 "ANSWERED PER SECOND MEAN P50 P90 P99 P99.9 MAX",

@@ -40,6 +40,6 @@ impl Printable for Demotion {
         if !self.demoted {
             return "the cluster serves clients\n".into();
         }
-        "the cluster refuses clients; keep its archive running, and promote the standby\n".into()
+        "the cluster rejects clients; keep its archive running, and promote the standby\n".into()
     }
 }

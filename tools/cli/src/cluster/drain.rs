@@ -139,7 +139,7 @@ async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<D
             Err(failure) if failure.exit_code() != 1 || last_response.elapsed() > SILENCE_MAX => {
                 return Err(Failure::DrainUnobserved { source: Box::new(failure) });
             }
-            Err(_) => line.show(&format!("node {label}: waiting for an answer")),
+            Err(_) => line.show(&format!("node {label}: waiting for a response")),
         }
         sleep(INTERVAL).await;
     }
@@ -204,7 +204,7 @@ impl Printable for Drained {
     fn table(&self) -> String {
         let Drained { node_id, name, state, .. } = self;
         match (state.as_str(), self.holds) {
-            ("serving", _) => format!("node {node_id} ({name}) is filled again\n"),
+            ("serving", _) => format!("node {node_id} ({name}) is being refilled\n"),
             (_, 0) => format!("node {node_id} ({name}) is empty\n"),
             (_, holds) => {
                 let replicas = counted(holds.into(), "replica");
@@ -264,6 +264,6 @@ mod tests {
         assert_eq!(told(&cluster), going);
         cluster.members[2].holds = 0;
         assert_eq!(told(&cluster), "node 3 (demo-nodes-2) is empty\n");
-        assert_eq!(told(&healthy()), "node 3 (demo-nodes-2) is filled again\n");
+        assert_eq!(told(&healthy()), "node 3 (demo-nodes-2) is being refilled\n");
     }
 }

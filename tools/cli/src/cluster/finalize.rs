@@ -51,13 +51,13 @@ impl Printable for Finalized {
         if !raised {
             return format!(
                 "nothing to finalize: the cluster has feature level {feature_level}, the newest \
-                 that all nodes know\n"
+                 that all nodes support\n"
             );
         }
         let oldest = oldest_version.as_deref().unwrap_or("this one");
         format!(
             "the upgrade is final: the cluster has feature level {feature_level}, and versions \
-             before {oldest} do not start any more\n"
+             before {oldest} can no longer start\n"
         )
     }
 }

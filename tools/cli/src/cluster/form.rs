@@ -59,7 +59,7 @@ async fn form(connection: &Connection, timeout: Duration) -> Result<Formed> {
         let reason = match confirm_if_ready(connection).await {
             Ok(cluster) => match next_step(&cluster) {
                 Step::Done => return Ok(Formed::of(&cluster)),
-                Step::Confirm => "the node has not learnt of the confirmation yet".to_owned(),
+                Step::Confirm => "the node has not seen the confirmation yet".to_owned(),
                 Step::Wait(missing) => missing,
             },
             Err(Failure::TryLater { words, .. }) => words,
@@ -98,7 +98,7 @@ fn next_step(cluster: &Cluster) -> Step {
     if names.is_empty() {
         Step::Confirm
     } else {
-        Step::Wait(format!("not heard of: {}", names.join(", ")))
+        Step::Wait(format!("not responding: {}", names.join(", ")))
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
         let mut cluster = Cluster { formed: false, ..healthy() };
         assert_eq!(next_step(&cluster), Step::Confirm);
         cluster.members[2].alive = false;
-        assert_eq!(next_step(&cluster), Step::Wait("not heard of: demo-nodes-2".into()));
+        assert_eq!(next_step(&cluster), Step::Wait("not responding: demo-nodes-2".into()));
     }
 
     #[test]

@@ -195,7 +195,7 @@ impl Printable for Listing {
 
         let mut lines = status.lines();
         lines.push(("Finished", format!("{splits}, {merges}")));
-        lines.push(("Spanning", format!("{spanning} of {all} transactions a second")));
+        lines.push(("Spanning", format!("{spanning} of {all} transactions per second")));
 
         if self.cells.is_empty() {
             return facts(&lines);
@@ -231,7 +231,7 @@ mod tests {
             Listing::of(&splitting()).table(),
             "Raft groups  1, 2 wanted, splitting 2 partitions from group 1 to 2\n\
              Finished     0 splits, 0 merges\n\
-             Spanning     0 of 0 transactions a second\n\
+             Spanning     0 of 0 transactions per second\n\
              \n\
              GROUP  LEADER        NODES         HEALTHY  DATA  PARTITIONS\n    \
              1  demo-nodes-0  demo-nodes-0  1/1       0 B  0-2,5\n"

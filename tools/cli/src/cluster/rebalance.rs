@@ -188,8 +188,8 @@ impl Printable for RebalanceStatus {
             self.settings;
         let moved = counted(self.replicas_moved, "replica");
         let bandwidth = match bytes_per_second {
-            0 => "what clients leave".to_owned(),
-            limit => format!("{} per second and node", bytes(limit)),
+            0 => "whatever clients leave unused".to_owned(),
+            limit => format!("{} per second per node", bytes(limit)),
         };
         let replace_after = match replace_after_seconds {
             0 => "never".to_owned(),
@@ -267,7 +267,7 @@ mod tests {
         let status = moving(|state| (state.moving, state.transfers) = (1, vec![transfer(), slow]));
         assert_eq!(
             status.summary(),
-            "1 move under way, slow: demo-nodes-2 takes only 1.0 MiB/s from demo-nodes-0"
+            "1 move under way, slow: demo-nodes-2 is receiving only 1.0 MiB/s from demo-nodes-0"
         );
     }
 
@@ -302,7 +302,7 @@ mod tests {
              Moved            128 replicas (2.0 GiB)\n\
              Paused           no\n\
              Moves at a time  4\n\
-             Bandwidth        64.0 MiB per second and node\n\
+             Bandwidth        64.0 MiB per second per node\n\
              Replace after    10 min 0 s of silence\n"
         );
     }

@@ -123,15 +123,15 @@ impl RecoveryReport {
 
 impl Printable for RecoveryReport {
     fn table(&self) -> String {
-        let verb = if self.recovered { "went on" } else { "would go on" };
+        let verb = if self.recovered { "continued" } else { "would continue" };
         let mut text = format!("lost for good: {}\n", self.lost.join(", "));
         let partitions = counted(self.partitions.into(), "partition");
         text += &format!("{} of {partitions} keep their quorum\n", self.kept);
 
         if !self.alone.is_empty() {
             text += &format!(
-                "{} {verb} with one replica each: what only the lost nodes had acknowledged is \
-                 lost\n",
+                "{} {verb} with one replica each: writes that only the lost nodes had acknowledged \
+                 are lost\n",
                 named(&self.alone)
             );
         }
@@ -142,12 +142,12 @@ impl Printable for RecoveryReport {
 
         match self.meta.as_str() {
             "alone" => text += &format!("the meta group {verb} with one replica\n"),
-            "rebuilt" => text += "the meta group is made anew from what the nodes know\n",
+            "rebuilt" => text += "the meta group is rebuilt from what the nodes know\n",
             _ => {}
         }
         if self.recovered {
-            text += "the cluster goes on; `flin cluster status` tells when every replica is made \
-                     anew\n";
+            text += "the cluster is running again; `flin cluster status` shows when all replicas \
+                     have been rebuilt\n";
         }
         text
     }
@@ -174,17 +174,15 @@ mod tests {
         let mut report = RecoveryReport::of(&healthy(), &[2, 3], left);
         assert_eq!(
             report.table(),
-            "lost for good: 2 (demo-nodes-1), 3 (demo-nodes-2)\n\
-             61 of 64 partitions keep their quorum\n\
-             2 partitions (4, 17) would go on with one replica each: what only the lost nodes had \
-             acknowledged is lost\n\
-             1 partition (63) would begin empty: no replica is left\n\
-             the meta group would go on with one replica\n"
+            "lost for good: 2 (demo-nodes-1), 3 (demo-nodes-2)\n61 of 64 partitions keep their \
+             quorum\n2 partitions (4, 17) would continue with one replica each: writes that only \
+             the lost nodes had acknowledged are lost\n1 partition (63) would begin empty: no \
+             replica is left\nthe meta group would continue with one replica\n"
         );
 
         report.recovered = true;
         let text = report.table();
-        assert!(text.contains("(4, 17) went on") && text.contains("(63) began empty"), "{text}");
+        assert!(text.contains("(4, 17) continued") && text.contains("(63) began empty"), "{text}");
 
         let kept = RecoverResponse { kept: 64, ..Default::default() };
         let text = RecoveryReport::of(&healthy(), &[2], kept).table();

@@ -51,7 +51,7 @@ impl Removed {
 
 impl Printable for Removed {
     fn table(&self) -> String {
-        format!("node {} ({}) is removed\n", self.node_id, self.name)
+        format!("node {} ({}) was removed\n", self.node_id, self.name)
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn removed_node_is_told_with_id_and_name() {
         let removed = Removed::of(&healthy(), "demo-nodes-2").unwrap();
-        assert_eq!(removed.table(), "node 3 (demo-nodes-2) is removed\n");
+        assert_eq!(removed.table(), "node 3 (demo-nodes-2) was removed\n");
         assert_eq!(serde_json::to_value(&removed).unwrap()["nodeId"], 3);
     }
 }

@@ -29,11 +29,11 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
 impl Printable for ResetTimeResponse {
     fn table(&self) -> String {
         if self.partitions == 0 {
-            return "nothing to reset: the time of no partition is ahead\n".to_owned();
+            return "nothing to reset: no partition's time is ahead\n".to_owned();
         }
         format!(
-            "the time of {} was set back; it was up to {} ahead\n\
-             times to live and leases that began meanwhile keep their far ends\n",
+            "the time of {} was set back; it was up to {} ahead\ntimes to live and leases that \
+             were set in the meantime still expire late\n",
             counted(u64::from(self.partitions), "partition"),
             seconds(self.ahead_ms / 1_000)
         )

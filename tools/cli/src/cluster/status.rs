@@ -155,7 +155,7 @@ impl Status {
             (None, _) => NONE.to_owned(),
             (Some(level), None) => format!("level {level}"),
             (Some(level), Some(oldest)) => {
-                format!("level {level}, for nodes from version {oldest} on")
+                format!("level {level}, for nodes of version {oldest} or later")
             }
         }
     }
@@ -183,7 +183,7 @@ mod tests {
              Health       healthy\n\
              Nodes        3 of 3 alive\n\
              Version      0.2.0\n\
-             Features     level 2, for nodes from version 0.2.0 on\n\
+             Features     level 2, for nodes of version 0.2.0 or later\n\
              Partitions   64, 0 without a leader, 0 short of replicas\n\
              Replicas     3 of each partition\n\
              Meta leader  2 (demo-nodes-1)\n\
@@ -204,8 +204,8 @@ mod tests {
             (healthy(), &[]),
             (damaged(), &[DAMAGE]),
             (replaced, &[]),
-            (silent, &["not heard of: demo-nodes-2"]),
-            (lost, &["not heard of: demo-nodes-2"]),
+            (silent, &["not responding: demo-nodes-2"]),
+            (lost, &["not responding: demo-nodes-2"]),
             (
                 Cluster { formed: false, ..healthy() },
                 &["it is still forming and serves no clients"],

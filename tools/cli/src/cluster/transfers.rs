@@ -57,5 +57,8 @@ pub(super) fn slowest(transfers: &[NamedTransfer]) -> Option<String> {
     let slow = transfers.iter().filter(|named| named.transfer.is_slow);
     let NamedTransfer { transfer, from_name, to_name } =
         slow.min_by_key(|named| named.transfer.bytes_per_second)?;
-    Some(format!("{to_name} takes only {}/s from {from_name}", bytes(transfer.bytes_per_second)))
+    Some(format!(
+        "{to_name} is receiving only {}/s from {from_name}",
+        bytes(transfer.bytes_per_second)
+    ))
 }

@@ -206,7 +206,7 @@ pub(crate) struct Redrive {
 }
 
 fn parse_wait(text: &str) -> Result<u64, &'static str> {
-    parse_ms(text).ok().filter(|ms| *ms <= 15_000).ok_or("expected a time of at most 15s")
+    parse_ms(text).ok().filter(|ms| *ms <= 15_000).ok_or("expected a duration of at most 15s")
 }
 
 /// Runs a command and prints its result.
@@ -261,7 +261,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         }
         Task::Redrive(redrive) => tell(redrive.run(connection).await?, "ready again"),
         Task::Purge { queue, confirmation } => {
-            confirmation.require(&format!("every message of `{queue}`"))?;
+            confirmation.require(&format!("every message in `{queue}`"))?;
             let purged = queues.purge(QueueRequest { queue: queue.0 }).await;
             tell(connection.answer(purged)?.count, "removed")
         }
@@ -345,8 +345,8 @@ fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: 
     }
     format!(
         "queue `{queue}` is full (max-length {max_length}): {} of {pushed} not added: {}\nadd them \
-         again once messages are done, or raise the limit: flin queue config {queue} --max-length \
-         NUMBER",
+         again once messages have been processed, or raise the limit: flin queue config {queue} \
+         --max-length NUMBER",
         counted(refused.len() as u64, "message"),
         payloads.join(", ")
     )

@@ -48,7 +48,8 @@ impl ShellLine {
     pub(crate) fn parse(words: &[String]) -> Result<ShellLine> {
         let line = ShellLine::try_parse_from(words)?;
         if line.command.reads_stdin() {
-            let message = "the commands come from the standard input: name a file instead of -";
+            let message = "the commands are being read from standard input: give a file name \
+                instead of -";
             return Err(Failure::Invalid(message.to_owned()));
         }
         Ok(line)

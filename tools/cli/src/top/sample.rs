@@ -50,7 +50,7 @@ impl Sample {
             connection.backlog(BACKLOG_ROWS)
         );
         let backlog = backlog.unwrap_or_else(|failure| Backlog {
-            gaps: vec![format!("No queues and groups: {failure}")],
+            gaps: vec![format!("Cannot list queues and groups: {failure}")],
             ..Backlog::default()
         });
         Ok(Sample { cluster: cluster?, partitions: partitions?, backlog })

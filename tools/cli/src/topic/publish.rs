@@ -165,7 +165,8 @@ fn parse_field(argument: OsString) -> Result<Field, &'static str> {
 fn read_object(line: &[u8]) -> Result<Vec<Field>, String> {
     if line.contains(&0) {
         return Err(
-            "it has zero bytes; save it as UTF-8, or as UTF-16 with a byte order mark".to_owned()
+            "it contains null bytes; save it as UTF-8, or as UTF-16 with a byte order mark"
+                .to_owned(),
         );
     }
     // Remove the line number from parser errors, because the parser sees only this line and always

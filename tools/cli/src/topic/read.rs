@@ -50,7 +50,7 @@ impl Read {
 
         let mut waiting: JoinSet<_> = cursors.into_iter().map(Cursor::wait).collect();
         while let Some(woken) = waiting.join_next().await {
-            let mut cursor = woken.expect("a cursor neither panics nor is it aborted")?;
+            let mut cursor = woken.expect("a cursor never panics and is never aborted")?;
             while let Some(entry) = cursor.take() {
                 print_item(&entry, format)?;
             }

@@ -41,7 +41,7 @@ fn time_is_reset_once_and_repeating_it_is_no_error() {
     let reset = format!("--address {} cluster reset-time", node_ahead(4));
     let done = answer(&reset);
     assert!(done.contains("64 partitions was set back; it was up to 1 d 0 h ahead"), "{done}");
-    assert_eq!(answer(&reset), "nothing to reset: the time of no partition is ahead\n");
+    assert_eq!(answer(&reset), "nothing to reset: no partition's time is ahead\n");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn script_sees_by_the_exit_code_whether_a_condition_held() {
     assert_eq!(failure("kv set lock a --if-present").0, 11);
     assert_eq!(answer("kv set lock a --if-absent --ttl 30s"), "");
     let (code, message) = failure("kv set lock b --if-absent");
-    assert_eq!((code, &*message), (11, "flin: refused: key `lock` is there already\n"));
+    assert_eq!((code, &*message), (11, "flin: refused: key `lock` already exists\n"));
     assert_eq!(answer("kv get lock -o yaml"), "value: a\nttlMs: 30000\n");
     assert_eq!(answer("kv delete lock nobody"), "1 key deleted\n");
     assert_eq!(failure("kv get lock"), (2, "flin: there is no key `lock`\n".into()));

@@ -7,7 +7,7 @@ fn script_ends_at_the_first_failure_with_its_exit_code() {
     let output = run_with_input("shell", script.as_bytes());
     assert_eq!(output.status.code(), Some(11));
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(errors.contains("there already") && errors.contains("line 4"), "{errors}");
+    assert!(errors.contains("already exists") && errors.contains("line 4"), "{errors}");
     assert!(output.stdout.starts_with(b"{\n  \"value\": \"two words\""));
     assert_eq!(answer("kv get script"), "two words");
 }

@@ -97,7 +97,7 @@ fn nothing_of_a_file_with_a_bad_line_is_published() {
         let output = publish_file(topic, b"{\"a\": 1}\n\n{\"a\": \n", is_standard);
         let errors = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2));
-        assert!(errors.contains("line 3") && errors.contains("nothing is published"), "{errors}");
+        assert!(errors.contains("line 3") && errors.contains("nothing was published"), "{errors}");
         assert_eq!(answer(&format!("topic read {topic}")), "");
     }
 }

@@ -216,7 +216,10 @@ impl Admin for FakeAdmin {
 fn upgrade_is_finalized_once_and_repeating_it_is_no_error() {
     let node = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
     let done = answer(&format!("--address {node} cluster finalize"));
-    assert!(done.contains("feature level 2, and versions before 0.2.0 do not start"), "{done}");
+    assert!(
+        done.contains("feature level 2, and versions before 0.2.0 can no longer start"),
+        "{done}"
+    );
     let again = answer(&format!("--address {node} cluster finalize -o json"));
     let again: Value = serde_json::from_str(&again).unwrap();
     assert_eq!(again, json!({"raised": false, "featureLevel": 2, "oldestVersion": "0.2.0"}));
@@ -244,7 +247,7 @@ fn status_names_the_nodes_of_each_version() {
     let node = node_of(&["0.1.0", "0.1.0", "0.2.0"]);
     let status = answer(&format!("--address {node} cluster status"));
     assert!(status.contains("0.1.0 on demo-0, demo-1; 0.2.0 on demo-2\n"), "{status}");
-    assert!(status.contains("level 1, for nodes from version 0.1.0 on\n"), "{status}");
+    assert!(status.contains("level 1, for nodes of version 0.1.0 or later\n"), "{status}");
 }
 
 #[test]

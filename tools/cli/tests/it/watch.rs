@@ -18,6 +18,6 @@ fn answer_comes_again_with_what_is_new() {
 fn nothing_is_changed_again_and_again() {
     let (code, message) = failure("watch kv increment visits");
     assert_eq!(code, 2);
-    assert!(message.contains("changes nothing"), "{message}");
+    assert!(message.contains("only read-only commands"), "{message}");
     assert_eq!(failure("watch kv gte visits").0, 2);
 }

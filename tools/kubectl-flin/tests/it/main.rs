@@ -11,7 +11,7 @@ struct Namespace(TempDir);
 impl Namespace {
     /// Creates a namespace with the two-node cluster `demo`, whose second node has crashed.
     fn new() -> Self {
-        let namespace = Self(TempDir::new().expect("there is a temporary folder"));
+        let namespace = Self(TempDir::new().expect("a temporary directory"));
         namespace.list(
             "get-flinclusters",
             json!([{
@@ -37,7 +37,7 @@ impl Namespace {
     }
 
     fn put(&self, file: &str, text: &str) {
-        fs::write(self.0.path().join(file), text).expect("the folder is writable");
+        fs::write(self.0.path().join(file), text).expect("the directory is writable");
     }
 
     fn list(&self, file: &str, items: Value) {

@@ -121,17 +121,17 @@ fn hash(seed: u64, parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 {
 /// The way in which a key in the target differs from the same key in the source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Difference {
-    #[error("the target does not have it")]
+    #[error("it is missing from the target")]
     Missing,
-    #[error("only the target has it")]
+    #[error("it exists only in the target")]
     Extra,
-    #[error("it has another type in the target")]
+    #[error("it has a different type in the target")]
     Kind,
-    #[error("it has another value in the target")]
+    #[error("it has a different value in the target")]
     Content,
-    #[error("it has other scores, counters or registers in the target")]
+    #[error("it has different scores, counters or registers in the target")]
     Details,
-    #[error("it has another expiry time in the target")]
+    #[error("it has a different expiry time in the target")]
     Expiry,
     #[error("it cannot be read: {0}")]
     Unreadable(String),

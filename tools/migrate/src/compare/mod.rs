@@ -74,7 +74,7 @@ pub(crate) fn copied_server(
             Ok(findings) if findings.count() == 0 => return Ok(findings),
             Ok(findings) if is_unwritten()? => return Ok(findings),
             Ok(findings) => format!(
-                "the source has changed since in {} of its keys, such as {}",
+                "{} of the source's keys have changed since, such as {}",
                 findings.count(),
                 findings.example()
             ),
@@ -198,9 +198,9 @@ mod tests {
         assert_eq!(
             notices.try_iter().into_iter().collect::<Vec<_>>(),
             [
-                "differs: key \"a\" of database 0: the target does not have it",
-                "differs: key \"c\" of database 0: it has another value in the target",
-                "differs: key \"d\" of database 0: the target does not have it",
+                "differs: key \"a\" of database 0: it is missing from the target",
+                "differs: key \"c\" of database 0: it has a different value in the target",
+                "differs: key \"d\" of database 0: it is missing from the target",
             ]
         );
     }

@@ -77,7 +77,9 @@ impl<'a> Followers<'a> {
                 // Once all shards were complete, the other followers may have stopped, so it is too
                 // late to resume.
                 (true, false) if self.complete.fetch_sub(1, SeqCst) == self.shards => {
-                    return Err(Error::Diverged("it was written during the cut-over".to_owned()));
+                    return Err(Error::Diverged(
+                        "it was written to during the cut-over".to_owned(),
+                    ));
                 }
                 _ => {}
             }

@@ -77,7 +77,7 @@ impl<'a> Worker<'a> {
                 Value::Integer(length)
                     if request[0] == "XLEN" && *length != piece.entries as i64 =>
                 {
-                    return Ok(Some("the target refused some of its entries".to_owned()));
+                    return Ok(Some("the target rejected some of its entries".to_owned()));
                 }
                 _ => {}
             }

@@ -55,7 +55,7 @@ impl Health {
     pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool> {
         let current = Self::check(client)?;
         if current.run_id != self.run_id {
-            return Err(client.endpoint.incomplete("it has restarted meanwhile\ncopy again"));
+            return Err(client.endpoint.incomplete("it restarted in the meantime\ncopy again"));
         }
         Ok(current.write_counters.is_some() && current.write_counters == self.write_counters)
     }

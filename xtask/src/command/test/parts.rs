@@ -213,7 +213,10 @@ mod tests {
         let (section, _) = section.split_once("\n#").unwrap();
 
         for Part { name, .. } in all() {
-            assert!(section.contains(&format!("`{name}`")), "the manual lacks the part {name}");
+            assert!(
+                section.contains(&format!("`{name}`")),
+                "the manual does not list the part {name}"
+            );
         }
     }
 }

@@ -142,7 +142,7 @@ fn late_follower_changes_nothing_after_another_one_or_a_promotion() {
 fn standby_refuses_clients_and_restores_until_it_is_promoted() {
     let regions = Regions::new();
     regions.set_and_archive("a", 10);
-    assert!(regions.follower().promote().unwrap_err().to_string().contains("no standby"));
+    assert!(regions.follower().promote().unwrap_err().to_string().contains("not a standby"));
     regions.follow();
 
     let standby = &regions.standby;

@@ -45,7 +45,7 @@ impl Cluster {
             .arg(data.path().join("nodes"))
             .stdout(Stdio::null())
             .spawn()
-            .expect("flin-node starts: `cargo build` makes it, or FLIN_NODE names it");
+            .expect("flin-node starts: build it with `cargo build`, or set FLIN_NODE");
         let url = format!("redis://127.0.0.1:{port},127.0.0.1:{}", port + 10);
         let cluster = Cluster { url, process, _data: data };
 

@@ -52,7 +52,7 @@ fn pages_show_only_what_is_run_here() {
         assert!(!blocks.is_empty());
         for block in blocks {
             let block = block.split("```").next().unwrap();
-            assert!(run.contains(block), "shown, and not run:\n{block}");
+            assert!(run.contains(block), "this code is shown but never run:\n{block}");
         }
     }
 }

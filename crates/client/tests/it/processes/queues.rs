@@ -31,7 +31,7 @@ async fn message_carries_what_it_was_pushed_with() {
     assert_eq!(message.headers, [("by".into(), "ada".into())]);
     assert_eq!(message.extend(Duration::from_secs(60)).await, Ok(true));
     assert_eq!(message.ack().await, Ok(true));
-    assert_eq!(message.ack().await, Ok(false), "it is done already");
+    assert_eq!(message.ack().await, Ok(false), "the message is already acknowledged");
     assert_eq!(queue.purge().await, Ok(1));
 }
 

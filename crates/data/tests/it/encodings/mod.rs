@@ -124,6 +124,6 @@ fn fields_with_values_that_no_encoder_writes_are_malformed() {
     ] {
         assert!(Write::decode_all(list_of_one(hex)).is_err(), "{problem}");
     }
-    assert!(Read::decode_all(list_of_one("0d 016b 04 01")).is_err(), "members of a list");
+    assert!(Read::decode_all(list_of_one("0d 016b 04 01")).is_err(), "a list is not a hash or set");
     assert!(Read::decode_all(list_of_one("10 016b 01 00")).is_err(), "waiting for a string");
 }

@@ -42,7 +42,7 @@ fn writer_on_an_event_loop_leaves_it_only_to_wait() {
     thread::scope(|scope| {
         let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
         while LEFT.load(Ordering::SeqCst) == 0 {
-            assert!(!writer.is_finished(), "it has not waited for the drain");
+            assert!(!writer.is_finished(), "the writer did not wait for the flush");
             thread::yield_now();
         }
         drop(late);
@@ -61,12 +61,12 @@ fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() 
     let long = Duration::from_secs(10);
 
     dirty.sealed_at = Some(Instant::now() + long);
-    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has just begun");
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the flush has just begun");
     dirty.sealed_at = Instant::now().checked_sub(long);
     assert_eq!(dirty.pause(0, bytes), Duration::from_millis(100));
-    assert_eq!(dirty.pause(0, 2 * bytes), Duration::ZERO, "half of the room is left");
+    assert_eq!(dirty.pause(0, 2 * bytes), Duration::ZERO, "half of the capacity is left");
     dirty.sealed = None;
-    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has ended");
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the flush has finished");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn survive(relaxed: bool) {
 
         for _ in 0..100 {
             let key = receiver.recv_timeout(Duration::from_secs(60));
-            written.push(key.expect("waited a minute for the child to write"));
+            written.push(key.expect("the child writes within a minute"));
         }
         drop(child);
         listener.join().unwrap();

@@ -332,7 +332,7 @@ pub(super) mod tests {
         if let Some(job) = state.jobs.get_mut(&GROUP) {
             job.undo = true;
         }
-        assert_eq!(decided(&state, &replaced(earlier)), [], "it is being undone already");
+        assert_eq!(decided(&state, &replaced(earlier)), [], "already being rolled back");
     }
 
     #[test]

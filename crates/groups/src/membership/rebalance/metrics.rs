@@ -45,23 +45,25 @@ impl RebalanceMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let mut new = Registration(registry);
         let metrics = RebalanceMetrics {
-            moving: new.metric("rebalance_moving", "Moves of replicas under way in the cluster"),
+            moving: new.metric("rebalance_moving", "Replica moves in progress in the cluster"),
             replicas_left: new
                 .metric("rebalance_replicas_left", "Replicas that have yet to be moved"),
-            bytes_left: new.metric("rebalance_bytes_left", "Live data of replicas yet to be moved"),
+            bytes_left: new.metric(
+                "rebalance_bytes_left",
+                "Live data in the replicas that have yet to be moved",
+            ),
             stalled: new.metric(
                 "rebalance_stalled",
-                "Transfers, moves, splits and merges without progress",
+                "Transfers, moves, splits and merges that are making no progress",
             ),
-            data_bytes: new
-                .metric("data_bytes", "Live data of the replicas on this node, estimated"),
+            data_bytes: new.metric("data_bytes", "Estimated live data in this node's replicas"),
             raft_groups: new
-                .metric("raft_groups", "Raft groups that own partitions, as this node knows them"),
+                .metric("raft_groups", "Raft groups that own partitions, according to this node"),
             handovers_running: new
-                .metric("handovers_running", "Splits and merges of Raft groups under way"),
-            moves_finished: new.metric("rebalance_moves_finished", "Moves of replicas done"),
-            moves_undone: new.metric("rebalance_moves_undone", "Moves of replicas taken back"),
-            handovers: new.metric("handovers", "Splits and merges of Raft groups that have ended"),
+                .metric("handovers_running", "Raft group splits and merges in progress"),
+            moves_finished: new.metric("rebalance_moves_finished", "Replica moves completed"),
+            moves_undone: new.metric("rebalance_moves_undone", "Replica moves rolled back"),
+            handovers: new.metric("handovers", "Raft group splits and merges that have ended"),
             history: Arc::default(),
         };
 

@@ -230,14 +230,19 @@ impl Balancer {
                     let revision =
                         self.cluster_view.topology().cluster.as_ref().map(|latest| latest.revision);
                     if is_planned && revision != Some(state.revision) {
-                        debug!(reason, "the cluster changed while moves were planned");
+                        debug!(reason, "the cluster changed while moves were being planned");
                     } else if self.warned.as_ref() != Some(&reason) {
-                        warn!(?change, reason, "the meta group refused a change of the balancer");
+                        warn!(
+                            ?change,
+                            reason,
+                            "the meta group rejected a change from the \
+                            balancer"
+                        );
                         self.warned = Some(reason);
                     }
                 }
                 Err(error) => {
-                    debug!(%error, "a change of the balancer failed and is tried again");
+                    debug!(%error, "a change from the balancer failed and will be retried");
                     return;
                 }
             }
@@ -272,7 +277,7 @@ impl Balancer {
                 let from_node = node_number(job.remove);
                 let group = name(*group);
                 if *undone {
-                    info!(group, to_node, from_node, bytes, "undid the move of a replica");
+                    info!(group, to_node, from_node, bytes, "rolled back a replica move");
                 } else {
                     info!(group, to_node, from_node, bytes, "moved a replica");
                 }
@@ -292,7 +297,7 @@ impl Balancer {
                         warn!(
                             %source,
                             %target,
-                            "called off a split or merge: not all replicas took part in time"
+                            "cancelled a split or merge: not all replicas took part in time"
                         )
                     }
                 }
@@ -301,7 +306,7 @@ impl Balancer {
                 let Some(job) = state.jobs.get(group) else { return };
                 let to_node = node_number(job.add);
                 let from_node = node_number(job.remove);
-                info!(group = name(*group), to_node, from_node, "undoing the move of a replica");
+                info!(group = name(*group), to_node, from_node, "rolling back a replica move");
             }
             Change::SetLost { node, lost } => {
                 let name = state.members.get(node).map_or("", |member| &member.name);
@@ -311,7 +316,7 @@ impl Balancer {
                         %node,
                         name,
                         unresponsive_ms,
-                        "a node is lost, its replicas are replaced on other nodes"
+                        "a node is lost; recreating its replicas on other nodes"
                     );
                 } else {
                     info!(%node, name, "a node that was lost is back");
@@ -340,7 +345,7 @@ fn log_workload(old: &Workload, new: &Workload) {
         info!(tied, together, separation, "changed the partitions that stay in one Raft group");
     }
     if old.weights != new.weights {
-        info!("balancing the leaders by the measured load");
+        info!("balancing the leaders by measured load");
     }
 }
 

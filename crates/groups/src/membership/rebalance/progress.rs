@@ -198,7 +198,8 @@ impl StallWatch {
         if let Some(restarting_ms) = watched.restarting_ms(self.sampled_ms) {
             stalled_ms = stalled_ms.max(restarting_ms);
             if problem.is_empty() {
-                problem = "the group keeps changing its leader, and each one begins again".into();
+                problem =
+                    "the group's leader keeps changing, and each new leader starts over".into();
             }
         }
 
@@ -376,8 +377,8 @@ mod tests {
         scene.transfer(4, 0, 30, "it broke");
         assert_eq!(
             scene.stalled_after(1),
-            "the transfer of Raft group 3 from n2 to n4 makes no progress: it broke (read the logs \
-             of both nodes)"
+            "the transfer of Raft group 3 from n2 to n4 is making no progress: it broke (read the \
+             logs of both nodes)"
         );
         scene.disk_free_bytes = 1_500 * MIB;
         assert!(scene.stalled_after(1).contains("(give n4 a larger volume, "));
@@ -394,7 +395,7 @@ mod tests {
         scene.down.clear();
         assert_eq!(scene.stalled_after(29), "");
         assert!(scene.stalled_after(1).contains("from n2 to n3"));
-        assert_eq!(scene.after(0).bytes_left, 1_000 * MIB, "it is no move");
+        assert_eq!(scene.after(0).bytes_left, 1_000 * MIB, "this does not count as a move");
     }
 
     #[test]
@@ -406,7 +407,8 @@ mod tests {
         assert_eq!(scene.stalled_after(30), "");
         assert_eq!(
             scene.stalled_after(4),
-            "the move of Raft group 3 makes no progress: Raft group 3 has no leader (bring n3 back)"
+            "the move of Raft group 3 is making no progress: Raft group 3 has no leader (bring n3 \
+             back)"
         );
         assert_eq!(scene.after(0).transfers, []);
     }
@@ -415,7 +417,9 @@ mod tests {
     fn move_without_a_transfer_is_stalled_unless_its_leader_is_too_old_to_report_one() {
         let mut old = Scene { feature_level: FeatureLevel::THIRD, ..Scene::moving() };
         assert_eq!(old.stalled_after(600), "");
-        assert!(Scene::moving().stalled_after(31).contains("its change of members does not end"));
+        assert!(
+            Scene::moving().stalled_after(31).contains("its membership change is not completing")
+        );
     }
 
     #[test]
@@ -429,7 +433,7 @@ mod tests {
             scene.stalled_after(seconds)
         };
         assert_eq!(elect(100), "", "one change of leader");
-        assert!(elect(10).contains("keeps changing its leader"));
+        assert!(elect(10).contains("leader keeps changing"));
         assert_eq!(elect(31), "");
     }
 
@@ -440,7 +444,9 @@ mod tests {
         let open = Handover { source: GROUP, target: GroupId(4), partitions };
         scene.state.handovers.insert(HandoverId(1), open);
         assert_eq!(scene.stalled_after(30), "");
-        assert!(scene.stalled_after(1).starts_with("the merge of Raft group 3 makes no progress"));
+        assert!(
+            scene.stalled_after(1).starts_with("the merge of Raft group 3 is making no progress")
+        );
     }
 
     #[test]
@@ -454,7 +460,7 @@ mod tests {
             scene
         };
         assert_eq!(called_off(5).stalled_after(1), "");
-        assert!(called_off(6).stalled_after(1).contains("called off"));
+        assert!(called_off(6).stalled_after(1).contains("cancelled"));
         assert_eq!(called_off(6).stalled_after(20), "");
         let mut split = called_off(7);
         split.state.regrouped.splits += 1;

@@ -14,7 +14,7 @@ const DESCRIBED_MAX: usize = 3;
 
 /// A transfer, move, split or merge that is making no progress.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
-#[display("{subject} makes no progress: {cause} ({remedy})")]
+#[display("{subject} is making no progress: {cause} ({remedy})")]
 pub struct Stall {
     subject: String,
     cause: String,
@@ -60,19 +60,24 @@ impl Stall {
     /// Describes a stalled move that has no transfer.
     pub(super) fn moving(now: Moment<'_>, group: GroupId) -> Stall {
         let subject = format!("the move of {}", name(group.0.into()));
-        Stall::waiting(now, subject, &[group], "its change of members does not end")
+        Stall::waiting(now, subject, &[group], "its membership change is not completing")
     }
 
     pub(super) fn handing_over(now: Moment<'_>, open: &Handover) -> Stall {
         let kind = if now.state.is_merge(open) { "merge" } else { "split" };
         let subject = format!("the {kind} of {}", name(open.source.0.into()));
-        Stall::waiting(now, subject, &[open.source, open.target], "not all replicas take part")
+        Stall::waiting(
+            now,
+            subject,
+            &[open.source, open.target],
+            "not all replicas are taking part",
+        )
     }
 
     pub(super) fn called_off() -> Stall {
         Stall {
             subject: "splitting and merging Raft groups".to_owned(),
-            cause: "each attempt is called off, because not all replicas take part in time".into(),
+            cause: "every attempt is cancelled because not all replicas take part in time".into(),
             remedy: "look for a node that is behind or has a slow disk".to_owned(),
         }
     }
@@ -115,7 +120,7 @@ mod tests {
     #[test]
     fn many_stalls_are_counted() {
         let text = describe_stalls(&vec![Stall::called_off(); 64]);
-        assert_eq!(text.matches("makes no progress").count(), DESCRIBED_MAX);
+        assert_eq!(text.matches("is making no progress").count(), DESCRIBED_MAX);
         assert!(text.ends_with("; and 61 more"), "{text}");
     }
 }

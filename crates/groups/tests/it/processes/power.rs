@@ -66,7 +66,7 @@ impl Node {
         self.node.tell(input(sender));
         self.node.run_seconds(1);
         let replies = result.try_recv();
-        let replies = replies.expect("a node without peers needs nobody to answer");
+        let replies = replies.expect("a node without peers can answer on its own");
         replies.expect("it leads").remove(0)
     }
 

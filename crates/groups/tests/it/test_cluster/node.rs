@@ -200,7 +200,9 @@ impl TestNode {
         let engine = deps.engine.clone();
         let log_budget_bytes = deps.log_budget_bytes;
         let metrics = deps.metrics.clone();
-        let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
+        let stepper = RaftStore::open(deps, mailbox)
+            .expect("the log and the engine are consistent")
+            .stepper();
         TestNode {
             is_executor_paused: false,
             is_installer_paused: false,

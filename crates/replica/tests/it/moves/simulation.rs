@@ -419,7 +419,7 @@ impl Simulation {
         {
             let Configuration { voters, voters_outgoing, .. } = replica.configuration();
             let votes = voters.contains(&id) || voters_outgoing.contains(&id);
-            assert!(votes, "{id} campaigns without a vote");
+            assert!(votes, "{id} campaigns although it is not a voter");
         }
     }
 
@@ -435,7 +435,10 @@ impl Simulation {
                 self.totals.writes += u64::from(write);
             }
             Event::Installed(index) => {
-                assert!(index <= self.safety.floor, "{id} installed what nobody applied");
+                assert!(
+                    index <= self.safety.floor,
+                    "{id} installed a state that no replica applied"
+                );
                 self.totals.snapshots += 1;
             }
         }

@@ -175,7 +175,7 @@ impl Comparison {
         let deadline = Instant::now() + TIMEOUT;
         for connection in [&mut self.pairs[0].redis, &mut self.pairs[0].flin] {
             while let ms @ 0..SHORT_LIFE_MS = integer(&connection.ask(&left).await).unwrap_or(0) {
-                assert!(Instant::now() < deadline, "{ms} ms are left");
+                assert!(Instant::now() < deadline, "{ms} ms remain");
                 let rest = Duration::from_millis(ms.unsigned_abs() + 1);
                 tokio::time::sleep(rest).await;
             }
@@ -271,7 +271,7 @@ async fn walked(connection: &mut Connection, options: &[Bytes]) -> Vec<Value> {
         let (next, keys) = match connection.ask(&scan).await {
             Value::Array(parts) => match <[Value; 2]>::try_from(parts) {
                 Ok([Value::Bulk(next), Value::Array(keys)]) => (next, keys),
-                other => panic!("no page of a walk: {other:?}"),
+                other => panic!("not a scan page: {other:?}"),
             },
             // Return the error, so that identical errors count as a match.
             error => return vec![error],

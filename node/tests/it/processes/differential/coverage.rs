@@ -11,12 +11,12 @@ use super::words;
 use crate::resp::ports::proxy;
 
 fn field<'a>(map: &'a Value, name: &'static str) -> Option<&'a Value> {
-    let Value::Map(fields) = map else { panic!("{map:?} is no map") };
+    let Value::Map(fields) = map else { panic!("{map:?} is not a map") };
     fields.iter().find(|(known, _)| *known == Value::text(name)).map(|(_, value)| value)
 }
 
 fn upper_case(name: &Value) -> String {
-    let Value::Bulk(name) = name else { panic!("{name:?} is no name") };
+    let Value::Bulk(name) = name else { panic!("{name:?} is not a name") };
     String::from_utf8_lossy(name).to_uppercase().replace('|', " ")
 }
 
@@ -31,7 +31,7 @@ fn options(docs: &Value) -> Vec<String> {
 /// Returns the names of all commands, subcommands and options, such as `SET`, `SET NX`,
 /// `CLIENT KILL` and `CLIENT KILL ID`.
 fn names(commands: &Value) -> BTreeSet<String> {
-    let Value::Map(commands) = commands else { panic!("{commands:?} is no map") };
+    let Value::Map(commands) = commands else { panic!("{commands:?} is not a map") };
     let mut found = BTreeSet::new();
     for (name, docs) in commands.iter().filter(|(_, docs)| field(docs, "module").is_none()) {
         let name = upper_case(name);

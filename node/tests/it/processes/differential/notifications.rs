@@ -116,7 +116,7 @@ fn invalidated(message: &Value) -> Vec<String> {
         Value::Push(parts) if let Value::Array(keys) = &parts[1] => {
             keys.iter().map(shown).collect()
         }
-        other => panic!("{other:?} is no invalidation of keys"),
+        other => panic!("{other:?} is not a key invalidation"),
     }
 }
 

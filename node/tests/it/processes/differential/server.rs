@@ -116,7 +116,7 @@ fn program() -> PathBuf {
     let directories: Vec<PathBuf> = env::split_paths(&path).collect();
     let places = PROGRAMS.iter().flat_map(|name| directories.iter().map(move |dir| dir.join(name)));
     places.into_iter().find(|file| file.is_file()).expect(
-        "a Redis to compare with is not installed: `cargo xtask test` installs it; by hand it is \
-         Debian's package redis-tools, or any redis-server on PATH",
+        "no Redis server to compare with is installed: `cargo xtask test` installs one, or install \
+         Debian's redis-tools package, or put any redis-server on PATH",
     )
 }

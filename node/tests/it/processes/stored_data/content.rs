@@ -156,7 +156,7 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
             "stream" => read_stream(redis, &key).await,
             "queue" => read_queue(redis, &key).await,
             "topic" => value(&ask(redis, cmd("T.SHARDS").arg(&key)).await),
-            other => panic!("a key of the type {other}"),
+            other => panic!("unexpected key type {other}"),
         };
         lines.push(line(&key, kind.as_bytes(), expires_ms, &content));
     }
@@ -179,7 +179,7 @@ pub fn line(key: &[u8], kind: &[u8], expires_ms: i64, content: &str) -> String {
 async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
     let entries: Value = ask(redis, cmd("XRANGE").arg(key).arg("-").arg("+")).await;
     let entries = list(items(&entries).iter().map(|entry| {
-        let [id, fields] = items(entry) else { panic!("{entry:?} is no entry") };
+        let [id, fields] = items(entry) else { panic!("{entry:?} is not an entry") };
         let mut fields: Vec<_> = items(fields).chunks(2).collect();
         fields.sort_by(|left, right| text(&left[0]).cmp(text(&right[0])));
         let fields =

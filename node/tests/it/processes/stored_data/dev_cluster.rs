@@ -108,7 +108,7 @@ impl DevCluster {
             if cluster.raft_groups.len() == count && cluster.leaderless == 0 && is_balanced {
                 return;
             }
-            assert!(Instant::now() < deadline, "no {count} Raft groups: {cluster:?}");
+            assert!(Instant::now() < deadline, "expected {count} Raft groups: {cluster:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -117,7 +117,7 @@ impl DevCluster {
     pub fn stop(mut self) {
         signal(self.process.id(), Signal::TERM);
         let status = self.process.wait().expect("it ends");
-        assert!(status.success(), "flin-node dev ended with {status}");
+        assert!(status.success(), "flin-node dev exited with {status}");
     }
 
     /// Kills all nodes, which makes their parent process exit.

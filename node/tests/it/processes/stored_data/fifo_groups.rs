@@ -135,7 +135,7 @@ async fn check_waiting_groups(redis: &mut MultiplexedConnection) {
 
 async fn check_sharded_groups(redis: &mut MultiplexedConnection) {
     let more_shards = cmd("Q.CONFIG").arg(&["sharded", "shards", "8"]).exec_async(redis).await;
-    let error = more_shards.expect_err("the queue has messages of groups");
+    let error = more_shards.expect_err("the queue has messages in FIFO groups");
     assert!(error.to_string().contains("group"), "{error}");
 
     // If a message landed in a different shard than the rest of its group, its priority would let

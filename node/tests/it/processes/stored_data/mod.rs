@@ -59,7 +59,10 @@ fn stored_formats() -> Vec<u32> {
 fn new_sample(format: u32) -> Option<PathBuf> {
     let sample = std::env::var("NEW_SAMPLE").ok()?;
     assert!(sample.ends_with(&format!("-{format}")), "{sample} would have format {format}");
-    assert!(format <= FORMAT_WITH_CONTENT_MAX, "add what format {format} stores to the content");
+    assert!(
+        format <= FORMAT_WITH_CONTENT_MAX,
+        "add the data that format {format} stores to the sample's content"
+    );
     Some(sample.into())
 }
 

@@ -20,7 +20,7 @@ pub fn bytes(bytes: &[u8]) -> String {
                 text.push(quote);
             }
             b' '..=b'~' => text.push(char::from(*byte)),
-            _ => write!(text, "\\x{byte:02x}").expect("a string takes everything"),
+            _ => write!(text, "\\x{byte:02x}").expect("writing to a string cannot fail"),
         }
     }
     text.push(quote);
@@ -39,7 +39,7 @@ pub fn value(reply: &Value) -> String {
         Value::Int(number) => number.to_string(),
         Value::BulkString(text) => bytes(text),
         Value::Array(items) => list(items.iter().map(value)),
-        other => panic!("no key has a reply such as {other:?}"),
+        other => panic!("unexpected reply for a key: {other:?}"),
     }
 }
 
@@ -54,7 +54,7 @@ pub fn pairs(reply: &Value) -> String {
 pub fn items(reply: &Value) -> &[Value] {
     match reply {
         Value::Array(items) => items,
-        other => panic!("{other:?} is no array"),
+        other => panic!("{other:?} is not an array"),
     }
 }
 
@@ -62,6 +62,6 @@ pub fn items(reply: &Value) -> &[Value] {
 pub fn text(reply: &Value) -> &[u8] {
     match reply {
         Value::BulkString(bytes) => bytes,
-        other => panic!("{other:?} is no string"),
+        other => panic!("{other:?} is not a string"),
     }
 }

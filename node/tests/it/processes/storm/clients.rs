@@ -98,7 +98,7 @@ impl Client {
             Reply::Unknown => None,
             Reply::Said(value) => {
                 let response = understood(&action, &value);
-                assert!(response.is_some(), "{action:?} was answered with {value:?}");
+                assert!(response.is_some(), "{action:?} returned {value:?}");
                 response
             }
         };
@@ -126,7 +126,7 @@ impl Client {
             return match error.code() {
                 Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING" | "OOM") => Reply::NotDone,
                 Some("UNKNOWNOUTCOME") | None => Reply::Unknown,
-                Some(_) => panic!("a request of a kind that is always right was refused: {error}"),
+                Some(_) => panic!("a request that is always valid was rejected: {error}"),
             };
         }
         Reply::NotDone

@@ -183,14 +183,14 @@ impl Storm {
 
         let logged = self.cluster.log(node).len();
         self.launch(node);
-        assert_eq!(self.ended_or_ready(node).await, None, "{what}: node {node} has ended");
+        assert_eq!(self.ended_or_ready(node).await, None, "{what}: node {node} has exited");
         if self.cluster.log(node)[logged..].contains(REPAIRS) {
             return;
         }
 
         // The replicas are compared on disk later, so a flipped bit that has not been read must not
         // remain.
-        assert_eq!(extent, Extent::OneBit, "{what}: node {node} serves all the same");
+        assert_eq!(extent, Extent::OneBit, "{what}: node {node} is still serving");
         self.outlast().await;
         self.cluster.kill(node);
         fs::remove_dir_all(self.cluster.data(node)).expect("the data directory");
@@ -207,7 +207,7 @@ impl Storm {
             if answer.starts_with("HTTP/1.1 200") {
                 return None;
             }
-            assert!(Instant::now() < deadline, "node {node} neither ends nor serves: {answer}");
+            assert!(Instant::now() < deadline, "node {node} neither exits nor serves: {answer}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

@@ -186,13 +186,10 @@ impl Storm {
                 return;
             }
             if let Some(ended) = self.clients.try_join_next() {
-                ended.expect("clients go on");
+                ended.expect("the clients keep running");
             }
             self.revive();
-            assert!(
-                Instant::now() < deadline,
-                "nothing is answered about the objects {unserved:?}"
-            );
+            assert!(Instant::now() < deadline, "no requests succeed for the objects {unserved:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -200,10 +197,10 @@ impl Storm {
     async fn clients_end(&mut self) {
         let all = async {
             while let Some(ended) = self.clients.join_next().await {
-                ended.expect("a client ends well");
+                ended.expect("a client finishes without an error");
             }
         };
-        timeout(TIMEOUT, all).await.expect("the clients end");
+        timeout(TIMEOUT, all).await.expect("the clients finish");
     }
 
     /// Waits until every node is ready, every partition has all its replicas, and the load is
@@ -251,7 +248,7 @@ impl Storm {
         let log = self.cluster.log(node).split_off(self.logged[node]);
         let words = self.excuses.get(&node).map_or(&[][..], Vec::as_slice);
         let is_excused = !status.success() && words.iter().any(|words| log.contains(words));
-        assert!(is_excused, "node {node} ended with {status} and none of {words:?}\n{log}");
+        assert!(is_excused, "node {node} exited with {status} and logged none of {words:?}\n{log}");
     }
 
     async fn read_and_judge(&mut self, objects: Range<u32>) -> String {
@@ -276,7 +273,7 @@ fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_ro
 
     let test = runtime.spawn(async move {
         let mut storm = Storm::begin(network, nodes, seed).await;
-        timeout(limit, storm.rage(&rounds)).await.expect("the storm is over in time");
+        timeout(limit, storm.rage(&rounds)).await.expect("the chaos test finishes in time");
     });
     if let Err(error) = runtime.block_on(test) {
         std::panic::resume_unwind(error.into_panic());

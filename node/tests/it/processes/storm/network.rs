@@ -78,7 +78,8 @@ impl Network {
             .enable_all()
             .on_thread_start(move || {
                 let kind = Some(LinkNameSpaceType::Network);
-                move_into_link_name_space(namespace.as_fd(), kind).expect("root may enter");
+                move_into_link_name_space(namespace.as_fd(), kind)
+                    .expect("root may enter the namespace");
             })
             .build()
             .expect("a runtime")

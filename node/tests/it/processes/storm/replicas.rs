@@ -89,7 +89,7 @@ fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {
 }
 
 fn open(data: &PathBuf) -> RocksEngine {
-    let directory = DataDir::open(data).expect("its node has ended");
+    let directory = DataDir::open(data).expect("the node has exited");
     RocksEngine::open(directory.state_dir(), RocksOptions::default()).expect("a whole engine")
 }
 

@@ -44,23 +44,23 @@ async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there
             Ok(()) => keys += 1,
             Err(error) => break error,
         }
-        assert!(keys < VALUES_MAX, "everything is taken");
+        assert!(keys < VALUES_MAX, "the disk never filled up");
     };
     assert_eq!(rejection.code(), Some("OOM"), "{rejection}");
     println!("{keys} values found room");
 
-    let first: Vec<u8> = redis.get(0).await.expect("reads go on");
+    let first: Vec<u8> = redis.get(0).await.expect("reads continue");
     assert_eq!(first.len(), VALUE_BYTES);
     for key in 0..keys {
-        let deleted: u32 = redis.del(key).await.expect("deletes go on");
+        let deleted: u32 = redis.del(key).await.expect("deletes still succeed");
         assert_eq!(deleted, 1);
     }
 
     let deadline = Instant::now() + TIMEOUT;
     while let Err(error) = set(&mut redis, &mut rng, 0).await {
         assert_eq!(error.code(), Some("OOM"), "{error}");
-        assert!(Instant::now() < deadline, "the space does not come back: {}", cluster.log(0));
+        assert!(Instant::now() < deadline, "the space is not reclaimed: {}", cluster.log(0));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert!(cluster.try_ended(0).is_none(), "the node ended: {}", cluster.log(0));
+    assert!(cluster.try_ended(0).is_none(), "the node exited: {}", cluster.log(0));
 }

@@ -48,7 +48,7 @@ impl Keys {
             if unserved.is_empty() {
                 return;
             }
-            assert!(Instant::now() < deadline, "no answers about the objects {unserved:?}");
+            assert!(Instant::now() < deadline, "no requests succeed for the objects {unserved:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

@@ -217,7 +217,7 @@ impl Upgrade {
             self.cluster.kill(node);
         } else {
             let status = self.cluster.terminate(node).await;
-            assert!(status.success(), "node {node} ended with {status}");
+            assert!(status.success(), "node {node} exited with {status}");
         }
 
         self.cluster.set_version(node, version);
@@ -346,7 +346,7 @@ async fn upgrade_from(release: &'static Release) {
             upgrade.go_back().await;
         }
     };
-    timeout(TIMEOUT, all).await.expect("the upgrade ends in time");
+    timeout(TIMEOUT, all).await.expect("the upgrade finishes in time");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -64,7 +64,7 @@ async fn assert_transferred(cluster: &mut Cluster, senders: &[usize]) {
     for sender in senders {
         sent += cluster.metric(*sender, "flin_snapshot_bytes_sent_total").await;
     }
-    assert!(sent >= (VALUES * VALUE_BYTES / 2) as f64, "snapshots had {sent} bytes");
+    assert!(sent >= (VALUES * VALUE_BYTES / 2) as f64, "the snapshots totalled only {sent} bytes");
     cluster.terminate_all().await;
     let records = replicas::assert_alike(&[0, 1, 2].map(|node| cluster.data(node)), PARTITIONS);
     assert!(records >= VALUES, "{records} records");

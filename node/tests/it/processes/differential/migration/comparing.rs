@@ -85,7 +85,7 @@ async fn export_to_a_server_that_evicts_keys_fails() {
     }
     let (result, notices) = Migration::copy(&flin, redis.target(), Method::Scan).outcome().await;
     assert!(matches!(result, Err(Error::Different(_))), "{result:?}");
-    assert!(notices[0].ends_with("the target does not have it"), "{notices:?}");
+    assert!(notices[0].ends_with("it is missing from the target"), "{notices:?}");
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
     redis.run("INCR counter | DEL deleted | SET new v").await;
 
     let notices = migration.result().await.unwrap();
-    let expected = "the source has changed since in 2 of its keys, such as key \"counter\"";
+    let expected = "2 of the source's keys have changed since, such as key \"counter\"";
     assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
     assert_eq!(
         flin.run("MGET counter own").await,
@@ -121,7 +121,7 @@ async fn keys_that_the_source_deletes_meanwhile_count_as_changed() {
     redis.wait_for("INFO stats", "total_forks:1").await;
     redis.run("DEL a b").await;
     let notices = migration.result().await.unwrap();
-    let expected = "the source has changed since in 2 of its keys, such as key \"a\"";
+    let expected = "2 of the source's keys have changed since, such as key \"a\"";
     assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
 }
 

@@ -59,7 +59,7 @@ async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
         let notices =
             Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();
         assert!(
-            matches!(&notices[..], [notice] if notice.contains("it is scanned")),
+            matches!(&notices[..], [notice] if notice.contains("scanning it instead")),
             "{notices:?}"
         );
         assert_eq!(flin.exported().await.content().await, redis.content().await);
@@ -232,7 +232,10 @@ async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
         Migration::copy(&flin, redis.target(), Method::Scan),
     ] {
         let error = migration.result().await.unwrap_err();
-        assert!(error.to_string().contains("already has another library greetings,"), "{error}");
+        assert!(
+            error.to_string().contains("already has a different library named greetings,"),
+            "{error}"
+        );
     }
     assert_eq!(flin.run("FCALL hello 0").await, Value::Integer(2));
 
