@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use flin_kit::node::PORTS_PER_NODE;
 
 use crate::cargo;
 use crate::libtest::{self, Failure, Tests};
@@ -95,10 +96,9 @@ fn with_cluster(
 ) -> Result<Run> {
     servers.build(workspace, step, Kind::Flin)?;
     cargo::build(workspace, step, &["flin"])?;
-    let ports: Vec<_> = (0..3).flat_map(|node| 10 * node..10 * node + 5).collect();
     let script = script(workspace, step, name)?.env("FLIN_NODE", servers.node(workspace));
     let script = script.env("FLIN", workspace.binary("flin"));
-    Ok(script.env("FIRST_PORT", servers.free_ports(&ports)?.to_string()))
+    Ok(script.env("FIRST_PORT", servers.free_ports(3 * PORTS_PER_NODE)?.to_string()))
 }
 
 /// Installs the locked npm packages if necessary, and prepares a command that runs a script from

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use flin_kit::log::tail_of_file;
 
 use crate::packages::docker_answers;
 use crate::progress::Step;
-use crate::shell::{Run, find, is_root, run, tail_of_file};
+use crate::shell::{Run, find, is_root, run};
 use crate::workspace::Workspace;
 
 /// How long to wait for a daemon to start responding.

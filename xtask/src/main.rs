@@ -28,7 +28,6 @@ mod packages;
 mod parallel;
 mod peers;
 mod porcupine;
-mod process_tree;
 mod programs;
 mod progress;
 mod record;

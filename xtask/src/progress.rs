@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use flin_kit::log;
 
-use crate::shell;
 use crate::workspace::Workspace;
 
 /// How often the progress line is redrawn on a terminal.
@@ -187,7 +187,7 @@ impl Progress {
 /// log line.
 fn progress_line(running: &[RunningStep]) -> String {
     let describe = |step: &RunningStep| {
-        let last_line = shell::last_line(&step.log).unwrap_or_default();
+        let last_line = log::last_line(&step.log).unwrap_or_default();
         let printable = last_line.chars().filter(|character| !character.is_control());
         format!("{}: {}", step.name, printable.take(EXCERPT_CHARS_MAX).collect::<String>())
     };

@@ -2,19 +2,20 @@
 //! either a standalone Redis and a Redis Cluster, or Flin.
 
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use flin_kit::log::tail_of_file;
+use flin_kit::node::{self, PORTS_PER_NODE};
+use flin_kit::{Process, free_ports_from, kill_tree, poll};
 
 use crate::cargo;
 use crate::packages;
 use crate::progress::Step;
 use crate::rocksdb;
-use crate::shell::{kill_tree, run, tail_of_file};
+use crate::shell::run;
 use crate::workspace::Workspace;
 
 /// How long to wait for a server to start responding.
@@ -22,17 +23,6 @@ const START_TIME: Duration = Duration::from_secs(90);
 
 /// How long to wait for the nodes to rebalance their data.
 const BALANCE_TIME: Duration = Duration::from_secs(180);
-
-/// The address flags of a Flin node, each with its offset from the node's first port.
-const NODE_ADDRESSES: [(&str, u16); 7] = [
-    ("resp", 0),
-    ("grpc", 1),
-    ("http", 2),
-    ("peer", 3),
-    ("cluster-resp", 4),
-    ("advertised-peer", 3),
-    ("advertised-client", 4),
-];
 
 /// The start of the port range for servers. The range is below the ephemeral ports and avoids
 /// well-known ports.
@@ -76,9 +66,9 @@ impl ServerOptions {
         cargo::build(workspace, step, &["flin-node", "flin"])
     }
 
-    /// Returns a base port such that the ports at all `offsets` from it are free.
-    pub(crate) fn free_ports(&self, offsets: &[u16]) -> Result<u16> {
-        free_ports(self.first_port.unwrap_or(FIRST_PORT), offsets)
+    /// Returns the first of `count` consecutive free ports.
+    pub(crate) fn free_ports(&self, count: u16) -> Result<u16> {
+        Ok(free_ports_from(self.first_port.unwrap_or(FIRST_PORT), count)?)
     }
 
     pub(crate) fn node(&self, workspace: &Workspace) -> PathBuf {
@@ -89,7 +79,7 @@ impl ServerOptions {
 /// A set of running server processes, which are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
-    processes: Vec<Child>,
+    processes: Vec<Process>,
     log: PathBuf,
     /// The port for clients that do not support Redis Cluster.
     pub(crate) port: u16,
@@ -110,10 +100,9 @@ impl Server {
         data: &Path,
     ) -> Result<Self> {
         fs::create_dir_all(data).with_context(|| format!("make {}", data.display()))?;
-        let lowest_port = options.first_port.unwrap_or(FIRST_PORT);
         match kind {
-            Kind::Redis => redis(lowest_port, data),
-            Kind::Flin => flin(&options.node(workspace), lowest_port, data),
+            Kind::Redis => redis(options, data),
+            Kind::Flin => flin(&options.node(workspace), options, data),
         }
     }
 
@@ -145,19 +134,16 @@ impl Server {
     /// have finished.
     pub(crate) fn scale_up(&mut self, program: &Path) -> Result<()> {
         let data = self.log.with_file_name("nodes");
+        let bootstrap_file = data.join("cluster.json");
         let first = self.cluster - 4;
 
         for node in 3..6 {
             let name = format!("node-{node}");
-            let address = |offset: u16| format!("127.0.0.1:{}", first + 10 * node + offset);
-            let addresses = NODE_ADDRESSES
-                .map(|(flag, offset)| format!("--{flag}-address={}", address(offset)));
+            let addresses = node::addresses(first, node);
+            let [.., peer, cluster] = &addresses;
             let process = run(program)
-                .args(["server", "--allow-no-auth=true", "--node-name", &name, "--data-dir"])
-                .arg(data.join(&name))
-                .arg("--bootstrap-file")
-                .arg(data.join("cluster.json"))
-                .args(addresses)
+                .args(node::server_args(&name, &data.join(&name), &bootstrap_file, &addresses))
+                .args(["--advertised-peer-address", peer, "--advertised-client-address", cluster])
                 .background(&data.join(format!("{name}.log")))?;
             self.processes.push(process);
         }
@@ -194,23 +180,14 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            kill_tree(process.id());
-            process.wait().ok();
-        }
-    }
-}
-
-fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
+fn redis(options: &ServerOptions, data: &Path) -> Result<Server> {
     // Debian's binary only runs as a server when it is invoked by this name.
     let program = data.join("redis-server");
     let installed = packages::redis_server().context("the Redis server has disappeared")?;
     symlink(&installed, &program).with_context(|| format!("link {}", installed.display()))?;
 
     // Reserve a client port for each server, and a cluster bus port for each cluster member.
-    let first = free_ports(lowest_port, &[0, 1, 2, 3, 11, 12, 13])?;
+    let first = options.free_ports(14)?;
     let cluster = [first + 1, first + 2, first + 3];
     let mut server = Server {
         processes: Vec::new(),
@@ -257,16 +234,14 @@ fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
     Ok(server)
 }
 
-fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
-    // Reserve five ports for each of up to six nodes, with the nodes' base ports ten apart.
-    let offsets: Vec<_> = (0..6).flat_map(|node| 10 * node..10 * node + 5).collect();
-    let first = free_ports(lowest_port, &offsets)?;
+fn flin(program: &Path, options: &ServerOptions, data: &Path) -> Result<Server> {
+    // Include the ports of the three nodes that `Server::scale_up` adds.
+    let first = options.free_ports(6 * PORTS_PER_NODE)?;
 
     let log = data.join("log");
     let process = run(program)
-        .args(["dev", "--nodes", "3", "--base-port", &first.to_string(), "--data"])
-        .arg(data.join("nodes"))
-        .arg("--")
+        .args(node::dev_args(first, &data.join("nodes")))
+        .args(["--nodes", "3", "--"])
         // A test suite can pass extra node flags through its environment.
         .args(std::env::var("NODE_FLAGS").unwrap_or_default().split_whitespace())
         .background(&log)?;
@@ -284,14 +259,6 @@ fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
         wait_for(node + 4, &["cluster", "info"], "cluster_state:ok", &log)?;
     }
     Ok(server)
-}
-
-/// Finds a base port, starting at `lowest`, such that the ports at all `offsets` from it are free.
-fn free_ports(lowest: u16, offsets: &[u16]) -> Result<u16> {
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut candidates = (lowest..LAST_PORT).step_by(50);
-    let found = candidates.find(|first| offsets.iter().all(|offset| free(first + offset)));
-    found.context("no free ports on loopback")
 }
 
 /// Runs `command` with `redis-cli` and returns the output.
@@ -315,16 +282,14 @@ fn wait_until(
     is_ready: impl Fn(&str) -> bool,
     log: &Path,
 ) -> Result<()> {
-    let deadline = Instant::now() + START_TIME;
-    loop {
-        let reply = ask(port, command);
-        if reply.as_ref().is_ok_and(|reply| is_ready(reply)) {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            let reply = reply.unwrap_or_else(|error| error.to_string());
-            bail!("the server on port {port} is not ready: {reply}\n{}", tail_of_file(log));
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let mut reply = String::new();
+    let ready = poll(START_TIME, || {
+        let result = ask(port, command);
+        let ready = result.as_deref().is_ok_and(&is_ready);
+        reply = result.unwrap_or_else(|error| error.to_string());
+        ready.then_some(())
+    });
+    ready.with_context(|| {
+        format!("the server on port {port} is not ready: {reply}\n{}", tail_of_file(log))
+    })
 }

@@ -10,13 +10,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-
-use crate::process_tree;
-
-/// The number of trailing output lines to show when a command fails.
-const TAIL_LINES: usize = 30;
-/// The number of bytes to read from the end of a log to find its last lines.
-const TAIL_BYTES: u64 = 16 * 1024;
+use flin_kit::log::{TAIL_LINES, tail, tail_of_file};
+use flin_kit::{Process, kill_tree};
 
 /// A builder for a command line and its environment.
 #[derive(Debug, Clone)]
@@ -170,12 +165,10 @@ impl Run {
         Ok(())
     }
 
-    /// Starts the command in the background.
-    pub(crate) fn background(self, log: &Path) -> Result<Child> {
-        let file = File::create(log).with_context(|| format!("create {}", log.display()))?;
-        let mut command = self.command();
-        command.stdout(file.try_clone()?).stderr(file);
-        self.spawn(command)
+    /// Starts the command in the background, with its output in a new file `log`.
+    pub(crate) fn background(self, log: &Path) -> Result<Process> {
+        File::create(log).with_context(|| format!("create {}", log.display()))?;
+        Process::start(&mut self.command(), log).with_context(|| format!("start {self}"))
     }
 
     /// Replaces this process with the command. Only returns if that fails.
@@ -273,12 +266,6 @@ impl std::fmt::Display for Run {
     }
 }
 
-/// Kills a process and all its descendants with `SIGKILL`.
-pub(crate) fn kill_tree(process: u32) {
-    let processes = process_tree::with_descendants(process);
-    run("kill").arg("-KILL").args(processes.iter().map(ToString::to_string)).quiet().ok();
-}
-
 struct Ended {
     status: ExitStatus,
     out: String,
@@ -291,36 +278,6 @@ fn read_in_background(mut pipe: impl Read + Send + 'static) -> std::thread::Join
         pipe.read_to_end(&mut bytes).ok();
         String::from_utf8_lossy(&bytes).into_owned()
     })
-}
-
-/// Returns the last `lines` lines of `text`.
-pub(crate) fn tail(text: &str, lines: usize) -> String {
-    let all: Vec<&str> = text.trim_end().lines().collect();
-    all[all.len().saturating_sub(lines)..].join("\n")
-}
-
-/// Returns the last lines of a log, or the reason why it cannot be read.
-pub(crate) fn tail_of_file(path: &Path) -> String {
-    end_of_file(path).map_or_else(
-        |error| format!("({} cannot be read: {error})", path.display()),
-        |text| tail(&text, TAIL_LINES),
-    )
-}
-
-/// Returns the last non-empty line of a log.
-pub(crate) fn last_line(path: &Path) -> Option<String> {
-    let text = end_of_file(path).ok()?;
-    text.lines().rev().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
-}
-
-fn end_of_file(path: &Path) -> std::io::Result<String> {
-    use std::io::{Seek, SeekFrom};
-    let mut file = File::open(path)?;
-    let size = file.metadata()?.len();
-    file.seek(SeekFrom::Start(size.saturating_sub(TAIL_BYTES)))?;
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Looks up `program` on the `PATH`.
@@ -341,6 +298,8 @@ pub(crate) fn is_root() -> bool {
 
 #[cfg(test)]
 mod tests {
+    use flin_kit::log::last_line;
+
     use super::*;
 
     #[test]
@@ -387,11 +346,5 @@ mod tests {
             assert!(Instant::now() < deadline, "{}", stat());
             std::thread::sleep(Duration::from_millis(2));
         }
-    }
-
-    #[test]
-    fn tail_keeps_the_last_lines() {
-        assert_eq!(tail("a\nb\nc\n", 2), "b\nc");
-        assert_eq!(tail("a", 5), "a");
     }
 }

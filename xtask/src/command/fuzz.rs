@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use flin_kit::log::tail_of_file;
 
 use crate::cargo::cargo_without_rocksdb;
 use crate::libtest::Tests;
 use crate::parallel::on_each_core;
 use crate::progress::{Progress, Step};
 use crate::record::Units;
-use crate::shell::{Run, run, tail_of_file};
+use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
 /// The rustc flags that instrument branches and comparisons to guide libFuzzer.

@@ -58,7 +58,7 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
 
     let mut tests = Tests { programs: 1, ..Tests::default() };
     for page in pages(&workspace.root)?.iter().filter(|page| *page != KUBERNETES_PAGE) {
-        let first_port = servers.free_ports(&(0..2 * PORTS_PER_CLUSTER).collect::<Vec<_>>())?;
+        let first_port = servers.free_ports(2 * PORTS_PER_CLUSTER)?;
         let text =
             with_ports(&divide(&fs::read_to_string(workspace.root.join(page))?).0, first_port);
         let shell = shell(workspace, programs)?

@@ -7,6 +7,7 @@ mod process;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use flin_kit::Process;
 
 use crate::libtest::{Failure, Tests};
 use crate::progress::{Step, error_chain};
@@ -14,7 +15,6 @@ use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
 
 pub(crate) use catalog::Framework;
-use process::Process;
 
 /// The timeout for all programs to start, and separately for them to finish. It is longer than the
 /// programs' own timeouts, which report what they were waiting for.
@@ -91,7 +91,7 @@ pub(crate) fn run(
         if setup == Setup::Failover {
             command = command.env("FAILOVER", "1");
         }
-        Process::start(command, data.join(format!("{}.log", framework.name)))
+        command.background(&data.join(format!("{}.log", framework.name)))
     };
     let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);
 
@@ -106,7 +106,7 @@ pub(crate) fn run(
     let deadline = Instant::now() + TIMEOUT;
     let mut tests = Tests::default();
     for (framework, process) in frameworks.iter().zip(processes) {
-        let outcome = process.and_then(|process| process.finish(deadline));
+        let outcome = process.and_then(|process| process::finish(process, deadline));
         tests += &report(step, format!("{} against {}", framework.name, setup.name()), outcome)?;
     }
     Ok(tests)
@@ -114,7 +114,9 @@ pub(crate) fn run(
 
 fn wait_until_working(processes: Vec<Process>) -> Vec<Result<Process>> {
     let deadline = Instant::now() + TIMEOUT;
-    let wait = |mut process: Process| process.wait_until_working(deadline).map(|()| process);
+    let wait = |mut process: Process| {
+        process::wait_until_working(&mut process, deadline).map(|()| process)
+    };
     processes.into_iter().map(wait).collect()
 }
 

@@ -3,14 +3,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use flin_kit::{Process, node};
 use serde_json::{Value, json};
 
 use crate::server::ServerOptions;
-use crate::shell::{kill_tree, run};
+use crate::shell::run;
 use crate::workspace::Workspace;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -18,7 +18,7 @@ const CA_FILE: &str = "node/tls/ca.crt";
 
 /// A running Prometheus server and the node that it scrapes. Both are killed on drop.
 pub(super) struct Prometheus {
-    processes: Vec<Child>,
+    processes: Vec<Process>,
     promtool: PathBuf,
     address: String,
     resp_port: String,
@@ -32,14 +32,14 @@ impl Prometheus {
         options: &ServerOptions,
         work: &Path,
     ) -> Result<Self> {
-        let port = options.free_ports(&[0, 1, 2, 3, 4, 5])?;
+        let port = options.free_ports(6)?;
         fs::write(work.join("password"), "only-for-this-test")?;
         fs::write(work.join("prometheus.yaml"), configuration(port + 2).to_string())?;
 
         let node = run(options.node(workspace))
             .dir(work)
-            .args(["dev", "--tls", "--nodes=1", "--partitions=2", "--data=node"])
-            .arg(format!("--base-port={port}"))
+            .args(node::dev_args(port, Path::new("node")))
+            .args(["--tls", "--nodes=1", "--partitions=2"])
             .args(["--", "--http-auth=true", "--metrics-password-file=password"]);
         let mut this = Self {
             processes: vec![node.background(&work.join("node.log"))?],
@@ -92,15 +92,6 @@ impl Prometheus {
                 }
                 _ => std::thread::sleep(Duration::from_millis(250)),
             }
-        }
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            kill_tree(process.id());
-            process.wait().ok();
         }
     }
 }

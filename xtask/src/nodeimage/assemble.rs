@@ -3,10 +3,10 @@
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Child;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use flin_kit::{Process, poll};
 use serde_json::Value;
 
 use super::inputs;
@@ -15,7 +15,7 @@ use super::mounts::WorkDir;
 use crate::architecture::{Architecture, parse_ldd};
 use crate::archive::{self, Config, Image};
 use crate::progress::Step;
-use crate::shell::{Run, run, tail_of_file};
+use crate::shell::{Run, run};
 use crate::workspace::{Workspace, files_below};
 
 /// The command names under which the packet filter is invoked.
@@ -274,13 +274,8 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     let mut daemon = Daemon(daemon);
 
     let ctr = || chroot(root, "ctr").args(["-a", &socket, "-n", "k8s.io"]);
-    let deadline = Instant::now() + CONTAINERD_TIMEOUT;
-    while !ctr().arg("version").succeeds() {
-        if Instant::now() > deadline {
-            bail!("containerd is not responding:\n{}", tail_of_file(&log));
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    poll(CONTAINERD_TIMEOUT, || ctr().arg("version").succeeds().then_some(()))
+        .ok_or_else(|| daemon.0.failure("containerd is not responding"))?;
 
     ctr()
         .args(["images", "import", "--snapshotter", "overlayfs", "/images.tar"])
@@ -297,7 +292,7 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     let digests = layers.iter().filter_map(|blob| blob.file_name());
     let digests = digests.map(|name| format!("sha256:{}", name.to_string_lossy()));
     ctr().args(["content", "rm"]).args(digests).logged(step.log())?;
-    daemon.end()?;
+    daemon.0.stop(CONTAINERD_TIMEOUT)?;
 
     // containerd only garbage-collects removed content after a delay, and it has already stopped,
     // so delete the files directly.
@@ -309,22 +304,12 @@ fn preload(step: &Step, work: &Path, root: &Path, archive: &Path) -> Result<()> 
     remove_entries(&root.join("run"), |_| true)
 }
 
-/// A daemon process that is stopped on drop, so that it does not outlive the build.
-struct Daemon(Child);
-
-impl Daemon {
-    fn end(&mut self) -> Result<()> {
-        run("kill").arg(self.0.id().to_string()).quiet()?;
-        self.0.wait()?;
-        Ok(())
-    }
-}
+/// A daemon that is shut down gracefully on drop, so that it can remove its mounts.
+struct Daemon(Process);
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        if matches!(self.0.try_wait(), Ok(None)) {
-            self.end().ok();
-        }
+        self.0.stop(CONTAINERD_TIMEOUT).ok();
     }
 }
 

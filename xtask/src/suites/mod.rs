@@ -9,13 +9,14 @@ mod suite;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_kit::log::tail_of_file;
 
 use crate::libtest::{Failure, Tests};
 use crate::parallel::on_each_core;
 use crate::progress::Step;
 use crate::record::Units;
 use crate::server::{Kind, ServerOptions};
-use crate::shell::{self, tail_of_file};
+use crate::shell;
 use crate::workspace::Workspace;
 
 use report::Report;

@@ -11,6 +11,7 @@ use super::source::{code, line_with};
 const LAYERS: &[(&str, &[&str])] = &[
     ("mutant", &[]),
     ("powercut", &[]),
+    ("kit", &[]),
     ("batch", &[]),
     ("storage", &[]),
     ("data-macros", &[]),
@@ -30,7 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("settings", &["families"]),
     ("crds", &["settings"]),
-    ("xtask", &[]),
+    ("xtask", &["kit"]),
     ("kubectl-flin", &[]),
     (
         "fuzz",
@@ -55,7 +56,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "dispatch",
         &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"],
     ),
-    ("backup", &["storage", "data", "engine", "proto", "tls", "mutant", "fakes"]),
+    ("backup", &["storage", "data", "engine", "proto", "tls", "mutant", "fakes", "kit"]),
     ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline", "powercut"]),
     (
         "node",
@@ -82,6 +83,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "commands",
             "dispatch",
             "fakes",
+            "kit",
             "membership",
         ],
     ),
@@ -123,12 +125,13 @@ const LAYERS: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("client", &["resp", "batch", "tls"]),
+    ("client", &["resp", "batch", "tls", "kit"]),
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];
 
 /// The parts that are not shipped. Shipped parts may only depend on them in tests and examples.
-const TEST_TOOLS: [&str; 7] = ["baseline", "check", "e2e", "fakes", "fuzz", "powercut", "sim"];
+const TEST_TOOLS: [&str; 9] =
+    ["baseline", "check", "e2e", "fakes", "fuzz", "kit", "powercut", "sim", "xtask"];
 
 /// Restricted libraries, each with the parts that may depend on it.
 const HIDDEN: &[(&str, &[&str])] = &[

@@ -14,14 +14,15 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::Child;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_kit::log::read;
+use flin_kit::{Process, Signal, poll};
 
 use super::packages::{Installed, Language};
 use crate::server::{Server, ask};
-use crate::shell::{Run, run, tail_of_file};
+use crate::shell::{Run, run};
 
 /// The number of messages that a producer sends.
 const COUNT: usize = 200;
@@ -33,12 +34,6 @@ const PATIENCE: Duration = Duration::from_secs(90);
 pub(super) struct Test<'a> {
     pub(super) server: &'a Server,
     pub(super) folder: &'a Path,
-}
-
-/// A child process that is killed on drop.
-struct Process {
-    child: Child,
-    errors: PathBuf,
 }
 
 /// The running programs of one language, which all append to the same output file.
@@ -61,7 +56,7 @@ impl Test<'_> {
             let mut process = self.start(package.command(example), &output, example)?;
             let printed =
                 until(example, || Ok(read(&output).contains(&format!("{verb} {name}\n"))));
-            process.stop().and(printed)?;
+            stop(&mut process).and(printed)?;
         }
         Ok(())
     }
@@ -77,9 +72,9 @@ impl Test<'_> {
         let closed = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         let errors = self.folder.join(format!("{}-alone.log", package.language.name()));
         let command = package.command("worker").env("FLIN_URL", format!("redis://{closed}"));
-        let mut process = Process { child: command.background(&errors)?, errors };
-        until("a warning", || Ok(read(&process.errors).to_lowercase().contains("refused")))?;
-        process.stop()
+        let mut process = command.background(&errors)?;
+        until("a warning", || Ok(process.log().to_lowercase().contains("refused")))?;
+        stop(&mut process)
     }
 
     /// Runs the conformance test, and returns the result for each package.
@@ -100,7 +95,9 @@ impl Test<'_> {
         self.server.kill_leader()?;
         for Programs { name, processes, .. } in &mut all {
             drop(processes.remove("killed"));
-            ["stopped", "leaving"].iter().try_for_each(|process| processes[process].terminate())?;
+            for process in ["stopped", "leaving"] {
+                processes[process].signal(Signal::TERM)?;
+            }
             let queue = format!("{name}-jobs");
             let slow = SLOW.to_string();
             until("the slow job", || {
@@ -134,7 +131,7 @@ impl Test<'_> {
 
     fn finish(&self, mut programs: Programs) -> Result<()> {
         for name in ["producer", "stopped", "leaving"] {
-            programs.processes.remove(name).context("the process was not started")?.wait()?;
+            wait_for_success(&mut programs.processes.remove(name).context("the process was not started")?)?;
         }
         let queue = format!("{}-jobs", programs.name);
         until("an empty queue", || {
@@ -142,7 +139,7 @@ impl Test<'_> {
             Ok(counts.lines().filter(|line| *line == "0").count() == 4)
         })?;
         programs.until("all entries", |lines| lines.matches("entry ").count() >= COUNT)?;
-        programs.processes.values_mut().try_for_each(Process::stop)?;
+        programs.processes.values_mut().try_for_each(stop)?;
         judge(&read(&programs.output))
     }
 
@@ -150,10 +147,7 @@ impl Test<'_> {
         let appending = run("sh").args(["-c", r#"exec "$@" >>"$0""#]).arg(output);
         let url = format!("redis://127.0.0.1:{}", self.server.other_port);
         let errors = output.with_extension(format!("{name}.log"));
-        Ok(Process {
-            child: command.through(appending).env("FLIN_URL", url).background(&errors)?,
-            errors,
-        })
+        command.through(appending).env("FLIN_URL", url).background(&errors)
     }
 }
 
@@ -163,48 +157,21 @@ impl Programs {
     }
 }
 
-impl Process {
-    fn terminate(&self) -> Result<()> {
-        run("sh").args(["-c", &format!("kill -TERM {}", self.child.id())]).quiet()
-    }
-
-    fn stop(&mut self) -> Result<()> {
-        self.terminate().and_then(|()| self.wait())
-    }
-
-    /// Waits for the process to exit, and fails unless it exits successfully.
-    fn wait(&mut self) -> Result<()> {
-        until(&format!("the end of {}", self.errors.display()), || {
-            Ok(self.child.try_wait()?.is_some())
-        })?;
-        let status = self.child.wait()?;
-        ensure!(
-            status.success(),
-            "{}: {status}\n{}",
-            self.errors.display(),
-            tail_of_file(&self.errors)
-        );
-        Ok(())
-    }
+fn stop(process: &mut Process) -> Result<()> {
+    process.signal(Signal::TERM)?;
+    wait_for_success(process)
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.child.kill().and_then(|()| self.child.wait()).ok();
-    }
-}
-
-fn read(file: &Path) -> String {
-    std::fs::read_to_string(file).unwrap_or_default()
+/// Waits for the process to exit, and fails unless it exits successfully.
+fn wait_for_success(process: &mut Process) -> Result<()> {
+    let status = process.wait(PATIENCE)?;
+    ensure!(status.success(), process.failure(&format!("ended with {status}")));
+    Ok(())
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    let began = Instant::now();
-    while !holds()? {
-        ensure!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
+    let outcome = poll(PATIENCE, || holds().map(|holds| holds.then_some(())).transpose());
+    outcome.with_context(|| format!("timed out waiting for {what}"))?
 }
 
 /// Verifies the programs' output. Every job must complete in order within its FIFO group, and may

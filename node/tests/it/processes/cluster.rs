@@ -1,15 +1,16 @@
 //! A test cluster of real `flin-node` processes, which listen on loopback by default.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+use flin_kit::node::{TEST_ENVIRONMENT, server_args};
+use flin_kit::{Pid, Process, Signal, log};
 use flin_proto::admin::ConfirmFormedRequest;
 use flin_tls::{Connector, grpc_endpoint};
 use redis::aio::MultiplexedConnection;
-use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -42,7 +43,7 @@ struct Node {
     settings: Vec<(&'static str, String)>,
     variables: Vec<(&'static str, PathBuf)>,
     version: Version,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -150,19 +151,19 @@ impl Cluster {
 
     /// Starts the process of a node that is not running.
     pub fn launch(&mut self, node: usize) {
-        let process = self.command(node).spawn().expect("flin-node starts");
-        self.nodes[node].process = Some(process);
+        let process = Process::start(&mut self.server_command(node), &self.log_path(node));
+        self.nodes[node].process = Some(process.expect("flin-node starts"));
     }
 
-    /// Builds the command that runs a node.
+    /// Builds the command that runs a node and writes to its log, for a test that expects the node
+    /// to exit during startup.
     pub fn command(&self, node: usize) -> Command {
-        let [resp, grpc, http, peer, cluster] = self.nodes[node].addresses();
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.path(&format!("n{node}.log")))
-            .expect("a log file");
+        let mut command = self.server_command(node);
+        log::redirect(&mut command, &self.log_path(node)).expect("a log file");
+        command
+    }
 
+    fn server_command(&self, node: usize) -> Command {
         let program = self.nodes[node].version.program();
         let mut command = match &self.nodes[node].place.namespace {
             None => Command::new(program),
@@ -174,31 +175,21 @@ impl Cluster {
             }
         };
 
+        let addresses = self.addresses(node);
+        let bootstrap_file = self.path("cluster.json");
         command
-            .arg("server")
-            .args(["--node-name", &format!("n{node}"), "--allow-no-auth"])
-            .args(["--config-file", ""])
-            .args(["--resp-address", &resp, "--grpc-address", &grpc, "--http-address", &http])
-            .args(["--peer-address", &peer, "--cluster-resp-address", &cluster])
-            .arg("--data-dir")
-            .arg(self.data(node))
-            .arg("--bootstrap-file")
-            .arg(self.path("cluster.json"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
-            .stderr(log)
-            // Limit memory because the nodes share one host. A test's own setting overrides this.
-            .env("FLIN_MEMORY_BYTES", "1GiB")
-            .envs(self.nodes[node].variables.clone())
-            .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
+            .args(server_args(&format!("n{node}"), &self.data(node), &bootstrap_file, &addresses))
+            .envs(TEST_ENVIRONMENT)
+            .envs(self.nodes[node].variables.clone());
 
         // Alternate between one and eight event loops, so that every cluster covers both cases.
         if matches!(self.nodes[node].version, Version::Current) {
             command.env("FLIN_EVENT_LOOPS", if node.is_multiple_of(2) { "1" } else { "8" });
         }
         if node >= self.founders {
-            command.env("FLIN_ADVERTISED_PEER_ADDRESS", &peer);
-            command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", &cluster);
+            let [.., peer, cluster] = &addresses;
+            command.env("FLIN_ADVERTISED_PEER_ADDRESS", peer);
+            command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", cluster);
         }
 
         let mut settings: BTreeMap<&str, &str> = self.settings.iter().copied().collect();
@@ -260,14 +251,12 @@ impl Cluster {
     pub fn kill(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         process.kill().expect("the process can be killed");
-        process.wait().expect("the process has exited");
     }
 
     /// Sends `SIGTERM` to a node and waits until it exits.
     pub async fn terminate(&mut self, node: usize) -> ExitStatus {
         self.signal(node, Signal::TERM);
-        let mut process = self.nodes[node].process.take().expect("the node runs");
-        wait_for_exit(&mut process).await
+        self.ended(node).await
     }
 
     /// Sends `SIGTERM` to all running nodes and waits until they exit.
@@ -283,15 +272,7 @@ impl Cluster {
 
     /// Suspends a node's process until it is resumed.
     pub fn suspend(&self, node: usize) {
-        self.signal(node, Signal::STOP);
-        // The node's other threads keep running until the main thread has handled the signal.
-        let path = format!("/proc/{}/stat", self.pid(node).as_raw_nonzero());
-        let is_stopped = |stat: String| stat.contains(") T ") || stat.contains(") Z ");
-        let deadline = Instant::now() + TIMEOUT;
-        while !fs::read_to_string(&path).is_ok_and(is_stopped) {
-            assert!(Instant::now() < deadline, "node {node} does not stop");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        self.process(node).suspend(TIMEOUT).expect("the node is suspended");
     }
 
     /// Resumes a suspended node.
@@ -300,12 +281,16 @@ impl Cluster {
     }
 
     fn signal(&self, node: usize, signal: Signal) {
-        rustix::process::kill_process(self.pid(node), signal).expect("a signal");
+        self.process(node).signal(signal).expect("a signal");
     }
 
     /// Returns the process ID of a running node.
     pub fn pid(&self, node: usize) -> Pid {
-        Pid::from_child(self.nodes[node].process.as_ref().expect("the node runs"))
+        self.process(node).pid()
+    }
+
+    fn process(&self, node: usize) -> &Process {
+        self.nodes[node].process.as_ref().expect("the node runs")
     }
 
     /// Returns a node's exit status if the node has exited on its own.
@@ -319,7 +304,7 @@ impl Cluster {
     /// Waits until a node exits on its own.
     pub async fn ended(&mut self, node: usize) -> ExitStatus {
         let mut process = self.nodes[node].process.take().expect("the node runs");
-        wait_for_exit(&mut process).await
+        poll_exit(|| process.try_wait()).await
     }
 
     /// Opens a Redis connection to a node. The connection uses a long response timeout, because an
@@ -363,7 +348,11 @@ impl Cluster {
 
     /// Returns a node's log output.
     pub fn log(&self, node: usize) -> String {
-        fs::read_to_string(self.path(&format!("n{node}.log"))).unwrap_or_default()
+        log::read(&self.log_path(node))
+    }
+
+    fn log_path(&self, node: usize) -> PathBuf {
+        self.path(&format!("n{node}.log"))
     }
 
     /// Waits until a node's log contains `words`.
@@ -443,25 +432,27 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        if std::thread::panicking() {
-            for node in 0..self.nodes.len() {
-                let log = self.log(node);
-                let tail = &log[log.len().saturating_sub(3_000)..];
-                eprintln!("--- the end of what node {node} logged\n{tail}");
+        // Kill the nodes before their directory is deleted. If the test is failing, dropping a
+        // process prints the end of its log.
+        for node in 0..self.nodes.len() {
+            match self.nodes[node].process.take() {
+                Some(process) => drop(process),
+                None => log::print_if_panicking(&self.log_path(node)),
             }
         }
     }
 }
 
-/// Waits for a process to exit on its own.
+/// Waits for a process that was spawned from [`Cluster::command`] to exit on its own.
 pub async fn wait_for_exit(process: &mut Child) -> ExitStatus {
+    poll_exit(|| process.try_wait()).await
+}
+
+/// Calls `try_wait` until it returns an exit status, without blocking the test's other tasks.
+pub async fn poll_exit(mut try_wait: impl FnMut() -> io::Result<Option<ExitStatus>>) -> ExitStatus {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(status) = process.try_wait().expect("the process can be waited for") {
+        if let Some(status) = try_wait().expect("the process can be waited for") {
             return status;
         }
         assert!(Instant::now() < deadline, "the process does not exit");

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use flin_kit::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -20,15 +21,6 @@ const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total command
     net_input_bytes_total net_output_bytes_total uptime_in_seconds";
 const OTHERS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec \
     latency_spike_last master_repl_offset rdb_last_bgsave_status slowlog_length";
-
-struct Exporter(Child);
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 async fn scrape(address: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
@@ -49,11 +41,10 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
     cluster.wait_for_metric(0, "flin_keys_expired_total", 2.0).await;
 
     let address = format!("127.0.0.1:{}", free_ports()[0]);
-    let _exporter = Command::new("prometheus-redis-exporter")
-        .args(["-redis.addr", &cluster.resp_address(0), "-web.listen-address", &address])
-        .stderr(Stdio::null())
-        .spawn()
-        .map(Exporter)
+    let log = tempfile::NamedTempFile::new().expect("a log file");
+    let mut command = Command::new("prometheus-redis-exporter");
+    command.args(["-redis.addr", &cluster.resp_address(0), "-web.listen-address", &address]);
+    let _exporter = Process::start(&mut command, log.path())
         .expect("SKIPPED: prometheus-redis-exporter is missing; `cargo xtask test` installs it");
     let deadline = Instant::now() + TIMEOUT;
     let text = loop {

@@ -1,8 +1,7 @@
 //! Describes where a cluster's processes run: on loopback, or each in its own network namespace.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 /// The address, network namespace and data directory of a node.
 pub struct Place {
@@ -21,23 +20,8 @@ impl Default for Place {
     }
 }
 
-/// Returns five free ports that no other caller receives. They are below the system's ephemeral
-/// range, because an outgoing connection could otherwise take a port before the node binds it.
+/// Returns five free ports that no other caller receives.
 pub fn free_ports() -> [u16; 5] {
-    const FIRST: u16 = 20_000;
-    const COUNT: u16 = 10_000;
-    static TAKEN: AtomicU16 = AtomicU16::new(0);
-    // Test binaries that start together have adjacent process IDs. Scatter their starting points so
-    // that their ports do not overlap.
-    let start = u16::try_from(std::process::id().wrapping_mul(3_821) % u32::from(COUNT))
-        .expect("below COUNT");
-    std::array::from_fn(|_| {
-        loop {
-            let next = start.wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed));
-            let port = FIRST + next % COUNT;
-            if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-                return port;
-            }
-        }
-    })
+    let first = flin_kit::free_ports(5).expect("free ports");
+    [0, 1, 2, 3, 4].map(|offset| first + offset)
 }

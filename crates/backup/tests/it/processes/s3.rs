@@ -1,20 +1,23 @@
 //! Tests backups against a real S3 server that checks signatures: `rclone serve s3` on loopback.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::time::Duration;
 
 use flin_backup::{Archiver, Error, Passphrase, Repository, S3, Store, Until};
 use flin_data::operation::Write;
+use flin_kit::Process;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::cluster::Cluster;
 
 const SECRET: &str = "a-secret-for-tests";
+/// How long the server may take to start listening.
+const START_TIME: Duration = Duration::from_secs(60);
 
 struct Server {
-    process: Child,
+    _process: Process,
     endpoint: String,
     runtime: Runtime,
     _directory: TempDir,
@@ -28,22 +31,24 @@ impl Server {
         };
 
         let directory = tempfile::tempdir().unwrap();
-        std::fs::create_dir(directory.path().join("backups")).unwrap();
-        let mut process = Command::new(Path::new(&programs).join("rclone"))
+        let buckets = directory.path().join("buckets");
+        std::fs::create_dir_all(buckets.join("backups")).unwrap();
+        let mut command = Command::new(Path::new(&programs).join("rclone"));
+        command
             .args(["serve", "s3", "--config", "", "--addr", "127.0.0.1:0", "--auth-key"])
             .arg(format!("tester,{SECRET}"))
-            .arg(directory.path())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .arg(buckets);
+        let mut process = Process::start(&mut command, &directory.path().join("log")).unwrap();
 
-        let mut log = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let port = log.find_map(|line| {
-            line.split_once("http://127.0.0.1:")?.1.split('/').next()?.parse::<u16>().ok()
-        });
-        std::thread::spawn(move || log.for_each(drop));
-        let endpoint = format!("http://127.0.0.1:{}", port.expect("rclone logs its address"));
-        Server { process, endpoint, runtime: Runtime::new().unwrap(), _directory: directory }
+        // rclone picks a port and logs its URL.
+        let host = "http://127.0.0.1:";
+        process.wait_for_log(host, START_TIME).unwrap();
+        let log = process.log();
+        let port = log.split_once(host).and_then(|(_, rest)| rest.split('/').next());
+        let endpoint = format!("{host}{}", port.expect("rclone logs its address"));
+
+        let runtime = Runtime::new().unwrap();
+        Server { _process: process, endpoint, runtime, _directory: directory }
     }
 
     fn store(&self, location: &str, secret: &str) -> S3 {
@@ -54,13 +59,6 @@ impl Server {
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         S3::new(location, variables, false, self.runtime.handle().clone()).unwrap()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -1,11 +1,12 @@
 //! A Redis server to compare against. It persists nothing and listens on a private Unix socket.
 
+use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, fs};
 
+use flin_kit::Process;
 use tempfile::TempDir;
 
 use super::connection::Connection;
@@ -21,8 +22,8 @@ const PROGRAMS: [&str; 2] = ["redis-server", "redis-check-rdb"];
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
 pub struct RedisServer {
+    process: Process,
     directory: TempDir,
-    process: Child,
 }
 
 impl RedisServer {
@@ -63,14 +64,10 @@ impl RedisServer {
             .args(["--stream-node-max-bytes", "0"])
             .args(["--proto-max-bulk-len", &VALUE_BYTES_MAX.to_string(), "--dir"])
             .arg(directory.path())
-            .arg("--logfile")
-            .arg(directory.path().join("log"))
-            .args(options.split_whitespace())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null());
+            .args(options.split_whitespace());
 
-        let process = command.spawn().expect("redis-server starts");
-        let server = RedisServer { directory, process };
+        let process = Process::start(&mut command, &directory.path().join("log"));
+        let server = RedisServer { process: process.expect("redis-server starts"), directory };
         server.connect().await;
         server
     }
@@ -81,7 +78,9 @@ impl RedisServer {
         loop {
             match Connection::unix(&self.directory.path().join("socket")).await {
                 Ok(connection) => return connection,
-                Err(error) if Instant::now() > deadline => panic!("{error}: {}", self.log()),
+                Err(error) if Instant::now() > deadline => {
+                    panic!("{error}: {}", self.process.log())
+                }
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
@@ -90,17 +89,6 @@ impl RedisServer {
     /// Returns whether the server supports the commands of Redis 8.
     pub async fn is_recent(&self) -> bool {
         !self.connect().await.ask(&["DIGEST".into(), "none".into()]).await.is_error()
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for RedisServer {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

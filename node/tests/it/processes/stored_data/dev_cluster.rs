@@ -1,16 +1,16 @@
 //! Runs clusters with `flin-node dev`, which is also how the stored data was created.
 
-use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use flin_backup::{GrpcCluster, StandbyTarget};
+use flin_kit::{Process, kill_descendants, node};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{Cluster, GetClusterRequest, SetRaftGroupsRequest};
 use redis::aio::MultiplexedConnection;
-use rustix::process::{Pid, Signal, kill_process};
+use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::service::interceptor::InterceptedService;
@@ -22,18 +22,16 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The first node's port. Node addresses are part of the stored data, so all clusters use the same
 /// ports.
-const FIRST_PORT: &str = "7380";
+pub const FIRST_PORT: u16 = 7380;
 /// The URL of the first node's gRPC port.
 const GRPC_URL: &str = "http://127.0.0.1:7381";
 /// A lock that a test holds while it runs nodes on these ports.
 pub static PORTS: Mutex<()> = Mutex::const_new(());
 
-/// A running cluster. Dropping it stops its nodes.
+/// A running cluster. Dropping it kills its nodes.
 pub struct DevCluster {
-    process: Child,
-    /// The process's standard output, which must stay open because the process keeps printing its
-    /// progress.
-    _output: BufReader<ChildStdout>,
+    process: Process,
+    _log: NamedTempFile,
     _ports: MutexGuard<'static, ()>,
 }
 
@@ -53,12 +51,11 @@ impl DevCluster {
         let ports = PORTS.lock().await;
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match start(data, size) {
-                Ok((process, output)) => {
-                    return DevCluster { process, _output: output, _ports: ports };
-                }
+            let log = NamedTempFile::new().expect("a log file");
+            match start(data, size, log.path()) {
+                Ok(process) => return DevCluster { process, _log: log, _ports: ports },
                 // The same test may be using the ports in another checkout.
-                Err(error) if error.contains("in use") && Instant::now() < deadline => {
+                Err(error) if error.to_string().contains("in use") && Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
                 Err(error) => panic!("flin-node dev does not start: {error}"),
@@ -115,53 +112,24 @@ impl DevCluster {
 
     /// Shuts down all nodes cleanly.
     pub fn stop(mut self) {
-        signal(self.process.id(), Signal::TERM);
-        let status = self.process.wait().expect("it ends");
+        let status = self.process.stop(TIMEOUT).expect("it ends");
         assert!(status.success(), "flin-node dev exited with {status}");
     }
 
     /// Kills all nodes, which makes their parent process exit.
     pub fn kill(mut self) {
-        let id = self.process.id();
-        let nodes = fs::read_to_string(format!("/proc/{id}/task/{id}/children"));
-        for node in nodes.expect("the process runs").split_whitespace() {
-            signal(node.parse().expect("a process id"), Signal::KILL);
-        }
-        self.process.wait().expect("it ends");
-    }
-}
-
-fn signal(process: u32, signal: Signal) {
-    let process = i32::try_from(process).ok().and_then(Pid::from_raw).expect("a process id");
-    kill_process(process, signal).expect("it runs");
-}
-
-impl Drop for DevCluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        kill_descendants(self.process.id());
+        self.process.wait(TIMEOUT).expect("it ends");
     }
 }
 
 /// Starts `flin-node dev` and waits until it is ready.
-fn start(data: &Path, size: &[&str]) -> Result<(Child, BufReader<ChildStdout>), String> {
-    let mut process = Command::new(env!("CARGO_BIN_EXE_flin-node"))
-        .args(["dev", "--base-port", FIRST_PORT])
-        .args(size)
-        .arg("--data")
-        .arg(data)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(|error| error.to_string())?;
+fn start(data: &Path, size: &[&str], log: &Path) -> io::Result<Process> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_flin-node"));
+    command.args(node::dev_args(FIRST_PORT, data)).args(size);
+    let mut process = Process::start(&mut command, log)?;
 
-    let mut output = BufReader::new(process.stdout.take().expect("it is piped"));
-    // The process exits on its own if the nodes are not ready within a minute.
-    if output.by_ref().lines().map_while(Result::ok).any(|line| line.starts_with("Ready")) {
-        return Ok((process, output));
-    }
-    let mut error = String::new();
-    let _ = process.stderr.take().expect("it is piped").read_to_string(&mut error);
-    let _ = process.wait();
-    Err(error)
+    // The process gives up after a minute and logs the reason, so wait longer than that.
+    process.wait_for_log(node::READY, 2 * TIMEOUT)?;
+    Ok(process)
 }

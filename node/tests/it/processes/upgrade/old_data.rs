@@ -6,9 +6,10 @@
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use flin_kit::{Process, node};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{
     Cluster as Answer, FinalizeUpgradeRequest, GetClusterRequest, GetNodeRequest,
@@ -24,17 +25,15 @@ use tokio::sync::MutexGuard;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::processes::cluster::{ANSWER_TIME, wait_for_exit};
+use crate::processes::cluster::{ANSWER_TIME, poll_exit};
 use crate::processes::settled;
-use crate::processes::stored_data::dev_cluster::PORTS;
+use crate::processes::stored_data::dev_cluster::{FIRST_PORT, PORTS};
 use crate::processes::stored_data::{FOLDER, assert_all_there, extract, format_of};
 use crate::processes::version::{Release, Version};
 use crate::resp::wire::Wire;
 use crate::test_cluster::wait_until;
 
 const NODES: usize = 3;
-/// The names of a node's address settings, in port order.
-const ADDRESSES: [&str; 5] = ["resp", "grpc", "http", "peer", "cluster-resp"];
 /// The exit code of a node that was started with invalid settings.
 const USAGE: i32 = 64;
 /// Slightly longer than the period after startup during which a node exits if it finds a member
@@ -45,7 +44,7 @@ const VERSION_CHECK_TIME: Duration = Duration::from_secs(12);
 /// individually.
 struct StoredNodes {
     data: PathBuf,
-    processes: [Option<Child>; NODES],
+    processes: [Option<Process>; NODES],
     _ports: MutexGuard<'static, ()>,
 }
 
@@ -60,37 +59,29 @@ impl StoredNodes {
     }
 
     fn launch(&mut self, node: usize, version: Version) {
-        let log = File::create(self.log_path(node)).expect("a log file");
+        let log = self.log_path(node);
+        File::create(&log).expect("an empty log file");
+
+        let name = format!("node-{node}");
+        let data = self.data.join(&name);
+        let bootstrap_file = self.data.join("cluster.json");
         let mut command = Command::new(version.program());
         command
-            .arg("server")
-            .args(["--node-name", &format!("node-{node}"), "--allow-no-auth"])
-            .args(["--config-file", ""])
-            .arg("--data-dir")
-            .arg(self.data.join(format!("node-{node}")))
-            .arg("--bootstrap-file")
-            .arg(self.data.join("cluster.json"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
-            .stderr(log)
-            .env("FLIN_MEMORY_BYTES", "1GiB")
-            .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
-        for (offset, name) in ADDRESSES.into_iter().enumerate() {
-            command.arg(format!("--{name}-address={}", address(node, offset)));
-        }
-        self.processes[node] = Some(command.spawn().expect("flin-node starts"));
+            .args(node::server_args(&name, &data, &bootstrap_file, &addresses(node)))
+            .envs(node::TEST_ENVIRONMENT);
+        self.processes[node] = Some(Process::start(&mut command, &log).expect("flin-node starts"));
     }
 
     fn kill(&mut self, node: usize) {
-        if let Some(mut process) = self.processes[node].take() {
-            let _ = process.kill();
-            let _ = process.wait();
+        if let Some(process) = &mut self.processes[node] {
+            process.kill().expect("the process can be killed");
         }
     }
 
     /// Waits until a node exits on its own, and returns its exit code.
     async fn exit_code(&mut self, node: usize) -> Option<i32> {
-        wait_for_exit(self.processes[node].as_mut().expect("the node was started")).await.code()
+        let process = self.processes[node].as_mut().expect("the node was started");
+        poll_exit(|| process.try_wait()).await.code()
     }
 
     fn has_ended(&mut self, node: usize) -> bool {
@@ -133,7 +124,7 @@ impl StoredNodes {
 
     /// Returns a node's log output since its last start.
     fn log(&self, node: usize) -> String {
-        fs::read_to_string(self.log_path(node)).unwrap_or_default()
+        flin_kit::log::read(&self.log_path(node))
     }
 
     fn log_path(&self, node: usize) -> PathBuf {
@@ -141,20 +132,13 @@ impl StoredNodes {
     }
 }
 
-impl Drop for StoredNodes {
-    fn drop(&mut self) {
-        for node in 0..NODES {
-            self.kill(node);
-            if std::thread::panicking() {
-                eprintln!("--- what node {node} logged\n{}", self.log(node));
-            }
-        }
-    }
+/// Returns the addresses that `flin-node dev` assigned to a node, in port order.
+fn addresses(node: usize) -> [String; 5] {
+    node::addresses(FIRST_PORT, node as u16)
 }
 
-/// Returns the address that `flin-node dev` assigned to one of a node's [`ADDRESSES`].
 fn address(node: usize, offset: usize) -> String {
-    format!("127.0.0.1:{}", 7380 + 10 * node + offset)
+    addresses(node)[offset].clone()
 }
 
 fn channel(node: usize, offset: usize) -> Channel {

@@ -1,12 +1,33 @@
-//! Finds all descendants of a process.
+//! Finds and kills the descendants of a process.
 
 use std::collections::BTreeMap;
 
-/// Returns the IDs of `process` and all its descendants.
-pub(crate) fn with_descendants(process: u32) -> Vec<u32> {
-    members(process, &parents())
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Kills a process and all its descendants with `SIGKILL`.
+pub fn kill_tree(process: u32) {
+    kill_all(&members(process, &parents()));
 }
 
+/// Kills the descendants of a process with `SIGKILL`, but not the process itself.
+pub fn kill_descendants(process: u32) {
+    kill_all(&members(process, &parents())[1..]);
+}
+
+/// Returns whether a process is suspended, is a zombie, or no longer exists.
+pub(crate) fn is_halted(process: u32) -> bool {
+    let Ok(stat) = std::fs::read_to_string(format!("/proc/{process}/stat")) else { return true };
+    stat.contains(") T ") || stat.contains(") Z ")
+}
+
+fn kill_all(processes: &[u32]) {
+    for process in processes.iter().filter_map(|id| Pid::from_raw(i32::try_from(*id).ok()?)) {
+        // The process may have exited since it was listed.
+        let _ = kill_process(process, Signal::KILL);
+    }
+}
+
+/// Returns `process`, followed by all its descendants.
 fn members(process: u32, parents: &BTreeMap<u32, u32>) -> Vec<u32> {
     let mut members = vec![process];
     let mut next = 0;
